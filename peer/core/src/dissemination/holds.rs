@@ -1,6 +1,8 @@
-//! Answers other peers' questions about which transactions this peer stores (`HoldsRequest`). Owns `Timer::Holds`.
+//! Answers other peers' questions about which transactions this peer stores (`HoldsRequest`). Owns
+//! `Timer::Holds`.
 //!
-//! A transaction that is still arriving is reported once it is durable. Transactions of a private register are revealed only to its members.
+//! A transaction that is still arriving is reported once it is durable. Transactions of a private register
+//! are revealed only to its members.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +18,17 @@ use crate::message::Message;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, TxId};
 
-/// The answers that had to wait for the disk.
+/// The answers about transactions that were still arriving when a remote peer asked about them.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
-    /// Transactions that have just become durable, each with its private register, by the link that asked about them before.
+    /// Transactions that have just become durable, each with its private register, by the link that asked
+    /// about them before.
     by_link: BTreeMap<LinkId, Vec<(TxId, Option<RegisterId>)>>,
 }
 
 impl Confirmations {
-    /// Queues the answers about a transaction that has become durable. They are sent in a batch, on a timer that is due at once.
+    /// Queues the answers about a transaction that has become durable. They are sent in a batch, on a timer
+    /// that is due at once.
     pub(crate) fn add(&mut self, stored: &Incoming, ctx: &mut Context) {
         let envelope = &stored.push.envelope;
         for link in &stored.asked {
@@ -33,7 +37,8 @@ impl Confirmations {
         }
     }
 
-    /// Reports transactions that have become durable to the links that asked about them while they were still arriving.
+    /// Reports transactions that have become durable to the links that asked about them while they were still
+    /// arriving.
     pub(crate) fn send(&mut self, links: &mut Links, ctx: &mut Context) {
         for (link, stored) in std::mem::take(&mut self.by_link) {
             let Some(session) = links.get(link) else { continue };
@@ -46,27 +51,31 @@ impl Confirmations {
     }
 }
 
-/// Handles the remote peer's question which of these transactions are stored here.
+/// Tells the remote peer which of these transactions are stored here. Answers from memory if possible, and
+/// otherwise starts a lookup in the store.
 pub(crate) fn answer(link: LinkId, ids: Vec<TxId>, tables: &mut Tables<'_>, net: &mut Network<'_>) {
     let Some(session) = net.links.get_mut(link) else { return };
-    // Transactions that are still being written are reported once they are durable. If that covers all ids, no answer is sent now.
+    // Transactions that are still being written are reported once they are durable. If that covers all ids,
+    // no answer is sent now.
     let pending = ids.iter().filter(|id| tables.intake.note_question(id, link)).count();
     if pending > 0 && pending == ids.len() {
         return;
     }
-    // Memory answers for recent transactions of open registers, which any peer may know of. Under load most questions are about these,
-    // and a read of the store would wake another thread.
+    // Recent transactions of open registers, which any peer may know of, are answered from memory. Under load
+    // most questions are about these, and a read of the store would wake another thread.
     let is_stored = |id: &TxId| tables.seen.is_surely_stored(id, net.ctx.now.wall, net.ctx.store.floor);
     let stored: Vec<TxId> = ids.iter().copied().filter(is_stored).collect();
     if pending + stored.len() == ids.len() {
         return net.links.send(link, SendPriority::Push, Message::Holds { ids: stored }, net.ctx);
     }
+    // A link has one lookup at a time. If one is pending, the session queues the ids.
     let Some(ids) = session.transactions.begin_lookup(ids) else { return };
     let op = tables.operations.begin(DisseminationOperation::AnswerHolds { link, ids: ids.clone() }, net.ctx);
     net.ctx.output(Output::Lookup { op, ids });
 }
 
-/// Answers a `HoldsRequest` from the store's lookup, then takes up the ids that the link has asked about meanwhile.
+/// Answers a `HoldsRequest` with the result of the store lookup: `held` has one entry for each of `ids`. Then
+/// handles the ids that the remote peer has asked about during the lookup.
 pub(crate) fn answer_from_store(
     link: LinkId,
     ids: Vec<TxId>,
@@ -75,7 +84,7 @@ pub(crate) fn answer_from_store(
     net: &mut Network<'_>,
 ) {
     let Some(session) = net.links.get_mut(link) else { return };
-    let more = session.transactions.end_lookup();
+    let queued_ids = session.transactions.end_lookup();
     let may_reveal = |held: &StoredAs| match held {
         StoredAs::Absent => false,
         StoredAs::Open => true,
@@ -83,7 +92,7 @@ pub(crate) fn answer_from_store(
     };
     let ids = ids.into_iter().zip(held).filter(|(_, held)| may_reveal(held)).map(|(id, _)| id).collect();
     net.links.send(link, SendPriority::Push, Message::Holds { ids }, net.ctx);
-    if !more.is_empty() {
-        answer(link, more, tables, net);
+    if !queued_ids.is_empty() {
+        answer(link, queued_ids, tables, net);
     }
 }

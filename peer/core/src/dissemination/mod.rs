@@ -1,9 +1,13 @@
-//! Spreads transactions between peers. The peer's state machine (`peer.rs`) passes messages, timers and store results to `Dissemination`,
-//! which routes each to the part that handles it.
+//! Spreads transactions between peers. The peer's state machine (`peer.rs`) passes messages, timers and store
+//! results to `Dissemination`, which routes each to the part that handles it.
 //!
-//! Peers are arranged in a grid of rows. The origin (the publishing peer) pushes a transaction to its own row and to a head in every other
-//! row, which relays it to that row. Receivers then announce its id, so that a peer that missed the push can fetch it. Large bodies travel
-//! in chunks.
+//! Peers are arranged in a grid of rows. The origin (the publishing peer) pushes a transaction to its own row
+//! and to a head in every other row, which relays it to that row. Receivers then announce its id, so that a
+//! peer that missed the push can fetch it. Large bodies travel in chunks.
+//!
+//! A push is a frame that carries a transaction, and a holder is a peer that has the transaction. An offer
+//! lists the chunks of a large body that its sender can supply. Reconciliation, the periodic comparison of
+//! two peers' stores, delivers what dissemination misses.
 //!
 //! | part | does |
 //! |---|---|
@@ -90,11 +94,13 @@ impl Dissemination {
         }
     }
 
+    /// Borrows the tables, the sender and the receiver separately, so that one call can use all of them.
     fn split(&mut self) -> (Tables<'_>, &mut Sender, &mut Receiver) {
         let Self { seen, intake, bodies, misses, digests, operations, sender, receiver, .. } = self;
         (Tables { seen, intake, bodies, misses, digests, operations }, sender, receiver)
     }
 
+    /// The current size and the limit of each bounded table.
     pub(crate) fn sizes(&self) -> Vec<Size> {
         [
             &self.seen.sizes()[..],
@@ -109,7 +115,8 @@ impl Dissemination {
 
     // Changes at this peer.
 
-    /// Records that a transaction is durable which no other peer has sent.
+    /// Records that a transaction is durable which did not come from another peer: it was published here, or
+    /// restored from a backup.
     pub(crate) fn note_stored(&mut self, envelope: &Envelope, ctx: &mut Context) {
         let SyncKey { published, id } = envelope.key();
         self.seen.held(id, published, ctx.now.time);
@@ -122,7 +129,7 @@ impl Dissemination {
     pub(crate) fn own_persisted(&mut self, envelope: &Envelope, ctx: &mut Context) {
         self.note_stored(envelope, ctx);
         // The origin pushes to its own row itself, so a later push that makes it a head must not be relayed.
-        self.seen.relay(&envelope.id());
+        self.seen.mark_relayed(&envelope.id());
         self.receiver.record_own_sequence(envelope);
     }
 
@@ -142,7 +149,8 @@ impl Dissemination {
         }
     }
 
-    /// Forgets transactions that were corrupted on disk and are no longer stored.
+    /// Forgets transactions that were corrupted on disk and are no longer stored, so that they can be
+    /// received again.
     pub(crate) fn forget(&mut self, ids: &[TxId], ctx: &mut Context) {
         for id in ids {
             self.seen.forget(id);
@@ -151,12 +159,13 @@ impl Dissemination {
         ctx.store.open_changes += 1;
     }
 
-    /// Stops waiting for the bodies that an erasure names, and stores their headers.
+    /// Handles an erasure, a signed order to delete bodies. Stops downloading the bodies that it names, and
+    /// stores only their headers.
     pub(crate) fn erase(&mut self, signed: &SignedErasure, ctx: &mut Context) {
         let (tables, ..) = &mut self.split();
         for id in erased_ids(signed) {
             let awaits_body =
-                tables.intake.get(&id).is_some_and(|it| matches!(it.verified, VerifiedPart::Header));
+                tables.intake.get(&id).is_some_and(|incoming| matches!(incoming.verified, VerifiedPart::Header));
             if awaits_body && tables.intake.private_register_of(&id) == Some(signed.erasure.register) {
                 verification::persist_header(id, tables, ctx);
                 ctx.wake_at(Timer::Bodies, ctx.now.time);
@@ -164,13 +173,14 @@ impl Dissemination {
         }
     }
 
-    /// Lets refused transactions be received again, also those whose check is under way.
+    /// Handles a change of which signers are trusted. Refused transactions may be received again, and a
+    /// signature check that is in progress is repeated if it finds the signer untrusted.
     pub(crate) fn trust_changed(&mut self) {
         self.seen.forget_refusals();
         self.intake.trust_changes += 1;
     }
 
-    /// Processes a quarantined transaction again.
+    /// Checks a transaction again that was quarantined because its signer was not trusted.
     pub(crate) fn reconsider(
         &mut self,
         push: Push,
@@ -191,6 +201,7 @@ impl Dissemination {
         }
     }
 
+    /// Drops the queued announcements for peers that are no longer members of the private register `id`.
     pub(crate) fn register_changed(
         &mut self,
         id: RegisterId,
@@ -203,7 +214,8 @@ impl Dissemination {
 
     // Messages.
 
-    /// Handles a push that arrived as frame `sequence` of a link. `is_wanted`: whether reconciliation has found a transaction missing.
+    /// Handles a push that arrived as frame `sequence` of a link. `is_wanted`: whether reconciliation has
+    /// found a transaction missing.
     pub(crate) fn receive(
         &mut self,
         link: LinkId,
@@ -216,6 +228,8 @@ impl Dissemination {
         receiver.receive((link, sequence), push, is_wanted, sender, tables, net);
     }
 
+    /// Handles an announcement: the short ids (8-byte hashes, made with `salt`) of transactions that the
+    /// remote peer stores.
     pub(crate) fn receive_announcement(
         &mut self,
         link: LinkId,
@@ -228,6 +242,8 @@ impl Dissemination {
         receiver.fetcher.receive_announcement(link, salt, short_ids, tables, links, ctx);
     }
 
+    /// Handles an offer of chunks. For a body that this peer is handing out, the offer shows how far the
+    /// chunks have spread. For a body that it is receiving, the offer shows which chunks it can request.
     pub(crate) fn receive_offer(&mut self, from: PeerId, id: TxId, chunks: &ChunkSet, net: &mut Network<'_>) {
         let Some(session) =
             net.links.active_link_to(&from).filter(|session| session.capabilities.reads_offers)
@@ -258,21 +274,27 @@ impl Dissemination {
         download::receive_chunk(from, id, index, piece, sender, tables, net);
     }
 
+    /// Handles a chunk that failed to decompress: reports its sender, and requests the body from other
+    /// holders.
     pub(crate) fn refuse_chunk(&mut self, from: PeerId, id: &TxId, detail: String, net: &mut Network<'_>) {
         download::refuse_chunk(from, id, detail, &mut self.split().0, net);
     }
 
+    /// Handles a peer's reply that it cannot supply these requested transactions.
     pub(crate) fn unavailable(&mut self, from: PeerId, ids: &[TxId], links: &mut Links, ctx: &mut Context) {
         download::receive_unavailable(from, ids, &mut self.split().0, links, ctx);
     }
 
-    /// Lets `holder` supply the bodies of these transactions, where all earlier holders have answered that they lack them.
+    /// Handles the news that `holder` has these transactions. A download that has no other holder left to ask
+    /// continues from `holder`.
     pub(crate) fn resume_transfers(&mut self, holder: PeerId, ids: &[TxId], ctx: &Context) {
         for id in ids {
             self.bodies.resume(id, holder, ctx.now.time);
         }
     }
 
+    /// Serves a request for transactions by id or short id. `whole`: certificates are to be sent in full, not
+    /// as digests.
     pub(crate) fn serve_fetch(
         &mut self,
         link: LinkId,
@@ -292,6 +314,8 @@ impl Dissemination {
         sender.server.queue_bulk(link, wanted.into_iter().map(Item::Envelope), false, tables, net);
     }
 
+    /// Serves a request for the chunks with the indexes `asked`. `live`: they are sent before other bulk
+    /// data.
     pub(crate) fn serve_chunks(
         &mut self,
         link: LinkId,
@@ -304,6 +328,7 @@ impl Dissemination {
         sender.server.serve_chunks(link, id, asked, live, tables, net);
     }
 
+    /// Sends queued transactions and chunks, as far as the link's send window allows.
     pub(crate) fn send_bulk(&mut self, link: LinkId, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
         sender.server.send_bulk(link, tables, net);
@@ -314,12 +339,14 @@ impl Dissemination {
         sender.server.bulk_acknowledged(link, tables, net);
     }
 
+    /// Tells the remote peer which of these transactions this peer stores.
     pub(crate) fn answer_holds(&mut self, link: LinkId, ids: Vec<TxId>, net: &mut Network<'_>) {
         holds::answer(link, ids, &mut self.split().0, net);
     }
 
     // Results from the driver.
 
+    /// Handles the result of a store lookup. `held` has one entry for each id that was looked up.
     pub(crate) fn looked_up(&mut self, op: OpId, held: &[StoredAs], net: &mut Network<'_>) {
         let (tables, ..) = &mut self.split();
         match tables.operations.end(op) {
@@ -336,13 +363,16 @@ impl Dissemination {
         }
     }
 
+    /// Handles the result of checking a received transaction's signature and certificate.
     pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, net: &mut Network<'_>) {
         let Some(DisseminationOperation::Verify(id)) = self.operations.end(op) else { return };
         let (tables, sender, _) = &mut self.split();
         verification::finish(id, verdict, sender, tables, net);
     }
 
-    /// `is_wanted`: whether reconciliation waits for a transaction.
+    /// Handles the result of writing a received transaction. If the transaction is new here, confirms it to
+    /// the peers that have asked about it, and announces it. `is_wanted`: whether reconciliation waits for a
+    /// transaction.
     pub(crate) fn persisted(
         &mut self,
         op: OpId,
@@ -353,18 +383,22 @@ impl Dissemination {
         let Some(DisseminationOperation::Persist(id)) = self.operations.end(op) else { return };
         let (tables, sender, receiver) = &mut self.split();
         if let Some(stored) = receiver.persisted(id, is_durable, &is_wanted, tables, net) {
-            // Other peers probably have what reconciliation brings.
+            // A transaction that came only by reconciliation is not passed on: the other peers probably have
+            // it.
             if stored.pushed || !is_wanted(&id) {
                 sender.flood_shortcuts(&stored, tables, net);
             }
             self.confirmations.add(&stored, net.ctx);
-            // A member of version 0.1.0 would fetch it in vain.
+            // An erased transaction is not announced, because a member that runs version 0.1.0 would fetch it
+            // in vain.
             if !net.ctx.erasures.covers(&stored.push.envelope) {
                 self.announcer.announce(&stored, &self.misses, net);
             }
         }
     }
 
+    /// Handles the result of a store read, which was made to serve a request or to relay a stored
+    /// transaction.
     pub(crate) fn loaded(&mut self, op: OpId, found: Option<Loaded>, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
         match tables.operations.end(op) {
@@ -383,6 +417,7 @@ impl Dissemination {
 
     // Timers.
 
+    /// On `Timer::Resend`: retries unacknowledged pushes, and continues bulk transfers.
     pub(crate) fn resend(&mut self, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
         sender.resend(tables, net);
@@ -392,6 +427,7 @@ impl Dissemination {
         self.announcer.send_due(&mut self.misses, links, ctx);
     }
 
+    /// On `Timer::Fetch`: requests the missing transactions whose fetch is due.
     pub(crate) fn fetch(&mut self, links: &mut Links, ctx: &mut Context) {
         self.receiver.fetcher.send_due(&self.intake, links, ctx);
     }
@@ -400,6 +436,8 @@ impl Dissemination {
         download::request_chunks(&mut self.split().0, links, ctx);
     }
 
+    /// On `Timer::Offers`: runs one round for the large bodies that this peer hands out or exchanges with
+    /// other receivers.
     pub(crate) fn exchange_offers(&mut self, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
         let is_seeding = sender.seeder.run_round(&mut sender.server, tables, net);
@@ -409,11 +447,13 @@ impl Dissemination {
         }
     }
 
+    /// On `Timer::HeldBack`: admits the transactions that were dated in the future, once their time has come.
     pub(crate) fn release_held_back(&mut self, links: &Links, ctx: &mut Context) {
         let (tables, _, receiver) = &mut self.split();
         receiver.release_held_back(tables, links, ctx);
     }
 
+    /// On `Timer::Holds`: confirms newly durable transactions to the peers that have asked about them.
     pub(crate) fn confirm_stored(&mut self, links: &mut Links, ctx: &mut Context) {
         self.confirmations.send(links, ctx);
     }

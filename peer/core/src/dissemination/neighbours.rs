@@ -1,4 +1,8 @@
 //! Selects the links over which a transaction may be spread. A neighbour is the remote peer of such a link.
+//!
+//! A site is a group of peers that are close to each other, such as one cluster; *foreign* means of another
+//! site. The peers of one site form a grid of rows, along which transactions of open registers are pushed. A
+//! transaction of a private register goes only to that register's members.
 
 use std::time::Duration;
 
@@ -9,8 +13,10 @@ use crate::links::{Links, Session};
 use crate::network::site::SiteId;
 use crate::types::{LinkId, PeerId};
 
-/// Rounds of offers in one mean one-way delay, and the shortest round. Guess: waiting for a round adds little to a hop of three delays.
+/// How many rounds of chunk offers take place within one mean one-way delay. Guess: a hop of a chunk takes
+/// three delays (offer, request, chunk), and waiting for a round adds little to that.
 const ROUNDS_PER_DELAY: u32 = 6;
+/// The shortest time between two rounds of chunk offers. Guess.
 const ROUND_MIN: Duration = Duration::from_millis(5);
 
 /// An established link, as input for choosing push targets.
@@ -26,7 +32,7 @@ pub(crate) struct Neighbour {
     pub(crate) reachable: bool,
     /// Peers of other sites can dial it.
     pub(crate) is_exposed: bool,
-    /// The site that it belongs to, if that is not this peer's.
+    /// The remote peer's site if that is foreign; otherwise the default id.
     pub(crate) site: SiteId,
     /// `Duration::MAX` until it is measured.
     pub(crate) round_trip: Duration,
@@ -56,17 +62,19 @@ impl Neighbour {
     }
 }
 
-/// Relayed links are left out: they would carry a transaction through a third peer that has it already.
-fn carries(session: &Session, header: &Header, ctx: &Context) -> bool {
+/// Whether a transaction may be spread over this link: the remote peer must hold its register. Links through
+/// a relay are left out, because they would carry the transaction through a third peer that has it already.
+fn may_carry(session: &Session, header: &Header, ctx: &Context) -> bool {
     session.transport != TransportKind::Relayed && session.takes(header, ctx)
 }
 
 /// Whether a transaction of an open register is spread over this link within this peer's grid.
 pub(super) fn is_neighbour(session: &Session, header: &Header, ctx: &Context) -> bool {
-    !ctx.sites.is_foreign(session.location) && carries(session, header, ctx)
+    !ctx.sites.is_foreign(session.location) && may_carry(session, header, ctx)
 }
 
-/// The established links of this peer's grid over which a transaction is spread, as input for choosing push targets.
+/// The established links of this peer's grid over which a transaction is spread, as input for choosing push
+/// targets.
 pub(super) fn neighbours(header: &Header, links: &Links, ctx: &Context) -> Vec<Neighbour> {
     links
         .active()
@@ -75,18 +83,19 @@ pub(super) fn neighbours(header: &Header, links: &Links, ctx: &Context) -> Vec<N
         .collect()
 }
 
-/// The same for the links to other sites.
+/// The established links to other sites over which a transaction is spread.
 pub(super) fn foreign_neighbours(header: &Header, links: &Links, ctx: &Context) -> Vec<Neighbour> {
     if !ctx.sites.is_split() {
         return Vec::new();
     }
     let foreign = links
         .active()
-        .filter(|session| ctx.sites.is_foreign(session.location) && carries(session, header, ctx));
+        .filter(|session| ctx.sites.is_foreign(session.location) && may_carry(session, header, ctx));
     foreign.map(|session| Neighbour::of(session, ctx)).collect()
 }
 
-/// The shortcuts (links between peers that cannot be dialled) to the peers that may lack a transaction of an open register.
+/// The shortcuts (links between peers that cannot be dialled) to the peers that may lack a transaction of an
+/// open register. `holders`: the peers that are known to have it.
 pub(super) fn shortcut_links(
     header: &Header,
     holders: &[PeerId],
@@ -109,7 +118,8 @@ pub(super) fn member_links<'a>(header: &Header, links: &'a Links, ctx: &Context)
     sessions.filter(|session| session.takes(header, ctx)).collect()
 }
 
-/// Whether this peer and the remote one exchange the chunks of a transaction. Another site requests the body, once.
+/// Whether this peer and the remote peer offer each other the chunks of a transaction's body. Peers of
+/// different sites do not: the other site requests the body once.
 pub(super) fn exchanges_chunks(session: &Session, header: &Header, ctx: &Context) -> bool {
     session.capabilities.reads_offers
         && !ctx.sites.is_foreign(session.location)
@@ -120,7 +130,7 @@ pub(super) fn exchanges_chunks(session: &Session, header: &Header, ctx: &Context
         }
 }
 
-/// The time between two rounds of offers.
+/// The time between two rounds in which the receivers of a large body offer each other its chunks.
 pub(super) fn offer_interval(links: &Links) -> Duration {
     (links.mean_delay() / ROUNDS_PER_DELAY).max(ROUND_MIN)
 }

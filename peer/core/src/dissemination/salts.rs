@@ -1,7 +1,8 @@
 //! The salts of short ids, the 8-byte hashes by which announcements name transactions.
 //!
-//! The salt changes with the network and with each epoch of ten minutes, so that a peer computes each short id once, and an attacker cannot
-//! prepare an id whose short form equals another's: that takes 2^64 tries within one epoch.
+//! The salt changes with the network and with each epoch of ten minutes, so that a peer computes each short
+//! id once, and an attacker cannot prepare an id whose short form equals another's: that takes 2^64 tries
+//! within one epoch.
 
 use crate::sha256::sha256;
 use crate::types::WallTime;
@@ -9,7 +10,7 @@ use crate::types::WallTime;
 /// How long one salt is used. Guess.
 const EPOCH_MS: u64 = 10 * 60 * 1000;
 
-/// A short id with its salt.
+/// A salt, and a short id that was computed with it.
 pub(crate) type ShortId = (u64, [u8; 8]);
 
 /// Computes the salt once for each epoch.

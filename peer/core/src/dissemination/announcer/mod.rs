@@ -1,9 +1,14 @@
-//! Announces stored transactions, so that a peer that missed the push can fetch them (docs/internals/dissemination.md). Owns
-//! `Timer::Announce`.
+//! Announces stored transactions, so that a peer that missed the push can fetch them
+//! (docs/internals/dissemination.md). Owns `Timer::Announce`.
 //!
-//! Pushes travel along the grid: peers are arranged in rows, and in each row one peer, the head, relays to the rest. A whole row can miss a
-//! push, so most announcements go to other rows, in waves of a few links each. While the peer is calm (it has seen no loss for a while), it
-//! uses the cheaper announcements of `sparse.rs`. The transactions of a private register are announced only to its members.
+//! Pushes travel along the grid: peers are arranged in rows, and in each row one peer, the head, relays to
+//! the rest. A whole row can miss a push, so most announcements go to other rows, in waves of a few links
+//! each. While the peer is calm (it has seen no loss for a while), it uses the cheaper announcements of
+//! `sparse.rs`. The transactions of a private register are announced only to its members.
+//!
+//! A push is a frame that carries a transaction unrequested. An announcement carries only short ids, which
+//! are 8-byte salted hashes. The origin is the peer that published a transaction, and its holders are the
+//! peers known to have it. A site is a group of nearby peers with a grid of its own.
 
 mod queue;
 mod sites;
@@ -36,9 +41,10 @@ use crate::types::bounds::GRID_PEERS_MIN;
 use crate::types::{LinkId, PeerId};
 use crate::view::Size;
 
-/// Mean one-way delays between two waves of announcements, while few pushes are missed and while many are. Guess: by then the peers of the
-/// previous wave would have fetched.
+/// The time between two waves of announcements, in mean one-way delays, while few pushes are missed. Guess:
+/// by then the peers of the previous wave would have fetched.
 const WAVE_DELAYS: f64 = 1.5;
+/// The time between two waves while many pushes are missed. Guess.
 const WAVE_DELAYS_LOSSY: f64 = 0.75;
 
 /// Chooses the links that get an announcement, and sends the announcements in batches.
@@ -81,7 +87,8 @@ impl Announcer {
         } else {
             self.announce_in_waves(incoming, short, misses, net);
         }
-        // Always, because the peers that can be dialled may have failed without a sign.
+        // Always announce over shortcuts (links between peers that cannot be dialled), because the peers that
+        // can be dialled may have failed unnoticed.
         for link in shortcut_links(envelope.header(), &incoming.holders, net.links, net.ctx) {
             self.queue.add_once(link, salt, short.1, now.time + BATCH_DELAY_DIRECT);
         }
@@ -105,15 +112,15 @@ impl Announcer {
         let holders = &incoming.holders;
         let now = ctx.now;
         let interval = ctx.config.heartbeat_interval;
-        let standing = links.active_links();
-        let answers = |link| {
+        let active_links = links.active_links();
+        let is_live_neighbour = |link| {
             links.get(link).is_some_and(|session| {
                 is_neighbour(session, header, ctx) && !session.is_suspect(now.time, interval)
             })
         };
-        let pool = standing.iter().map(|(peer, link)| (peer, *link));
-        let pool = pool.filter(|(peer, link)| !holders.contains(peer) && answers(*link));
-        for link in queue::direct(&ctx.me, pool) {
+        let pool = active_links.iter().map(|(peer, link)| (peer, *link));
+        let pool = pool.filter(|(peer, link)| !holders.contains(peer) && is_live_neighbour(*link));
+        for link in queue::successor_links(&ctx.me, pool) {
             self.queue.add(link, salt, short, now.time + BATCH_DELAY_DIRECT);
         }
     }
@@ -134,30 +141,34 @@ impl Announcer {
         let grid = &directory.routing_grid;
         let now = ctx.now;
         let interval = ctx.config.heartbeat_interval;
-        let standing = links.active_links();
+        let active_links = links.active_links();
         let is_lossy = misses.is_lossy();
         let own = grid.row(&ctx.me);
-        let elsewhere = |peer: &PeerId| grid.len() <= 1 || grid.row(peer) != own;
+        // If there is only one row, every peer qualifies.
+        let is_in_other_row = |peer: &PeerId| grid.len() <= 1 || grid.row(peer) != own;
         let peers = directory.grid_size();
         let expected = grid::links_expected(peers, grid.rows);
+        // `first`, `wave` and `later` count links: of the first wave, of one later wave, and of all later
+        // waves.
         let first = queue::first_links(peers, links.linked(), expected);
         let wave = queue::wave_links(peers, first, is_lossy, !ctx.config.advertise.is_empty());
         let later = wave * if is_lossy { WAVES_LOSSY } else { WAVES };
         let wanted = first + later;
-        let mut pool: Vec<u32> = (0..standing.len() as u32).collect();
+        let mut pool: Vec<u32> = (0..active_links.len() as u32).collect();
         let mut drawn = Vec::with_capacity(wanted.min(pool.len()));
         while drawn.len() < wanted && !pool.is_empty() {
             let at = ctx.rng.random_range(0..pool.len());
-            let (peer, link) = &standing[pool[at] as usize];
-            let may_lack = elsewhere(peer) && !holders.contains(peer);
+            let (peer, link) = &active_links[pool[at] as usize];
+            let may_lack = is_in_other_row(peer) && !holders.contains(peer);
             let session = links.get(*link).filter(|session| may_lack && is_neighbour(session, header, ctx));
-            let answers = session.filter(|session| !session.is_suspect(now.time, interval));
-            // A peer that cannot be dialled has fewer links to receive pushes on, so it is drawn twice as often.
-            if answers.is_some_and(|session| session.reachable && ctx.rng.random_bool(0.5)) {
+            let live_session = session.filter(|session| !session.is_suspect(now.time, interval));
+            // A peer that cannot be dialled has fewer links to receive pushes on, so it is drawn twice as
+            // often.
+            if live_session.is_some_and(|session| session.reachable && ctx.rng.random_bool(0.5)) {
                 continue;
             }
             pool.swap_remove(at);
-            if answers.is_some() {
+            if live_session.is_some() {
                 drawn.push(*link);
             }
         }
@@ -169,8 +180,10 @@ impl Announcer {
         self.queue.add_later(id, wave, later, now.time + wave_interval(misses, links));
     }
 
-    /// Announces a stored transaction to other members. In a register with few members the origin is linked to each, and two announcements
-    /// cover for a link that it lacks. With many members few pairs are linked, so the transaction spreads by announcements on all links.
+    /// Announces a transaction of a private register to other members. In a register with few members the
+    /// origin is linked to each, so two announcements are enough to cover for a missing link. With many
+    /// members few pairs are linked, so the transaction is announced on all links to members. So is a
+    /// transaction that did not come by a push.
     fn announce_private(&mut self, incoming: &Incoming, (salt, short): ShortId, net: &mut Network<'_>) {
         let header = incoming.push.envelope.header();
         let now = net.ctx.now.time;
@@ -180,7 +193,7 @@ impl Announcer {
         let pool = sessions.iter().map(|session| (&session.peer.id, session.link));
         let pool = pool.filter(|(peer, _)| !incoming.holders.contains(peer));
         let (links, delay): (Vec<LinkId>, _) = if is_small && incoming.pushed {
-            (queue::direct(&net.ctx.me, pool), BATCH_DELAY_DIRECT)
+            (queue::successor_links(&net.ctx.me, pool), BATCH_DELAY_DIRECT)
         } else {
             (pool.map(|(_, link)| link).collect(), BATCH_DELAY)
         };
@@ -189,7 +202,8 @@ impl Announcer {
         }
     }
 
-    /// Ends the batching delay if many ids wait, so that they can share the packets of a push that has just gone to all links.
+    /// Ends the batching delay if many ids wait, so that they can share the packets of a push that has just
+    /// gone to all links.
     pub(crate) fn send_early_if_many(&mut self, ctx: &mut Context) {
         if self.queue.make_due_if_many(ctx.now.time) {
             self.set_timer(ctx);
@@ -215,10 +229,13 @@ impl Announcer {
                 session.expect_answer(now.time, AckTiming::Lazily);
             }
         }
-        let is_last = ctx.lifecycle.phase == Phase::Disconnected;
+        // Once this peer has disconnected, sparse announcements no longer wait for their batching delay.
+        let is_disconnected = ctx.lifecycle.phase == Phase::Disconnected;
         let sparse =
-            self.queue.take_sparse(if is_last { now.time + BATCH_DELAY_SUCCESSORS } else { now.time });
+            self.queue.take_sparse(if is_disconnected { now.time + BATCH_DELAY_SUCCESSORS } else { now.time });
         let is_silent = |session: &Session| session.is_suspect(now.time, ctx.config.heartbeat_interval);
+        // A silent neighbour may have failed, so this peer stops being calm and returns to the usual
+        // announcements.
         if !sparse.is_empty() && misses.is_calm(now.time) && links.active().any(is_silent) {
             misses.disturb(now.time);
         }
@@ -228,8 +245,8 @@ impl Announcer {
         self.set_timer(ctx);
     }
 
-    /// Drops the queued announcements for peers that may just have been removed from register `id`. That also drops their announcements of
-    /// other registers; reconciliation brings those transactions.
+    /// Drops the queued announcements for peers that may just have been removed from register `id`. That also
+    /// drops their announcements of other registers; reconciliation brings those transactions.
     pub(crate) fn register_changed(
         &mut self,
         id: RegisterId,
@@ -239,9 +256,10 @@ impl Announcer {
     ) {
         let declaration = ctx.registers.get(&id).map(Register::declaration);
         let is_removed = |session: &Session| {
-            // The history does not list a peer whose grant has become void.
+            // `removed` is needed too, because the declaration (the register's signed history of members)
+            // does not list a peer whose grant has become void.
             let was_member = removed.contains(&session.peer.id)
-                || declaration.as_ref().is_none_or(|it| it.peers().any(|peer| peer == session.peer.uri));
+                || declaration.as_ref().is_none_or(|declaration| declaration.peers().any(|peer| peer == session.peer.uri));
             was_member && !session.may_know(Some(id), ctx)
         };
         self.queue.drop_where(|link| links.get(link).is_some_and(is_removed));

@@ -1,7 +1,10 @@
-//! The queue of outgoing announcements, and how many links get each (docs/internals/dissemination.md). `Announcer` chooses the links.
+//! The queue of outgoing announcements, and how many links get each (docs/internals/dissemination.md).
+//! `Announcer` chooses the links.
 //!
-//! An announcement is sent in waves: to some links at once, and to further links later. A sparse announcement is the cheaper form for times
-//! without loss. The grid is the arrangement of peers in rows along which pushes travel; small networks have none.
+//! An announcement lists the short ids (8-byte salted hashes) of stored transactions, so that a peer that
+//! missed a push can fetch the transaction. It is sent in waves: to some links at once, and to further links
+//! later. A sparse announcement is the cheaper form for times without loss. The grid is the arrangement of
+//! peers in rows along which pushes travel; small networks have none.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,31 +15,38 @@ use crate::view::Size;
 
 /// How long an announcement waits to be batched with others into one frame. Guess, well below a WAN's delay.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(5);
-/// The batching delay in a network too small for a grid, while few pushes are missed. There the origin pushes to every peer and retries
-/// until acknowledged, so announcements only cover for an origin that died or lacks a link. Guess.
+/// The batching delay in a network too small for a grid, while few pushes are missed. There the origin pushes
+/// to every peer and retries until acknowledged, so announcements only cover for an origin that died or lacks
+/// a link. Guess.
 pub(super) const BATCH_DELAY_DIRECT: Duration = Duration::from_millis(25);
-/// With this many ids a frame is worth sending early, beside a push, which saves a socket write and a wake-up of its receiver. Guess: the
-/// ids then outweigh the frame's header.
+/// A frame with this many ids is worth sending early, together with a push. That saves a socket write and a
+/// wake-up of its receiver. Guess: the ids then outweigh the frame's header.
 const EARLY_SEND_IDS_MIN: usize = 4;
-/// The batching delay of announcements to the successors (the peers of this row with the next ids), which only cover for a single lost
-/// push. With this delay a fetch still ends within the 3 s of docs/internals/benchmarks.md.
+/// The batching delay of announcements to the successors (the peers of this row with the next ids), which
+/// only cover for a single lost push. With this delay a fetch still ends within the 3 s of
+/// docs/internals/benchmarks.md.
 pub(super) const BATCH_DELAY_SUCCESSORS: Duration = Duration::from_secs(1);
-/// Links that get an announcement without a grid, while few pushes are missed: the peers with the next ids, so each peer gets two.
+/// How many links get an announcement without a grid, while few pushes are missed. They lead to the peers
+/// with the next ids, so each peer gets two announcements.
 const DIRECT_LINKS: usize = 2;
-/// Older transactions, which arrive by reconciliation, are not announced: other peers may no longer have them among their recent ids.
+/// Transactions older than this are not announced: other peers may no longer have them among their recent
+/// ids. Such transactions arrive by reconciliation, the periodic comparison of two peers' stores.
 pub(super) const AGE_MS_MAX: u64 = 60 * 1000;
 
 /// Links of one later wave, see [`wave_links`] (docs/internals/dissemination.md).
 const WAVE_LINKS: usize = 3;
-/// The same for a peer that cannot be dialled, while many pushes are missed.
+/// Links of one later wave for a peer that cannot be dialled, while many pushes are missed.
 const WAVE_LINKS_BEHIND_NAT: usize = 2;
-/// Later waves while few pushes are missed, and while many are (docs/internals/dissemination.md).
+/// The number of later waves while few pushes are missed (docs/internals/dissemination.md).
 pub(super) const WAVES: usize = 1;
+/// The number of later waves while many pushes are missed.
 pub(super) const WAVES_LOSSY: usize = 4;
-/// Transactions with later waves pending; further ones get only the first wave. 4 s at 2,000 transactions/s.
+/// Most transactions with later waves pending; further ones get only the first wave. Enough for 4 s at 2,000
+/// transactions/s.
 const WAVES_MAX: usize = 8192;
-/// A well-linked peer announces to at most this many times the usual number of links. If four of five peers are behind NAT, they depend on
-/// the fifth (simulated, 1,000 such peers with a fifth of all frames lost: 99.8 instead of 99.6 % within 3 s, 3 % more frames).
+/// A well-linked peer announces to at most this many times the usual number of links. If four of five peers
+/// are behind NAT, they depend on the fifth (simulated, 1,000 such peers with a fifth of all frames lost:
+/// 99.8 instead of 99.6 % within 3 s, 3 % more frames).
 const FAN_OUT_FACTOR_MAX: usize = 4;
 
 /// Short ids by link and salt: one frame each.
@@ -50,7 +60,8 @@ struct Batch {
 }
 
 impl Batch {
-    /// Returns how many ids wait for that frame. Ids that do not fit into it are left to reconciliation.
+    /// Adds a short id to the frame for this link and salt, and returns how many ids that frame has. Ids that
+    /// do not fit into the frame are left to reconciliation.
     fn add(&mut self, link: LinkId, salt: u64, short: [u8; 8], due: Time) -> usize {
         self.due = Some(self.due.map_or(due, |earlier| earlier.min(due)));
         let list = self.waiting.entry((link, salt)).or_default();
@@ -64,6 +75,7 @@ impl Batch {
 /// Announcements waiting to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Announcements {
+    /// The announcements that are not sparse. Their receivers acknowledge them.
     usual: Batch,
     /// Sparse announcements, which go to few peers and are not acknowledged.
     sparse: Batch,
@@ -127,7 +139,7 @@ impl Announcements {
         std::mem::take(&mut self.usual).waiting
     }
 
-    /// Takes the sparse announcements if they are due at `by`.
+    /// Takes the sparse announcements if they are due at or before `by`.
     pub(crate) fn take_sparse(&mut self, by: Time) -> Frames {
         let is_due = self.sparse.due.is_some_and(|due| due <= by);
         if is_due { std::mem::take(&mut self.sparse).waiting } else { Frames::new() }
@@ -149,33 +161,37 @@ impl Announcements {
     }
 }
 
-/// Without a grid: picks from `pool` the links to announce to, those of the peers whose ids follow this peer's.
-pub(crate) fn direct<'a>(me: &PeerId, pool: impl Iterator<Item = (&'a PeerId, LinkId)>) -> Vec<LinkId> {
+/// Without a grid: picks from `pool` the links to announce to, those of the peers whose ids follow this
+/// peer's.
+pub(crate) fn successor_links<'a>(me: &PeerId, pool: impl Iterator<Item = (&'a PeerId, LinkId)>) -> Vec<LinkId> {
     let mut pool: Vec<(u64, LinkId)> =
         pool.map(|(peer, link)| (peer.prefix().wrapping_sub(me.prefix()), link)).collect();
     pool.sort_unstable();
     pool.into_iter().take(DIRECT_LINKS).map(|(_, link)| link).collect()
 }
 
-/// Links per later wave. While many pushes are missed (`lossy`), the number scales with `first`, the size of the first wave. A peer that
-/// cannot be dialled then uses fewer, because its neighbours get announcements from many peers. (Simulated, four of five behind NAT, a
-/// fifth of all frames lost, 100 peers at 20 ms: p95 to the last 433 instead of 683 ms.)
+/// Links per later wave. While many pushes are missed (`lossy`), the number scales with `first`, the size of
+/// the first wave. A peer that cannot be dialled then uses fewer, because its neighbours get announcements
+/// from many peers. (Simulated, four of five behind NAT, a fifth of all frames lost, 100 peers at 20 ms: p95
+/// to the last 433 instead of 683 ms.)
 pub(crate) fn wave_links(peers: usize, first: usize, lossy: bool, is_dialable: bool) -> usize {
     match (lossy, is_dialable) {
         (false, _) => WAVE_LINKS,
-        (true, true) => WAVE_LINKS * first / links(peers),
+        (true, true) => WAVE_LINKS * first / base_fan_out(peers),
         (true, false) => WAVE_LINKS_BEHIND_NAT,
     }
 }
 
-/// Links in the first wave: ceil(ln N) + 2, and proportionally more if this peer has more links than the grid needs
-/// (docs/internals/dissemination.md). Such a peer is linked to many peers that have few links.
+/// Links in the first wave: ceil(ln N) + 2 for N `peers`, and proportionally more if this peer has more links
+/// than the grid needs (docs/internals/dissemination.md). Such a peer is linked to many peers that have few
+/// links.
 pub(crate) fn first_links(peers: usize, links: usize, links_expected: usize) -> usize {
-    let base = self::links(peers);
+    let base = base_fan_out(peers);
     (base * links / links_expected.max(1)).clamp(base, base * FAN_OUT_FACTOR_MAX)
 }
 
-fn links(peers: usize) -> usize {
+/// The usual number of links in the first wave, in a grid of this many peers.
+fn base_fan_out(peers: usize) -> usize {
     (peers.max(1) as f64).ln().ceil() as usize + 2
 }
 
@@ -243,7 +259,7 @@ mod tests {
         let mut announced = BTreeMap::new();
         for me in &peers {
             let others = peers.iter().enumerate().filter(|(_, peer)| *peer != me);
-            for link in direct(me, others.map(|(number, peer)| (peer, LinkId(number as u64)))) {
+            for link in successor_links(me, others.map(|(number, peer)| (peer, LinkId(number as u64)))) {
                 *announced.entry(link).or_insert(0) += 1;
             }
         }

@@ -1,8 +1,12 @@
 //! Announces the ids of new transactions to peers in other sites. `Announcer` calls this for open registers.
 //!
-//! A *site* is a group of peers that are close to each other, such as one cluster. A transaction normally enters a site through
-//! one peer, the *head*. If the head fails, these announcements let the site fetch the transaction. Few are sent, because each
-//! costs a packet between sites (docs/internals/sites.md).
+//! A *site* is a group of peers that are close to each other, such as one cluster. A transaction normally
+//! enters a site through one peer, the *head*. If the head fails, these announcements let the site fetch the
+//! transaction. Few are sent, because each costs a packet between sites (docs/internals/sites.md).
+//!
+//! The *origin* is the peer that published the transaction. A peer is *exposed* if other sites can dial it. A
+//! head's *substitute* is the peer that ranks second as head of its site. A *spare* announcement is needed
+//! only if both of them fail.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -20,16 +24,20 @@ use crate::network::grid;
 use crate::network::site::SiteId;
 use crate::types::TxId;
 
-/// The batching delay of announcements that are needed only if both the head of a site and its substitute fail. Guess.
+/// The batching delay of announcements that are needed only if both the head of a site and its substitute
+/// fail. Guess.
 const SPARE_DELAY: Duration = Duration::from_millis(200);
-/// Peers of a site that announce to a random site while many pushes are lost. Guess.
+/// How many peers of a site, on average, announce to a random peer of another site while many pushes are
+/// lost. Guess.
 const LOSSY_ANNOUNCERS: usize = 4;
-/// Peers of a site that cannot be dialled that get a spare announcement.
+/// How many peers, on average, get a spare announcement in a site that has no exposed peer.
 const CLOSED_SITE_RECEIVERS: usize = 2;
-/// Random links to other sites that get an announcement if some peers hold only some registers.
+/// How many random links to other sites get an announcement if there are partial peers, which hold only some
+/// registers.
 const PARTIAL_LINKS: usize = 2;
 
-/// At the peer that has pushed to these sites: announces to a substitute for the head of each.
+/// Announces a transaction to the substitute in each site that this peer has pushed it to. `is_served`
+/// selects those sites.
 pub(super) fn announce_to_substitutes(
     envelope: &Envelope,
     is_served: impl Fn(SiteId) -> bool,
@@ -42,7 +50,8 @@ pub(super) fn announce_to_substitutes(
     foreign.sort_by_cached_key(|to| (to.site, !to.reachable, grid::rank(&envelope.id(), &to.peer)));
     for site in foreign.chunk_by(|one, other| one.site == other.site) {
         if let Some(substitute) = site.get(1) {
-            // The removal of a member takes only the usual announcements back.
+            // A private transaction is not queued as sparse: when a member is removed, only the usual queue
+            // is cleared of its announcements.
             match envelope.header().private {
                 Some(_) => queue.add(substitute.link, salt, short, net.ctx.now.time + BATCH_DELAY),
                 None => queue.add_sparse(substitute.link, salt, short, net.ctx.now.time, BATCH_DELAY),
@@ -51,7 +60,8 @@ pub(super) fn announce_to_substitutes(
     }
 }
 
-/// At a peer that has stored another's transaction.
+/// Queues the announcements that concern other sites, for a transaction that this peer has received and
+/// stored.
 pub(super) fn announce(
     incoming: &Incoming,
     (salt, short): ShortId,
@@ -70,9 +80,10 @@ pub(super) fn announce(
             net,
         );
     }
-    let has_crossed = net.directory.is_foreign(&incoming.from, net.ctx);
-    if has_crossed && !incoming.push.head {
-        // No head has spread it here.
+    let is_from_other_site = net.directory.is_foreign(&incoming.from, net.ctx);
+    if is_from_other_site && !incoming.push.head {
+        // The transaction entered this site without a head to spread it, so all neighbours in this site are
+        // told.
         for to in neighbours(envelope.header(), net.links, net.ctx) {
             queue.add(to.link, salt, short, now + BATCH_DELAY);
         }
@@ -83,25 +94,33 @@ pub(super) fn announce(
     let id = envelope.id();
     let me = net.ctx.me;
     let sites = &net.ctx.sites;
+    // Whether `peer` is one of about `chosen` out of `members` peers. The choice depends on the transaction,
+    // and needs no coordination.
     let is_among =
         |chosen: usize, members: usize, peer| grid::rank(&id, peer) % (members.max(1) as u64) < chosen as u64;
     let members = sites.own().map_or(1, |site| site.members);
-    // The origin's site has no head, so one of its peers, on average, takes that part.
-    let is_speaker = has_crossed || origin_site.is_none() && is_among(1, members, &me);
-    let (next_sites, delay) = match (incoming.pushed && (incoming.push.head || !has_crossed), has_crossed) {
+    // The peer through which the transaction entered this site announces it to the next site. The origin's
+    // site has no such peer, so one of its peers, on average, takes that part.
+    let announces_for_site = is_from_other_site || origin_site.is_none() && is_among(1, members, &me);
+    // If the transaction came from another site but not as a push to a head, the next two sites are told
+    // without the spare delay.
+    let (next_sites, delay) = match (incoming.pushed && (incoming.push.head || !is_from_other_site), is_from_other_site) {
         (false, true) => (2, BATCH_DELAY),
-        _ => (usize::from(is_speaker), SPARE_DELAY),
+        _ => (usize::from(announces_for_site), SPARE_DELAY),
     };
     let spares =
         sites.others().filter_map(|site| last_ranked(&id, foreign.iter().filter(|to| to.site == site.id)));
     for to in spares.take(next_sites) {
         queue.add_sparse(to.link, salt, short, now, delay);
     }
-    // The origin and its delegate may both lack a link to a site that cannot be dialled, but some peers of each exposed site have one.
+    // A site without an exposed peer cannot be dialled. The origin, and the peer that it asked to reach that
+    // site, may both lack a link to it. Some peers of each exposed site have one, so one exposed site, chosen
+    // by the transaction's id, announces there.
     if sites.exposed_site(id.prefix()) == sites.own() {
         for to in &foreign {
             let closed = sites.foreign(to.site).filter(|site| site.exposed == 0);
             match closed {
+                // The peers of that site have no links to each other, so each needs its own announcement.
                 Some(site) if site.is_unlinked() => queue.add(to.link, salt, short, now + BATCH_DELAY),
                 Some(site) if is_among(CLOSED_SITE_RECEIVERS, site.members, &to.peer) => {
                     queue.add_sparse(to.link, salt, short, now, SPARE_DELAY);
@@ -122,7 +141,8 @@ pub(super) fn announce(
     }
 }
 
-/// The head of a site ranks first, so the peer that ranks last is unlikely to be it.
+/// Picks the peer of a site that gets a spare announcement, preferably a dialable one. The head of a site
+/// ranks first, so the peer that ranks last is unlikely to be the head.
 fn last_ranked<'a>(id: &TxId, peers: impl Iterator<Item = &'a Neighbour>) -> Option<&'a Neighbour> {
     peers.min_by_key(|to| (!to.reachable, Reverse(grid::rank(id, &to.peer))))
 }

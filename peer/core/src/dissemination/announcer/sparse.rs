@@ -1,8 +1,12 @@
-//! Sparse announcements: the cheaper way to announce a small transaction while this peer is calm, that is, has seen no lost push for a
-//! while. Called by `Announcer` (docs/internals/dissemination.md).
+//! Sparse announcements: the cheaper way to announce a small transaction while this peer is calm, that is,
+//! has seen no lost push for a while. Called by `Announcer` (docs/internals/dissemination.md).
 //!
-//! Peers are arranged in a grid of rows. The origin pushes a transaction to one peer of each row, the head, which relays it to its row.
-//! With sparse announcements only the heads announce to other rows, and each peer announces to its successor: the next id in its row.
+//! Peers are arranged in a grid of rows. The origin pushes a transaction to one peer of each row, the head,
+//! which relays it to its row. With sparse announcements only the heads announce to other rows, and each peer
+//! announces to its successor: the next id in its row.
+//!
+//! An announcement names a stored transaction, so that a peer that missed the push can fetch it. The origin
+//! is the peer that published the transaction.
 
 use std::cmp::Reverse;
 
@@ -16,11 +20,13 @@ use crate::membership::Network;
 use crate::network::grid;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 
-/// Rows that a head announces to, so each row hears from this many heads. Guess: one of them may have failed too.
+/// How many rows a head announces to, so each row hears from this many heads. Guess: one of them may have
+/// failed too.
 const NEXT_ROWS: usize = 2;
 
-/// Whether a transaction may be announced sparsely. Not a large one, whose announcers are spare sources of its chunks. Not with partial
-/// peers (which hold only some registers) either: they leave gaps in the grid that only announcements bridge.
+/// Whether a transaction may be announced sparsely. A large transaction may not, because its announcers are
+/// spare sources of its chunks. Nor may any while there are partial peers (which hold only some registers):
+/// they leave gaps in the grid that only announcements bridge.
 fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
     net.directory.routing_grid.len() > 1
         && header.private.is_none()
@@ -29,8 +35,8 @@ fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
         && !net.ctx.config.holds.is_partial()
 }
 
-/// Whether a transaction came by the two hops of the grid. A retry from the outbox, or an origin that ignores the grid, reaches only
-/// some peers, and depends on their announcements.
+/// Whether a transaction came by the two hops of the grid. If the origin retries a transaction or ignores the
+/// grid, it reaches only some peers. The other peers then depend on the usual announcements.
 pub(super) fn arrived_by_grid(incoming: &Incoming, net: &Network<'_>) -> bool {
     let push = &incoming.push;
     let grid = &net.directory.routing_grid;
@@ -42,7 +48,8 @@ pub(crate) fn uses_sparse_mode(header: &Header, misses: &LossEstimate, net: &Net
     misses.is_calm(net.ctx.now.time) && may_be_sparse(header, net)
 }
 
-/// At a head: announces a transaction to one peer in each of the next rows, in case the head of that row has failed.
+/// At a head: announces a transaction to one peer in each of the next rows, in case the head of that row has
+/// failed.
 pub(super) fn announce_to_next_rows(
     incoming: &Incoming,
     (salt, short): ShortId,
@@ -53,9 +60,9 @@ pub(super) fn announce_to_next_rows(
     let grid = &net.directory.routing_grid;
     let id = envelope.id();
     let header = envelope.header();
-    let own = grid.row(&net.ctx.me);
+    let own_row = grid.row(&net.ctx.me);
     // An origin that can be dialled serves its row without a head.
-    let served = net
+    let origin_row = net
         .links
         .active_link_to(&header.origin)
         .filter(|origin| origin.reachable)
@@ -63,11 +70,11 @@ pub(super) fn announce_to_next_rows(
     let mut candidates = neighbours(header, net.links, net.ctx);
     candidates.retain(|to| {
         let row = grid.row(&to.peer);
-        to.live && row != own && Some(row) != served && !incoming.holders.contains(&to.peer)
+        to.live && row != own_row && Some(row) != origin_row && !incoming.holders.contains(&to.peer)
     });
     // The head of a row ranks first, so the peer that ranks last is unlikely to be it.
     candidates.sort_by_cached_key(|to| {
-        (grid.row(&to.peer).wrapping_sub(own), !to.reachable, Reverse(grid::rank(&id, &to.peer)))
+        (grid.row(&to.peer).wrapping_sub(own_row), !to.reachable, Reverse(grid::rank(&id, &to.peer)))
     });
     candidates.dedup_by_key(|to| grid.row(&to.peer));
     for to in candidates.iter().take(NEXT_ROWS) {
@@ -75,7 +82,8 @@ pub(super) fn announce_to_next_rows(
     }
 }
 
-/// Announces a transaction in this peer's row. This peer does so even if it is not calm, because the other peers of the row may be.
+/// Announces a transaction in this peer's row. This peer does so even if it is not calm, because the other
+/// peers of the row may be.
 pub(super) fn announce_in_row(
     incoming: &Incoming,
     (salt, short): ShortId,
@@ -90,29 +98,31 @@ pub(super) fn announce_in_row(
         return;
     }
     let now = ctx.now.time;
-    let own = grid.row(&ctx.me);
-    let standing = net.links.active_links();
-    let (before, after) = standing.split_at(standing.partition_point(|(peer, _)| *peer < ctx.me));
+    let own_row = grid.row(&ctx.me);
+    let active_links = net.links.active_links();
+    let (before, after) = active_links.split_at(active_links.partition_point(|(peer, _)| *peer < ctx.me));
     let successors = after
         .iter()
         .chain(before)
-        .filter(|(peer, _)| grid.row(peer) == own && !incoming.holders.contains(peer))
+        .filter(|(peer, _)| grid.row(peer) == own_row && !incoming.holders.contains(peer))
         .filter_map(|(_, link)| net.links.get(*link))
         .filter(|to| is_neighbour(to, header, ctx) && !to.is_suspect(now, ctx.config.heartbeat_interval));
-    // The transaction was fetched from a peer that announces sparsely: the whole row may have missed the push, and few of its peers
-    // have had an announcement.
+    // The transaction was fetched from a peer that announces sparsely: the whole row may have missed the
+    // push, and few of its peers have had an announcement.
     let row_may_lack = !incoming.pushed
         && net.links.active_link_to(&incoming.from).is_some_and(|from| from.transactions.announces_sparsely);
     if row_may_lack {
         return successors.for_each(|to| queue.add(to.link, salt, short, now + BATCH_DELAY));
     }
-    // With many losses no peer is calm.
+    // With many losses no peer is calm, so the usual announcements are enough. If this peer cannot be
+    // dialled, its predecessor announces in its place.
     if misses.is_lossy() || ctx.config.advertise.is_empty() {
         return;
     }
     for successor in successors {
         queue.add_sparse(successor.link, salt, short, now, BATCH_DELAY_SUCCESSORS);
-        // A successor that cannot be dialled may have no link to the next peer, so this peer announces in its place.
+        // A successor that cannot be dialled may have no link to the next peer, so this peer announces in its
+        // place.
         if successor.reachable {
             break;
         }

@@ -1,7 +1,9 @@
-//! Validates a transaction that another peer has sent (a *push*): its network, register, size and body. The signature is verified
-//! separately.
+//! Validates a transaction that another peer has sent (a *push*): its network, register, size and body. The
+//! signature is verified separately.
 //!
-//! A *declaration* is the signed list of a private register's members and their roles.
+//! Each check returns whether the push passes. The *origin* is the peer that published the transaction, and a
+//! *holder* is a peer that stores it. A *declaration* is the signed list of a private register's members and
+//! their roles.
 
 use crate::context::Signal;
 use crate::data::envelope::Carried;
@@ -13,7 +15,8 @@ use crate::message::Push;
 use crate::types::bounds::{BODY_BYTES_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, PeerId, TxId};
 
-/// Refuses an invalid transaction and reports its sender. It is not acknowledged, or the sender would count this peer as a holder.
+/// Refuses an invalid transaction, and reports its sender unless this transaction was refused on the link
+/// before. The frame is not acknowledged, or the sender would count this peer as a holder.
 pub(crate) fn refuse(link: LinkId, id: TxId, kind: EvidenceKind, detail: String, net: &mut Network<'_>) {
     net.ctx.signal(Signal::Arrived { id, is_kept: false });
     let Some(session) = net.links.get_mut(link) else { return };
@@ -25,7 +28,8 @@ pub(crate) fn refuse(link: LinkId, id: TxId, kind: EvidenceKind, detail: String,
 /// Whether a push is a transaction of this network, in a form that this peer reads.
 pub(super) fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net: &mut Network<'_>) -> bool {
     if matches!(push.envelope, Carried::Referring(_)) && net.ctx.config.references_after.is_none() {
-        // Not acknowledged, because it is not stored.
+        // The push has only a digest of its certificate, and this peer is configured not to accept that. It
+        // is not stored, so it is not acknowledged.
         let detail = "a push refers to its certificate, which this peer does not read";
         net.links.fault(link, detail.to_owned(), net.ctx);
         return false;
@@ -39,6 +43,8 @@ pub(super) fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net
     }
     let published = header.published.as_unix_ms();
     let now_ms = net.ctx.now.wall.as_unix_ms();
+    // Detects an origin that writes seconds instead of milliseconds: a thousand times its value is close to
+    // the present time.
     if header.origin == from && published.saturating_mul(1000).abs_diff(now_ms) < now_ms / 16 {
         let rule = "that is in seconds, and milliseconds are wanted";
         net.links.fault(link, format!("header.published_unix_ms is {published}: {rule}"), net.ctx);
@@ -47,8 +53,8 @@ pub(super) fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net
     true
 }
 
-/// Whether this peer holds the register of a push, and the sender and the origin may publish it there. A failure is not reported against
-/// the sender: one of the two peers may know a later declaration.
+/// Whether this peer holds the register of a push, and the sender and the origin may publish it there. A
+/// failure is not reported against the sender: one of the two peers may know a later declaration.
 pub(super) fn check_register(
     link: LinkId,
     sequence: u64,
@@ -64,8 +70,8 @@ pub(super) fn check_register(
     };
     if !is_accepted {
         ctx.signal(Signal::Arrived { id: push.envelope.id(), is_kept: false });
-        // Older versions push every register even to a peer that holds only some, and would retry without an acknowledgement. They do not
-        // count such a peer as a holder.
+        // Older versions push every register even to a peer that holds only some, and would retry without an
+        // acknowledgement. They do not count such a peer as a holder.
         if !session.capabilities.knows_registers && header.private.is_none() {
             net.links.acknowledge(link, sequence, AckTiming::Soon, ctx);
         }
@@ -73,7 +79,8 @@ pub(super) fn check_register(
     is_accepted
 }
 
-/// Checks the size and the body of a push against its header. A push without a body passes if the size is allowed.
+/// Checks the size and the body of a push against its header. A push without a body passes if the size is
+/// allowed.
 pub(super) fn check_body(link: LinkId, push: &Push<Carried>, net: &mut Network<'_>) -> bool {
     let id = push.envelope.id();
     let header = push.envelope.header();

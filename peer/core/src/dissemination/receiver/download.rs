@@ -1,5 +1,5 @@
-//! Downloads large bodies, which do not fit into a push. Owns `Timer::Bodies`. The chunks are requested from the body's holders (the peers
-//! known to have it), and each is relayed as soon as it arrives.
+//! Downloads large bodies, which do not fit into a push. Owns `Timer::Bodies`. The chunks are requested from
+//! the body's holders (the peers known to have it), and each is relayed as soon as it arrives.
 //!
 //! This file handles the messages and the timer; the `Bodies` table keeps the state of the transfers.
 
@@ -23,7 +23,8 @@ use crate::message::{ChunkDelivery, Message};
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{PeerId, TxId};
 
-/// Starts to fetch the body of a verified header from its holders, unless its chunks are being pushed anyway.
+/// Starts the download of the body that belongs to a verified header. The push tells how the chunks come:
+/// they follow it unrequested, other receivers offer them, or this peer requests them from the holders.
 pub(super) fn start(id: TxId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
     let Some(incoming) = tables.intake.get(&id) else { return };
     let header = incoming.push.envelope.header();
@@ -31,7 +32,7 @@ pub(super) fn start(id: TxId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
     let body = (header.body_bytes, header.body_root);
     if tables.bodies.start(id, body, &header.origin, &incoming.holders, now) {
         match incoming.push.chunk_delivery() {
-            ChunkDelivery::Pushed => tables.bodies.follow(&id, &incoming.from, now),
+            ChunkDelivery::Pushed => tables.bodies.expect_pushed_chunks(&id, &incoming.from, now),
             ChunkDelivery::Offered => offers::join_swarm(&id, tables, net.links, net.ctx),
             ChunkDelivery::Requested => {}
         }
@@ -55,6 +56,8 @@ pub(crate) fn request_chunks(tables: &mut Tables<'_>, links: &mut Links, ctx: &m
             }
         }
     }
+    // A holder is busy while the wait for its chunks is not over: they may be arriving, or queued in the
+    // network.
     let mut busy = tables.bodies.awaited_holders();
     busy.retain(|holder, since| {
         let link = links.active_link_to(holder).map(|session| session.link);
@@ -73,7 +76,8 @@ pub(crate) fn request_chunks(tables: &mut Tables<'_>, links: &mut Links, ctx: &m
         let first = request.first;
         let count = request.count;
         let private = tables.intake.private_register_of(&id);
-        // The holder may have been removed from the private register since, or may have announced a short id without being a member.
+        // The holder may have been removed from the private register since, or may have announced a short id
+        // without being a member.
         if let Some(session) = links.get(request.link).filter(|session| !session.may_know(private, ctx)) {
             tables.bodies.drop_holder(&id, &session.peer.id);
             continue;
@@ -83,8 +87,9 @@ pub(crate) fn request_chunks(tables: &mut Tables<'_>, links: &mut Links, ctx: &m
     ctx.reset_timer(Timer::Bodies, tables.bodies.next(now));
 }
 
-/// Handles a received chunk: checks it against the header, relays it to the links that wait for it, and requests further ones.
-/// A chunk that arrives while the signature of its header is being verified is set aside until then.
+/// Handles a received chunk: checks it against the header, relays it to the links that wait for it, and
+/// requests further ones. A chunk that arrives while the signature of its header is being verified is set
+/// aside until then.
 pub(crate) fn receive_chunk(
     from: PeerId,
     id: TxId,
@@ -99,7 +104,7 @@ pub(crate) fn receive_chunk(
     }
     let is_offered = tables.bodies.has_swarm(&id);
     let waiting = match tables.bodies.chunk(&id, &from, index, piece, net.ctx.now.time) {
-        ChunkOutcome::Nothing => return,
+        ChunkOutcome::Ignored => return,
         ChunkOutcome::Bad => {
             let detail = format!("chunk {index} of transaction {id} does not match its root");
             net.ctx.report(from, EvidenceKind::BadBody, detail);
@@ -114,9 +119,10 @@ pub(crate) fn receive_chunk(
             waiting
         }
     };
-    // Relay the chunk. If the body has few chunks, it is sent as part of the push.
+    // Relay the chunk. If the body has few chunks, the chunk counts as part of the push (`live`), and is sent
+    // before other bulk data.
     let live = index < CHUNKS_PUSHED_MAX
-        && tables.intake.get(&id).is_some_and(|it| it.push.envelope.header().has_few_chunks());
+        && tables.intake.get(&id).is_some_and(|incoming| incoming.push.envelope.header().has_few_chunks());
     for link in waiting {
         sender.server.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), live, tables, net);
     }
@@ -155,7 +161,8 @@ pub(crate) fn receive_unavailable(
     request_chunks(tables, links, ctx);
 }
 
-/// Header and body are verified: passes them on and makes them durable.
+/// Handles a transaction whose header and body are both verified: relays it if this peer was asked to, and
+/// writes it to the store. `pieces`: the chunks of a large body as they were received.
 pub(super) fn complete(
     id: TxId,
     body: Arc<Body>,
@@ -165,8 +172,9 @@ pub(super) fn complete(
     net: &mut Network<'_>,
 ) {
     let Some(incoming) = tables.intake.get_mut(&id) else { return tables.release_body(&id, net.ctx) };
-    // A declaration may have removed the origin as a writer while the body arrived. The store sets aside only the transactions that it
-    // was given before that declaration.
+    // A new declaration (a private register's list of members and writers) may have removed the origin as a
+    // writer while the body arrived. The check is needed here, because the store sets aside only the
+    // transactions that it was given before that declaration.
     if !net.ctx.registers.is_valid(incoming.push.envelope.header()) {
         return tables.give_up(id, net.ctx);
     }

@@ -1,11 +1,13 @@
 //! Requests missing transactions from other peers (docs/internals/dissemination.md). Owns `Timer::Fetch`.
 //!
-//! A transaction normally arrives unrequested, in a *push*. Peers also announce the ids of the transactions that they have
-//! stored. If an announced id is unknown, this peer waits briefly for the push, and then requests the transaction from a peer
-//! that announced it.
+//! A transaction normally arrives unrequested, in a *push*. Peers also announce the ids of the transactions
+//! that they have stored. If an announced id is unknown, this peer waits briefly for the push, and then
+//! requests the transaction from a peer that announced it.
 //!
-//! A push may carry only a digest of the signer's certificate. If this peer does not know that certificate, it immediately
-//! requests the transaction with the full certificate.
+//! A push may carry only a digest of the signer's certificate. If this peer does not know that certificate,
+//! it immediately requests the transaction with the full certificate.
+//!
+//! What cannot be fetched is left to *reconciliation*, the periodic comparison of two peers' stores.
 
 use std::time::Duration;
 
@@ -26,22 +28,29 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, TxId};
 use crate::view::Size;
 
-/// Wait before an announced transaction is fetched, in mean one-way delays, while few pushes are missed and while many are. Fetching before
-/// the push arrives causes duplicates: 1.25 gives 1.081 copies of a transaction in 100 peers at 80 ms, 1.3 gives 1.07 (simulated).
+/// The wait before an announced transaction is fetched, in mean one-way delays, while no pushes are lost.
+/// Fetching before the push arrives causes duplicates: 1.25 gives 1.081 copies of a transaction in 100 peers
+/// at 80 ms, 1.3 gives 1.07 (simulated).
 const WAIT_DELAYS: f64 = 1.3;
+/// The wait while many pushes are lost. In between, the wait is interpolated.
 const WAIT_DELAYS_LOSSY: f64 = 0.9;
 /// Shortest wait for an announced transaction whose push may be in flight; covers a scheduling delay. Guess.
 const FETCH_WAIT_MIN: Duration = Duration::from_millis(10);
-/// The same for an announcer in another site, and at least half its delay: a needless fetch from there costs money. Guess.
+/// Shortest wait if the announcer is in another site (group of nearby peers), from where a needless fetch
+/// costs money. The wait is also at least half the one-way delay to that announcer. Guess.
 const FOREIGN_WAIT_MIN: Duration = Duration::from_millis(50);
-/// An announcement of more ids than this shows that the network is busy. Pushes may then be queued, and fetching them would double the
-/// load just when there is too much of it. The wait grows with each further id. Guesses.
+/// An announcement of more ids than this shows that the network is busy. Pushes may then be queued, and
+/// fetching them would double the load just when there is too much of it. The wait grows with each further
+/// id. Guesses.
 const IDS_WITHOUT_LOAD: usize = 8;
+/// The extra wait for each id beyond `IDS_WITHOUT_LOAD`.
 const WAIT_PER_ID: Duration = Duration::from_millis(10);
+/// The limit of that extra wait.
 const LOAD_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Time that an announcer needs to answer, on top of the round trip: one read from its store. Guess.
 const ANSWER_TIME: Duration = Duration::from_millis(30);
-/// Peers asked for transactions that the disk has lost: one peer may not hold them, and reconciliation covers all others (guess).
+/// How many peers are asked for transactions that the disk has lost. Guess: a single peer may not hold them,
+/// and reconciliation covers the peers that are not asked.
 const LOST_FETCH_LINKS_MAX: usize = 3;
 
 /// The transactions that this peer knows of and lacks.
@@ -62,7 +71,8 @@ impl Fetcher {
         [self.announced.size(), self.unresolved.size()]
     }
 
-    /// Handles an announcement: unknown transactions are fetched from the announcer unless a push brings them soon.
+    /// Handles an announcement: unknown transactions are fetched from the announcer unless a push brings them
+    /// soon.
     pub(crate) fn receive_announcement(
         &mut self,
         link: LinkId,
@@ -72,12 +82,14 @@ impl Fetcher {
         links: &Links,
         ctx: &mut Context,
     ) {
-        // A peer that holds only some registers ignores announcements of older versions, which announce every register.
+        // A peer that holds only some registers ignores announcements of older versions, which announce every
+        // register.
         let is_selective =
             |session: &&Session| session.capabilities.knows_registers || !ctx.config.holds.is_partial();
         let Some(session) = links.get(link).filter(is_selective) else { return };
         if !salts::is_salt(&ctx.config.network, ctx.now.wall, salt) {
-            // The salt is of another epoch: the clocks differ by more than ten minutes. Reconciliation brings these transactions.
+            // The salt is of another epoch: the clocks differ by more than ten minutes. Reconciliation brings
+            // these transactions.
             return;
         }
         let delays = WAIT_DELAYS + (WAIT_DELAYS_LOSSY - WAIT_DELAYS) * tables.misses.lossiness();
@@ -92,7 +104,9 @@ impl Fetcher {
         let wait = links.mean_delay().mul_f64(delays).max(wait_min) + load_wait;
         for short in short_ids {
             if let Some(id) = tables.seen.by_short(salt, *short) {
-                // Its chunks come from the head of this site.
+                // The transaction is known. If its body is still arriving, the announcer can supply chunks.
+                // An announcer in another site is not used: the chunks come from the peer that received the
+                // transaction for this site.
                 if !is_foreign {
                     tables.bodies.add_announcer(&id, session.peer.id);
                 }
@@ -103,7 +117,8 @@ impl Fetcher {
         }
     }
 
-    /// Schedules the fetch of a push from `link` whose certificate is unknown. `ack`: its frame, to be acknowledged once it is durable.
+    /// Schedules the fetch of a push from `link` whose certificate is unknown. `ack`: the push's frame, as
+    /// link and sequence number, to be acknowledged once the transaction is durable.
     pub(super) fn add_unresolved(
         &mut self,
         link: LinkId,
@@ -113,13 +128,15 @@ impl Fetcher {
         seen: &RecentTransactions,
         ctx: &mut Context,
     ) {
-        // An announcer has shown only a short id, and may be no member. So only the sender of a private transaction is asked for it.
+        // An announcer has shown only a short id, and may not be a member of the register. So a private
+        // transaction is requested only from the peer that pushed it.
         let is_open = push.envelope.header().private.is_none();
         let sources = self.take_announcers(&id, seen).into_iter().filter(|_| is_open).chain([link]);
         ctx.wake_at(Timer::Fetch, self.unresolved.add(id, push, ack, sources, ctx.now.time));
     }
 
-    /// If an earlier copy of this push was unresolved: restores its routing fields, and returns its frame, which is still to be acknowledged.
+    /// If an earlier copy of this push had an unknown certificate, copies its routing fields into `push`.
+    /// Returns the frame of that copy, which is still to be acknowledged.
     pub(super) fn restore_route(&mut self, id: &TxId, push: &mut Push) -> Option<(LinkId, u64)> {
         self.unresolved.arrived(id, push)
     }
@@ -130,6 +147,8 @@ impl Fetcher {
         self.take_announcers(id, seen)
     }
 
+    /// Cancels the fetch by short id, under every salt in use. Returns the links that announced the
+    /// transaction.
     fn take_announcers(&mut self, id: &TxId, seen: &RecentTransactions) -> Vec<LinkId> {
         if self.announced.is_empty() {
             return Vec::new();
@@ -173,21 +192,22 @@ fn answer_time(links: &Links) -> impl Fn(LinkId) -> Option<Duration> {
     |link| links.get(link).map(|session| session.rtt.answer() + ANSWER_TIME)
 }
 
-/// Reports the peers that did not answer a fetch. This costs them no reputation, because they may be overloaded.
+/// Reports the peers that did not answer a fetch. This costs them no reputation, because they may be
+/// overloaded.
 fn report_unanswered(unanswered: Vec<LinkId>, detail: &str, links: &Links, ctx: &mut Context) {
     for peer in unanswered.into_iter().filter_map(|link| links.get(link)).map(|session| session.peer.id) {
         ctx.report(peer, EvidenceKind::Unanswered, detail.to_owned());
     }
 }
 
-/// Asks a few peers for transactions that the disk has lost. Does nothing if this peer has private registers, because the ids may be
-/// private. Reconciliation finds the transactions in either case.
+/// Asks a few peers for transactions that the disk has lost. Does nothing if this peer has private registers,
+/// because the ids may be private. Reconciliation finds the transactions in either case.
 pub(crate) fn fetch_lost(ids: &[TxId], links: &mut Links, ctx: &mut Context) {
     if !ctx.registers.is_empty() {
         return;
     }
-    let standing = links.active_links().iter().map(|(_, link)| *link);
-    for link in standing.take(LOST_FETCH_LINKS_MAX).collect::<Vec<_>>() {
+    let active_links = links.active_links().iter().map(|(_, link)| *link);
+    for link in active_links.take(LOST_FETCH_LINKS_MAX).collect::<Vec<_>>() {
         for ids in ids.chunks(IDS_PER_FRAME_MAX) {
             let fetch = Message::Fetch { ids: ids.to_vec(), salt: 0, short_ids: Vec::new(), whole: false };
             links.send(link, SendPriority::Control, fetch, ctx);

@@ -1,8 +1,10 @@
-//! Schedules the fetches of missing transactions: those that another peer (an announcer) has announced but whose push has not arrived, and
-//! those whose certificate is unknown. `Fetcher` sends the requests that `Fetches::due` returns (docs/internals/dissemination.md).
+//! Schedules the fetches of missing transactions: those that another peer (an announcer) has announced but
+//! whose push has not arrived, and those whose certificate is unknown. `Fetcher` sends the requests that
+//! `Fetches::due` returns (docs/internals/dissemination.md).
 //!
-//! A fetch first waits for the push, then asks the nearest announcer, then two at a time. Asking every announcer once is a round; after
-//! `ROUNDS_MAX` rounds the transaction is left to reconciliation.
+//! A fetch first waits for the push, then asks the nearest announcer, then two at a time. Asking every
+//! announcer once is a round; after `ROUNDS_MAX` rounds the transaction is left to reconciliation, the
+//! periodic comparison of two peers' stores.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,21 +19,22 @@ pub(crate) const ANNOUNCED_BOUNDS: Bounds = Bounds {
     missing_max: 8192,
     per_frame_max: SHORT_IDS_PER_FRAME_MAX,
 };
-/// Announcers remembered for one id.
+/// Most announcers that are remembered for one id.
 const ANNOUNCERS_MAX: usize = 8;
 /// Announcers asked at a time, after the first one.
 const PARALLEL_FETCHES: usize = 2;
-/// How many times each announcer is asked, since a request or its answer may be lost. If a fifth of all frames is lost, a third of these
-/// exchanges fail, and three in a row fail one time in twenty (simulated, 1,000 peers, half of them behind NAT: 99.995 instead of 99.93 %
-/// within 3 s).
+/// How many times each announcer is asked, since a request or its answer may be lost. If a fifth of all
+/// frames is lost, a third of these exchanges fail, and three in a row fail one time in twenty (simulated,
+/// 1,000 peers, half of them behind NAT: 99.995 instead of 99.93 % within 3 s).
 const ROUNDS_MAX: u8 = 3;
 
+/// The state of the fetch of one transaction.
 #[derive(Debug)]
 struct Missing {
     /// When the next announcers are asked.
     due: Time,
     /// When the next round starts, if no announcer is left to ask in this one.
-    again: Time,
+    next_round: Time,
     announcers: Vec<LinkId>,
     /// How many of `announcers`, from the front, were asked in this round.
     asked: usize,
@@ -81,7 +84,8 @@ impl<K: Ord + Copy> Fetches<K> {
         Size { name: self.bounds.name, len: self.missing.len(), max: self.bounds.missing_max }
     }
 
-    /// Records that a link announced an unknown transaction. Returns when the fetch is due; `None` if too many are missing.
+    /// Records that the link `by` announced an unknown transaction. `due` applies only to the first
+    /// announcement. Returns when the fetch is due; `None` if too many transactions are missing.
     pub(crate) fn announced(&mut self, key: K, by: LinkId, due: Time) -> Option<Time> {
         if let Some(missing) = self.missing.get_mut(&key) {
             if missing.announcers.len() < ANNOUNCERS_MAX && !missing.announcers.contains(&by) {
@@ -92,7 +96,7 @@ impl<K: Ord + Copy> Fetches<K> {
         if self.missing.len() >= self.bounds.missing_max {
             return None;
         }
-        self.missing.insert(key, Missing { due, again: due, announcers: vec![by], asked: 0, rounds: 0 });
+        self.missing.insert(key, Missing { due, next_round: due, announcers: vec![by], asked: 0, rounds: 0 });
         Some(due)
     }
 
@@ -105,7 +109,8 @@ impl<K: Ord + Copy> Fetches<K> {
         self.missing.is_empty()
     }
 
-    /// Returns the fetches that are due. `wait` gives a link's timeout; `None` if the link is closed.
+    /// Returns the requests to send now, and abandons the fetches that have no announcer left to ask. `wait`
+    /// gives a link's timeout; `None` if the link is closed.
     pub(crate) fn due(&mut self, now: Time, wait: impl Fn(LinkId) -> Option<Duration>) -> DueFetches<K> {
         let mut due_fetches = DueFetches {
             requests: BTreeMap::<LinkId, Vec<K>>::new(),
@@ -115,40 +120,42 @@ impl<K: Ord + Copy> Fetches<K> {
         };
         let per_frame_max = self.bounds.per_frame_max;
         self.missing.retain(|key, missing| {
-            let is_open = missing.due <= now
+            // The fetch is due, and this round has an announcer left whose link is unasked.
+            let can_ask_in_round = missing.due <= now
                 && missing.announcers[missing.asked..].iter().any(|link| wait(*link).is_some());
-            let due = if missing.due > now || is_open { missing.due } else { missing.again };
+            let due = if missing.due > now || can_ask_in_round { missing.due } else { missing.next_round };
             if due > now {
                 due_fetches.next = Some(due_fetches.next.map_or(due, |next: Time| next.min(due)));
                 return true;
             }
-            if !is_open && missing.rounds + 1 < ROUNDS_MAX {
+            if !can_ask_in_round && missing.rounds + 1 < ROUNDS_MAX {
                 missing.asked = 0;
                 missing.rounds = missing.rounds + 1;
             }
-            let (asked, open) = missing.announcers.split_at_mut(missing.asked);
-            open.sort_by_key(|link| (wait(*link).unwrap_or(Duration::MAX), *link));
+            let (asked, unasked) = missing.announcers.split_at_mut(missing.asked);
+            unasked.sort_by_key(|link| (wait(*link).unwrap_or(Duration::MAX), *link));
             let is_first = asked.is_empty() && missing.rounds == 0;
             let count = if is_first { 1 } else { PARALLEL_FETCHES };
-            let mut longest = None;
-            for link in open.iter().take(count) {
+            let mut longest_wait = None;
+            for link in unasked.iter().take(count) {
                 missing.asked += 1;
                 let Some(wait) = wait(*link) else { continue };
                 let list = due_fetches.requests.entry(*link).or_default();
                 if list.len() < per_frame_max {
                     list.push(*key);
                 }
-                longest = longest.max(Some(wait));
+                longest_wait = longest_wait.max(Some(wait));
             }
-            let Some(longest) = longest else {
+            // No announcer could be asked: the rounds are used up, or all links are closed.
+            let Some(longest_wait) = longest_wait else {
                 due_fetches.unanswered.extend(asked.iter().copied());
                 due_fetches.abandoned.push(*key);
                 return false;
             };
             // Exponential backoff: the announcer may be overloaded.
-            let longest = longest * 2_u32.pow(missing.rounds.into());
-            missing.due = now + longest;
-            missing.again = now + longest * 2;
+            let longest_wait = longest_wait * 2_u32.pow(missing.rounds.into());
+            missing.due = now + longest_wait;
+            missing.next_round = now + longest_wait * 2;
             due_fetches.next = Some(due_fetches.next.map_or(missing.due, |next: Time| next.min(missing.due)));
             true
         });

@@ -1,8 +1,14 @@
-//! Receives transactions from other peers: deduplicates a push, admits it, and acknowledges it once it is durable. Owns `Timer::HeldBack`.
+//! Receives transactions from other peers: deduplicates a push, admits it, and acknowledges it once it is
+//! durable. Owns `Timer::HeldBack`.
 //!
-//! Between admission and the disk a transaction is in the `Intake` table, and passes through `verification.rs` and, if its body is large,
-//! `download.rs`. Peers are arranged in rows; a push marked `head` asks this peer to relay it to its row. A holder is a peer known to have
-//! the transaction. A declaration is the signed list of a private register's members and writers.
+//! Between admission and the disk a transaction is in the `Intake` table, and passes through
+//! `verification.rs` and, if its body is large, `download.rs`. Peers are arranged in rows; a push marked
+//! `head` asks this peer to relay it to its row. A holder is a peer known to have the transaction. A
+//! declaration is the signed list of a private register's members and writers.
+//!
+//! A push is a frame that carries a transaction, and the origin is the peer that published it.
+//! Reconciliation, the periodic comparison of two peers' stores, delivers the transactions that are dropped
+//! here.
 
 mod checks;
 pub(super) mod download;
@@ -44,7 +50,8 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    /// Handles a push that arrived as frame `sequence` of a link. `is_wanted`: whether reconciliation has found a transaction missing.
+    /// Handles a push that arrived as frame `sequence` of a link. `is_wanted`: whether reconciliation has
+    /// found a transaction missing.
     pub(crate) fn receive(
         &mut self,
         (link, sequence): (LinkId, u64),
@@ -55,6 +62,7 @@ impl Receiver {
         net: &mut Network<'_>,
     ) {
         let Some(session) = net.links.get_mut(link) else { return };
+        // Such a push was not relayed, so it carries its sender's own row count.
         if push.hops <= 1 && push.rows > session.rows {
             session.rows = push.rows;
         }
@@ -63,22 +71,26 @@ impl Receiver {
             return;
         }
         if push.envelope.header().private.is_some() {
-            // Only a member in another site leaves this one to this peer.
+            // In a private register this peer relays only for a member in another site (group of nearby
+            // peers), and only within its own site.
             push.head = push.head && net.directory.is_foreign(&from, net.ctx);
             push.onward = Box::default();
         }
-        // A frame with a body is acknowledged once the transaction is durable. A header alone promises nothing.
+        // A frame with a body is acknowledged only once the transaction is durable. A frame without a body
+        // can be acknowledged on arrival, because that does not claim that the transaction is stored.
         let ack = push.body.is_some().then_some((link, sequence));
         let SyncKey { published, id } = push.envelope.key();
         let now = net.ctx.now.time;
         if published < net.ctx.floor_of(push.envelope.header()) {
-            // Older than the retention floor, so it is dropped. The sender is not at fault.
+            // The transaction is older than retention allows (the floor), so it is dropped. The sender is not
+            // at fault.
             if ack.is_none() {
                 net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);
             }
             self.fetcher.cancel(&id, tables.seen);
             net.ctx.signal(Signal::Arrived { id, is_kept: false });
-            // The next declaration may lower the floor of a private register.
+            // A private transaction is not marked as refused, because the next declaration may lower the
+            // floor of its register.
             if push.envelope.header().private.is_none() {
                 tables.seen.refused(id, published, now + REFUSED_FOR);
             }
@@ -89,7 +101,8 @@ impl Receiver {
             return;
         }
         let known = match tables.seen.known(&id, published, now) {
-            // The cache does not learn what retention removes.
+            // The cache does not learn what retention removes, so the store must be asked about a transaction
+            // this old.
             TransactionStatus::Held if published < net.ctx.store.removed_before => {
                 TransactionStatus::MaybeHeld
             }
@@ -105,9 +118,9 @@ impl Receiver {
             if push.hops > 0 {
                 tables.misses.pushed(&id);
             }
-            if push.is_relayed() && is_held && tables.seen.relay(&id) {
-                // It arrived earlier by another path, but this peer must still relay it to its row. The stored envelope is relayed, because
-                // this copy is not verified.
+            if push.is_relayed() && is_held && tables.seen.mark_relayed(&id) {
+                // The transaction arrived earlier by another path, but this peer must still relay it to its
+                // row. The stored envelope is relayed, because this copy is not verified.
                 let holders = vec![from, push.envelope.header().origin];
                 let rows = push.rows;
                 let head = push.head;
@@ -137,13 +150,14 @@ impl Receiver {
         }
         match resolved {
             Ok(mut push) => {
-                let earlier = self.fetcher.restore_route(&id, &mut push);
+                let earlier_ack = self.fetcher.restore_route(&id, &mut push);
                 let mut incoming = Incoming::new(push, from, ack);
-                incoming.acks.extend(earlier);
+                incoming.acks.extend(earlier_ack);
                 let maybe_held = known == TransactionStatus::MaybeHeld && !is_wanted(&id);
                 self.admit(incoming, maybe_held, tables, net.links, net.ctx);
             }
-            // The referenced certificate is unknown. The sender is not at fault, and can supply the full envelope.
+            // The push names its certificate by a digest that this peer does not know. The sender is not at
+            // fault, and can supply the full envelope.
             Err(push) => {
                 self.fetcher.add_unresolved(link, &push, id, ack, tables.seen, net.ctx);
                 net.ctx.signal(Signal::Progressed { id });
@@ -152,7 +166,9 @@ impl Receiver {
         }
     }
 
-    /// Admits a new transaction: holds it back if it is dated in the future, and otherwise starts its store lookup or verification.
+    /// Admits a new transaction: holds it back if it is dated in the future, and otherwise starts its
+    /// verification. If it may be stored already (`maybe_held`) or is republished, it is first looked up in
+    /// the store.
     fn admit(
         &mut self,
         mut incoming: Incoming,
@@ -162,7 +178,7 @@ impl Receiver {
         ctx: &mut Context,
     ) {
         let key = incoming.key();
-        let is_again = incoming.push.envelope.again().is_some();
+        let is_republished = incoming.push.envelope.again().is_some();
         let limit = ctx.now.wall.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX);
         if key.published.as_unix_ms() > limit {
             let ahead = key.published.as_unix_ms() - ctx.now.wall.as_unix_ms();
@@ -181,11 +197,11 @@ impl Receiver {
             }
         }
         if tables.intake.add(incoming).is_err() {
-            // Reconciliation brings it later.
+            // Too many transactions are arriving. Reconciliation brings this one later.
             return;
         }
         tables.seen.pending(key.id, key.published);
-        if maybe_held || is_again {
+        if maybe_held || is_republished {
             let op = tables.operations.begin(DisseminationOperation::LookUp(key.id), ctx);
             ctx.output(Output::Lookup { op, ids: vec![key.id] });
         } else {
@@ -193,8 +209,8 @@ impl Receiver {
         }
     }
 
-    /// Handles the result of persisting a transaction. `is_wanted`: whether reconciliation waits for it. Returns the transaction if this
-    /// peer has newly become one of its holders.
+    /// Handles the result of persisting a transaction. `is_wanted`: whether reconciliation waits for it.
+    /// Returns the transaction if this peer has newly become one of its holders.
     pub(crate) fn persisted(
         &mut self,
         id: TxId,
@@ -216,7 +232,7 @@ impl Receiver {
         let now = net.ctx.now;
         tables.seen.held(id, incoming.key().published, now.time);
         if header.private.is_none() {
-            tables.seen.received_open(&id);
+            tables.seen.mark_received_open(&id);
         }
         net.ctx.store.note_transaction(header.private);
         let is_wanted = is_wanted(&id);
@@ -224,17 +240,19 @@ impl Receiver {
             net.ctx.signal(Signal::Pushed { id });
         }
         net.ctx.signal(Signal::Arrived { id, is_kept: true });
-        // The origin may have been removed meanwhile. The transaction is then set aside, and this peer does not count as a holder.
+        // A declaration may have removed the origin as a writer during the write. The store then sets the
+        // transaction aside, and this peer does not count as a holder.
         if !net.ctx.registers.is_valid(header) {
             return None;
         }
+        // A republished transaction that was stored before: only its envelope was replaced.
         if incoming.is_stored {
             acknowledge_all(&incoming, net.links, net.ctx);
             return None;
         }
         net.ctx.store.held += 1;
         net.ctx.registers.note_stored(header.private);
-        if let Some(first) = self.origins.used(header, id) {
+        if let Some(first) = self.origins.record(header, id) {
             let origin = header.origin;
             let incarnation = header.incarnation;
             let sequence = header.sequence;
@@ -247,7 +265,8 @@ impl Receiver {
         net.ctx.reputation.credit(&incoming.from);
         net.ctx.event(Event::Received { id, from: incoming.from, hops, body_bytes, age_ms });
         if header.private.is_none() && (incoming.pushed || !is_wanted) {
-            // Transactions from reconciliation do not count as missed pushes: many were published while this peer was offline.
+            // Transactions from reconciliation do not count as missed pushes: many were published while this
+            // peer was offline.
             tables.misses.received(id, incoming.pushed, now.time);
         }
         if is_wanted {
@@ -256,12 +275,13 @@ impl Receiver {
         Some(incoming)
     }
 
-    /// Records the sequence number of a transaction of this peer, so that a second process with its identity is noticed.
+    /// Records the sequence number of a transaction of this peer, so that a second process with its identity
+    /// is noticed.
     pub(crate) fn record_own_sequence(&mut self, envelope: &Envelope) {
-        self.origins.used(envelope.header(), envelope.id());
+        self.origins.record(envelope.header(), envelope.id());
     }
 
-    /// Processes a quarantined transaction again.
+    /// Checks a transaction again that was quarantined because its signer was not trusted.
     pub(crate) fn reconsider(
         &mut self,
         push: Push,
@@ -272,7 +292,8 @@ impl Receiver {
         ctx: &mut Context,
     ) {
         tables.seen.release(&push.envelope.id());
-        // The original hop count no longer means anything, and the chunks that followed the push were dropped.
+        // The original hop count no longer means anything, and the chunks that followed the push were
+        // dropped.
         let push = Push::plain(push.envelope, push.body, push.rows, 0);
         let mut incoming = Incoming::new(push, from, None);
         incoming.refetch = refetch;
@@ -286,7 +307,7 @@ impl Receiver {
         for incoming in tables.intake.release(until) {
             let SyncKey { published, id } = incoming.key();
             let known = tables.seen.known(&id, published, now.time);
-            // The floor may have risen with the clock.
+            // Retention's age limit may have passed the transaction as the clock advanced.
             if matches!(known, TransactionStatus::New | TransactionStatus::MaybeHeld)
                 && published >= ctx.floor_of(incoming.push.envelope.header())
             {
@@ -297,6 +318,7 @@ impl Receiver {
     }
 }
 
+/// Sets the timer for the first held-back transaction, with a wait between 10 ms and a minute.
 fn wake_for_held_back(tables: &Tables<'_>, ctx: &mut Context) {
     if let Some(published) = tables.intake.next_release() {
         let until = published.as_unix_ms().saturating_sub(PUBLISHED_AHEAD_MS_MAX);

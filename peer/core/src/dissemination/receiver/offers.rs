@@ -1,7 +1,12 @@
-//! Exchanges the chunks of a large body with its other receivers, which form a swarm (docs/internals/dissemination.md).
+//! Exchanges the chunks of a large body with its other receivers, which form a swarm
+//! (docs/internals/dissemination.md).
 //!
-//! In periodic rounds each receiver sends offers, which list the chunks that it has or expects, and requests the others. This file handles
-//! the messages; each body's `Swarm` decides. The origin is the peer that published the body.
+//! In periodic rounds each receiver sends offers, which list the chunks that it has or expects, and requests
+//! the others. This file handles the messages; each body's `Swarm` decides. The origin is the peer that
+//! published the body.
+//!
+//! A neighbour is a peer that this peer has a link to. Chunks are preferably requested from *near*
+//! neighbours, those with a short round trip.
 
 use rand::Rng;
 
@@ -19,14 +24,15 @@ use crate::message::Message;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{PeerId, TxId};
 
-/// A neighbour is far if its round trip is this many times the mean (simulated: 1.1 to 1.35 do equally well).
+/// A neighbour is far if its round trip exceeds this many times the mean (simulated: 1.1 to 1.35 do equally
+/// well).
 const FAR_ROUND_TRIP_FACTOR: f64 = 1.2;
-/// For how many mean round trips near neighbours are preferred: about as long as 4 MiB take at 100 Mbit/s. A longer transfer needs the
-/// lines of all neighbours.
+/// For how many mean round trips near neighbours are preferred: about as long as 4 MiB take at 100 Mbit/s. A
+/// longer transfer needs the bandwidth of all neighbours.
 const NEAR_FIRST_ROUND_TRIPS: u32 = 10;
 
-/// Begins to exchange the chunks of an arriving body with the neighbours. A peer that is linked only to the origin would wait for
-/// offers in vain, and requests the body instead.
+/// Begins to exchange the chunks of an arriving body with the neighbours. A peer that is linked only to the
+/// origin would wait for offers in vain, and requests the body instead.
 pub(super) fn join_swarm(id: &TxId, tables: &mut Tables<'_>, links: &Links, ctx: &mut Context) {
     let Some(header) = tables.intake.get(id).map(|incoming| incoming.push.envelope.header()) else {
         return;
@@ -52,7 +58,8 @@ pub(crate) fn receive_offer(
         return;
     };
     if from == incoming.push.envelope.header().origin {
-        // The header may not be verified yet, and then there is no swarm.
+        // An offer of the origin lists chunks that it sends unrequested. They are kept for the next round,
+        // because there is no swarm until the header is verified.
         incoming.promised = chunks.iter().take(CHUNKS_PUSHED_MAX as usize).collect();
     } else if session.takes(incoming.push.envelope.header(), net.ctx) {
         join_swarm(&id, tables, net.links, net.ctx);
@@ -90,19 +97,19 @@ pub(super) fn offer_whole(id: TxId, tables: &Tables<'_>, links: &mut Links, ctx:
 /// Runs one round of requests and offers in every swarm. Returns whether there is a swarm.
 pub(crate) fn run_round(tables: &mut Tables<'_>, net: &mut Network<'_>) -> bool {
     let now = net.ctx.now.time;
-    let mut is_busy = false;
+    let mut has_swarm = false;
     for (id, swarm) in tables.bodies.swarms() {
         let Some(incoming) = tables.intake.get_mut(id) else { continue };
         let origin = incoming.push.envelope.header().origin;
         swarm.add_promise(origin, std::mem::take(&mut incoming.promised), now);
         request_all(swarm, &incoming.push.envelope, net.links, net.ctx);
         offer(swarm, &incoming.push.envelope, net.links, net.ctx);
-        is_busy = true;
+        has_swarm = true;
     }
-    is_busy
+    has_swarm
 }
 
-/// A neighbour without a measured round trip counts as far.
+/// Classifies a neighbour as near or far. A neighbour without a measured round trip counts as far.
 fn distance(session: &Session, links: &Links) -> Distance {
     let mean = 2 * links.mean_delay();
     match session.rtt.smoothed() {
@@ -127,7 +134,8 @@ fn request(swarm: &mut Swarm, envelope: &Envelope, peer: &PeerId, links: &mut Li
     }
 }
 
-/// Requests the chunks that are overdue or not requested yet, from the nearest neighbours first.
+/// Requests the chunks that are overdue or not requested yet, from the nearest neighbours first. Neighbours
+/// whose requests have timed out come last.
 fn request_all(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Context) {
     swarm.expire(ctx.now.time);
     let mut sources: Vec<(bool, PeerId)> = swarm.sources().collect();
@@ -139,22 +147,23 @@ fn request_all(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &
     }
 }
 
-/// Sends offers to the origin and to a few neighbours at random, near ones more often. The origin follows the spread of its chunks, so it is
-/// told only of those that have arrived.
+/// Sends offers to the origin and to a few neighbours at random, near ones more often. The origin uses offers
+/// to see how far its chunks have spread, so it is told only of the chunks that have arrived.
 fn offer(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Context) {
     let header = envelope.header();
     let recipients = swarm.choose_recipients(|| {
         let mut neighbours: Vec<&Session> =
             links.active().filter(|session| exchanges_chunks(session, header, ctx)).collect();
         neighbours.sort_by_cached_key(|session| {
-            // The fourth power favours near neighbours strongly, because far ones seldom request what they are offered.
-            let lot = session
+            // The fourth power favours near neighbours strongly, because far ones seldom request what they
+            // are offered.
+            let random_rank = session
                 .rtt
                 .answer()
                 .as_micros()
                 .saturating_pow(4)
                 .saturating_mul(ctx.rng.random::<u16>().into());
-            (session.peer.id != header.origin, lot)
+            (session.peer.id != header.origin, random_rank)
         });
         neighbours.iter().map(|session| session.peer.id).collect()
     });

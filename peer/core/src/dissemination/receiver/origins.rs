@@ -1,5 +1,6 @@
-//! Detects equivocation: an origin (the peer that signs a transaction) has given two transactions the same sequence number within one
-//! incarnation (one start of that peer). Called for each transaction that is stored.
+//! Detects equivocation: an origin (the peer that signs a transaction) has given two transactions the same
+//! sequence number within one incarnation (one start of that peer). Called for each transaction that is
+//! stored.
 //!
 //! Relaying peers are not tracked: the origin is at fault, not a peer that passes both transactions on.
 
@@ -11,17 +12,19 @@ use crate::data::envelope::Header;
 use crate::data::register::RegisterId;
 use crate::types::{PeerId, TxId};
 
-/// Numbers remembered, about 3 MB at most; the oldest run is evicted. Guess: some minutes of a busy network, within which a reused number
-/// shows up after a state directory was copied or rolled back.
+/// Most sequence numbers that are remembered, about 3 MB at most; the oldest run is evicted. Guess: some
+/// minutes of a busy network, within which a reused number shows up after a state directory was copied or
+/// rolled back.
 const NUMBERS_MAX: usize = 16_384;
-/// Numbers in one run, which are evicted together. Guess: a small part of `NUMBERS_MAX`.
+/// Most numbers in one run; a run is evicted as a whole. Guess: a small part of `NUMBERS_MAX`.
 const RUN_NUMBERS_MAX: u64 = 64;
 
-/// Identifies one series of sequence numbers: origin, private register (`None`: all open registers) and incarnation.
+/// Identifies one series of sequence numbers: origin, private register (`None`: all open registers) and
+/// incarnation.
 type Series = (PeerId, Option<RegisterId>, u64);
 
-/// Recently used sequence numbers of all origins. Under load, consecutive numbers of one series are stored one after another. Such a *run*
-/// needs only one entry in the index.
+/// Recently used sequence numbers of all origins. Under load, consecutive numbers of one series are stored
+/// one after another. Such a *run* needs only one entry in the index.
 #[derive(Debug, Default)]
 pub(crate) struct OriginSequences {
     /// The transactions in the order in which they were stored.
@@ -35,13 +38,15 @@ pub(crate) struct OriginSequences {
 }
 
 impl OriginSequences {
-    /// Records the number of a verified transaction. Returns a different transaction with the same number, if there is one.
-    pub(crate) fn used(&mut self, header: &Header, id: TxId) -> Option<TxId> {
+    /// Records the number of a verified transaction. Returns a different transaction with the same number, if
+    /// there is one.
+    pub(crate) fn record(&mut self, header: &Header, id: TxId) -> Option<TxId> {
         let series = (header.origin, header.private, header.incarnation);
         let position = self.first_position + self.ids.len() as u64;
         let runs = self.runs.entry(series).or_default();
         let nearest = runs.range_mut(..=header.sequence).next_back();
         let begins_run = match nearest.map(|(first, run)| (header.sequence - *first, run)) {
+            // The number lies within a run, so it was used before.
             Some((offset, run)) if offset < run.end - run.start => {
                 let other = self.ids[(run.start + offset - self.first_position) as usize];
                 return (other != id).then_some(other);
@@ -91,20 +96,20 @@ mod tests {
     fn a_second_transaction_under_one_number_is_noticed_and_memory_is_bounded() {
         let mut origins = OriginSequences::default();
         let first = testing::envelope(1, 10);
-        assert_eq!(origins.used(first.header(), first.id()), None);
-        assert_eq!(origins.used(first.header(), first.id()), None, "the same once more");
+        assert_eq!(origins.record(first.header(), first.id()), None);
+        assert_eq!(origins.record(first.header(), first.id()), None, "the same once more");
         let other = TxId::from_bytes([7; 32]);
-        assert_eq!(origins.used(first.header(), other), Some(first.id()));
+        assert_eq!(origins.record(first.header(), other), Some(first.id()));
         for sequence in 0..2 * NUMBERS_MAX as u64 {
             let header = Header { sequence, incarnation: 9, ..first.header().clone() };
-            origins.used(&header, TxId::of_header(&sequence.to_le_bytes()));
+            origins.record(&header, TxId::of_header(&sequence.to_le_bytes()));
         }
         let runs = NUMBERS_MAX / RUN_NUMBERS_MAX as usize;
         assert_eq!((origins.ids.len(), origins.order.len()), (NUMBERS_MAX, runs));
         assert_eq!(origins.runs.values().map(BTreeMap::len).collect::<Vec<_>>(), [runs]);
         let sequence = NUMBERS_MAX as u64 + 1;
         let header = Header { sequence, incarnation: 9, ..first.header().clone() };
-        assert_eq!(origins.used(&header, other), Some(TxId::of_header(&sequence.to_le_bytes())));
+        assert_eq!(origins.record(&header, other), Some(TxId::of_header(&sequence.to_le_bytes())));
     }
 
     #[test]
@@ -120,10 +125,10 @@ mod tests {
         });
         let id = |index: usize| TxId::of_header(&index.to_le_bytes());
         for (index, header) in headers.iter().enumerate() {
-            assert_eq!(origins.used(header, id(index)), None);
+            assert_eq!(origins.record(header, id(index)), None);
         }
         for (index, header) in headers.iter().enumerate() {
-            assert_eq!(origins.used(header, id(99)), Some(id(index)));
+            assert_eq!(origins.record(header, id(99)), Some(id(index)));
         }
     }
 }

@@ -1,7 +1,10 @@
-//! Tracks pushes that named their signer's certificate by a digest that this peer does not know. `Fetcher` records them, and
-//! fetches each transaction again with the full certificate (docs/internals/encoding.md).
+//! Tracks pushes that named their signer's certificate by a digest that this peer does not know. `Fetcher`
+//! records them, and fetches each transaction again with the full certificate (docs/internals/encoding.md).
 //!
 //! Stores only which links to ask and how the push was to be relayed (`Route`), not the transaction.
+//!
+//! A push is a frame that carries a transaction. It is *unresolved* until a copy with a known certificate
+//! arrives.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,23 +16,25 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Time, TxId};
 use crate::view::Size;
 
-/// Limits on pending fetches. A further transaction is dropped, and arrives in full on a retry or by reconciliation. Guess: after one
-/// `whole` fetch a link sends no references for a while, so at most one round trip's worth is pending.
+/// Limits on pending fetches. A further transaction is dropped, and arrives in full when its sender retries
+/// or when the peers compare their stores. Guess: after one such fetch the remote peer sends full
+/// certificates for a while, so at most one round trip's worth of pushes is pending.
 const BOUNDS: Bounds = Bounds {
     name: "transactions without their certificate",
     missing_max: 2048,
     per_frame_max: IDS_PER_FRAME_MAX,
 };
 
-/// The routing fields of the original push, which the answer to a fetch does not repeat. `head`: this peer must relay the transaction to
-/// its row, in a grid of `rows` rows.
+/// The routing fields of the original push, which the answer to a fetch does not repeat. `head`: this peer
+/// must relay the transaction to its row, in a grid of `rows` rows.
 #[derive(Debug, Clone)]
 pub(crate) struct Route {
     rows: u32,
     head: bool,
     hops: u32,
     onward: Box<[SiteId]>,
-    /// The frame that first carried the transaction, to be acknowledged once it is durable.
+    /// The frame that first carried the transaction, as link and sequence number, to be acknowledged once the
+    /// transaction is durable.
     ack: Option<(LinkId, u64)>,
 }
 
@@ -52,7 +57,8 @@ impl UnresolvedPushes {
         self.fetches.size()
     }
 
-    /// Records an unresolved push, and the links (`sources`) from which it can be fetched. Returns when the fetch is due.
+    /// Records an unresolved push, and the links (`sources`) from which it can be fetched. Returns when the
+    /// fetch is due; `None` if too many fetches are pending.
     pub(crate) fn add<E>(
         &mut self,
         id: TxId,
@@ -69,14 +75,16 @@ impl UnresolvedPushes {
         let route =
             Route { rows: push.rows, head: push.head, hops: push.hops, onward: push.onward.clone(), ack };
         let known = self.routes.entry(id).or_insert_with(|| route.clone());
+        // Of several copies, keep the route that makes this peer a head. Any route replaces that of a
+        // requested copy (`hops` 0).
         if route.head && !known.head || known.hops == 0 {
             *known = Route { ack: known.ack.or(ack), ..route };
         }
         due
     }
 
-    /// Restores the original routing fields on a copy that arrived in full, by a fetch or otherwise. Returns the frame of the first copy,
-    /// to be acknowledged once the transaction is durable.
+    /// Restores the original routing fields on a copy that arrived in full, by a fetch or otherwise. Returns
+    /// the frame of the first copy, to be acknowledged once the transaction is durable.
     pub(crate) fn arrived<E>(&mut self, id: &TxId, push: &mut Push<E>) -> Option<(LinkId, u64)> {
         let route = self.remove(id)?;
         if push.hops == 0 || route.head && !push.head {

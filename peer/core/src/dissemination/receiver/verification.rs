@@ -1,5 +1,10 @@
-//! Takes an admitted transaction through the store lookup and the signature check. The driver performs both, and their results return through
-//! `looked_up` and `finish`. The state of each transaction is in the `Intake` table.
+//! Takes an admitted transaction through the store lookup and the signature check. The driver performs both,
+//! and their results return through `looked_up` and `finish`. The state of each transaction is in the
+//! `Intake` table.
+//!
+//! The driver is the peer's main loop, which does all I/O. The origin is the peer that published the
+//! transaction. A transaction whose signer is not trusted goes into the quarantine, and is checked again
+//! later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +23,16 @@ use crate::links::session::AckTiming;
 use crate::membership::Network;
 use crate::types::TxId;
 
-/// How long a refused transaction is not requested again; the trusted certificates may have changed by then. Guess.
+/// How long a refused transaction is not requested again; the trusted certificates may have changed by then.
+/// Guess.
 pub(crate) const REFUSED_FOR: Duration = Duration::from_secs(10 * 60);
 
 /// Handles the store's answer whether it has an admitted transaction already.
 pub(crate) fn looked_up(id: TxId, held: &[StoredAs], tables: &mut Tables<'_>, net: &mut Network<'_>) {
     let is_stored = held.first().is_some_and(|held| *held != StoredAs::Absent);
     let Some(incoming) = tables.intake.get_mut(&id) else { return };
+    // A republished transaction (`again`) is verified even if it is stored, because its new envelope replaces
+    // the stored one.
     if !is_stored || incoming.push.envelope.again().is_some() {
         incoming.is_stored = is_stored;
         return start(id, tables, net.ctx);
@@ -60,20 +68,24 @@ pub(crate) fn finish(
     let from = incoming.from;
     let published = incoming.key().published;
     match verdict {
+        // The origin may no longer publish in this private register.
         Verdict::Valid if !net.ctx.registers.is_valid(incoming.push.envelope.header()) => {
             tables.give_up(id, net.ctx);
         }
+        // A stored transaction was republished.
         Verdict::Valid if incoming.is_stored => {
             let envelope = incoming.push.envelope.clone();
             let op = tables.operations.begin(DisseminationOperation::Persist(id), net.ctx);
             net.ctx.output(Output::Replace { op, envelope });
         }
+        // The body is erased, so only the header is stored.
         Verdict::Valid if net.ctx.erasures.covers(&incoming.push.envelope) => {
             persist_header(id, tables, net.ctx);
         }
         Verdict::Valid => match incoming.push.body.clone() {
             Some(body) => {
-                // The body is a single chunk, so its hash is the root. `check_body` compared it with the header on arrival.
+                // The body is a single chunk, so its hash is the root. `check_body` compared it with the
+                // header on arrival.
                 let leaves = vec![incoming.push.envelope.header().body_root];
                 download::complete(
                     id,
@@ -87,11 +99,13 @@ pub(crate) fn finish(
             None if net.ctx.check_room(incoming.push.envelope.header().body_bytes) => {
                 accept_header(id, sender, tables, net);
             }
-            // Reconciliation brings the header again.
+            // The store has no room for the body. Reconciliation, the periodic comparison of two peers'
+            // stores, brings the header again.
             None => tables.give_up(id, net.ctx),
         },
         Verdict::Forged(detail) => {
             net.ctx.report(from, EvidenceKind::BadSignature, detail);
+            // Another peer may have sent the same transaction with its real signature.
             if tables.intake.next_copy(&id).is_some() {
                 start(id, tables, net.ctx);
             } else {
@@ -99,7 +113,7 @@ pub(crate) fn finish(
                 net.ctx.signal(Signal::Arrived { id, is_kept: false });
             }
         }
-        // Trust has changed during the check.
+        // Which signers are trusted has changed during the check, so the check is repeated.
         Verdict::Untrusted(_) if incoming.checked_under != tables.intake.trust_changes => {
             start(id, tables, net.ctx);
         }
@@ -109,7 +123,8 @@ pub(crate) fn finish(
                 Refetch::Later => tables.seen.refused(id, published, until),
                 Refetch::AtOnce => tables.seen.release(&id),
             }
-            // Quarantined and not acknowledged, or its origin would count this peer as a holder.
+            // The transaction is quarantined. It is not acknowledged, or its origin would assume that this
+            // peer stores it.
             if let Some(incoming) = tables.intake.remove(&id) {
                 net.ctx.signal(Signal::Untrusted { push: incoming.push, from, reason });
                 net.ctx.wake_at(Timer::Quarantine, until);
@@ -123,7 +138,7 @@ pub(crate) fn finish(
 pub(crate) fn persist_header(id: TxId, tables: &mut Tables<'_>, ctx: &mut Context) {
     tables.bodies.cancel(&id, ctx.now.time);
     let Some(incoming) = tables.intake.get_mut(&id) else { return };
-    // A declaration may have removed the origin as a writer while the body was awaited.
+    // The origin may have been removed as a writer of the private register while the body was awaited.
     if !ctx.registers.is_valid(incoming.push.envelope.header()) {
         return tables.give_up(id, ctx);
     }
@@ -147,6 +162,7 @@ fn accept_header(id: TxId, sender: &mut Sender, tables: &mut Tables<'_>, net: &m
     }
 }
 
+/// Acknowledges the frames that brought a transaction, which tells their senders that it is durable here.
 pub(super) fn acknowledge_all(incoming: &Incoming, links: &mut Links, ctx: &mut Context) {
     for (link, sequence) in &incoming.acks {
         links.acknowledge(*link, *sequence, AckTiming::Soon, ctx);

@@ -1,17 +1,25 @@
-//! Sends pushes, the messages that carry a transaction to a peer unrequested. Without a grid, between sites, and for a private register, a push that is not
-//! acknowledged is sent again on `Timer::Resend`, up to `SENDS_MAX` times.
+//! Sends pushes, the messages that carry a transaction to a peer unrequested. Without a grid, between sites,
+//! and for a private register, a push that is not acknowledged is sent again on `Timer::Resend`, up to
+//! `SENDS_MAX` times.
 //!
-//! `targets.rs` chooses the links along the grid: peers are arranged in rows, and a head in each row relays to the rest. A transaction of a
-//! private register goes from its origin to every linked member instead. This file chooses the form of each push: with the body or followed
-//! by chunks, and with the certificate in full or by its digest (a reference).
+//! `targets.rs` chooses the links along the grid: peers are arranged in rows, and a head in each row relays
+//! to the rest. A transaction of a private register goes from its origin to every linked member instead. This
+//! file chooses the form of each push: with the body or followed by chunks, and with the certificate in full
+//! or by its digest (a reference).
+//!
+//! The origin is the peer that published a transaction, and its holders are the peers known to have it. A
+//! site is a group of nearby peers with a grid of its own; *foreign* means of another site. A shortcut is a
+//! link between two peers that cannot be dialled.
 //!
 //! "Without a grid" means a grid of one row. The functions here borrow two groups of state for one input:
 //!
-//! - `tables: Tables`: the transactions that this peer has seen or is receiving, and `misses`, the loss that it estimates from the pushes
-//!   that it has missed.
-//! - `net: Network`: the known peers and their grid (`directory`), the open `links`, and `ctx` with the time, configuration and outputs.
+//! - `tables: Tables`: the transactions that this peer has seen or is receiving, and `misses`, the loss that
+//!   it estimates from the pushes that it has missed.
+//! - `net: Network`: the known peers and their grid (`directory`), the open `links`, and `ctx` with the time,
+//!   configuration and outputs.
 //!
-//! Pushes follow `directory.routing_grid`. It differs from `wanted_grid` only while the links for a new row count are being dialled.
+//! Pushes follow `directory.routing_grid`. It differs from `wanted_grid` only while the links for a new row
+//! count are being dialled.
 
 mod seeder;
 mod seeding;
@@ -43,22 +51,24 @@ use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
-/// A retry from the outbox (own transactions that no other peer is known to hold) goes to this many links at most: one peer that stores the
-/// transaction is enough. Guess.
+/// A retry from the outbox (own transactions that no other peer is known to hold) goes to this many links at
+/// most: one peer that stores the transaction is enough. Guess.
 const RETRY_LINKS_MAX: usize = 8;
 
 /// Pushes transactions. Each link's session keeps its unacknowledged pushes.
 #[derive(Debug, Default)]
 pub(crate) struct Sender {
-    /// Gives different chunks of this peer's large bodies to different neighbours, which then exchange them as a swarm.
+    /// Gives different chunks of this peer's large bodies to different neighbours, which then exchange them
+    /// as a swarm.
     pub(super) seeder: Seeder,
     /// Queues and sends chunks, and answers requests for transactions.
     pub(super) server: Server,
 }
 
 impl Sender {
-    /// Pushes a transaction of this peer: hop 1. Returns whether it went to all links, as it does without a grid.
-    /// `is_awaited`: its submitter waits for other peers to store it, so it is never deferred.
+    /// Pushes a transaction that this peer has published, as hop 1. Returns whether it went to all links, as
+    /// it does without a grid. `is_awaited`: its submitter waits for other peers to store it, so the push is
+    /// never deferred to a link's backlog.
     pub(crate) fn publish(
         &mut self,
         envelope: Arc<Envelope>,
@@ -84,7 +94,8 @@ impl Sender {
         goes_to_all
     }
 
-    /// Relays a verified incoming transaction once, if this peer is a head for it or was asked to reach other sites.
+    /// Relays a verified incoming transaction once, if this peer is a head for it or was asked to reach other
+    /// sites.
     pub(crate) fn relay(&mut self, id: &TxId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         let Some(incoming) = tables.intake.get(id).filter(|incoming| incoming.push.is_relayed()) else {
             return;
@@ -95,7 +106,7 @@ impl Sender {
             VerifiedPart::Header if is_large => None,
             VerifiedPart::Header | VerifiedPart::Nothing | VerifiedPart::Erased => return,
         };
-        if tables.seen.relay(id) {
+        if tables.seen.mark_relayed(id) {
             let holders = incoming.holders.clone();
             let hops = incoming.push.hops.saturating_add(1);
             let push = Push { body, hops, ..incoming.push.clone() };
@@ -103,8 +114,8 @@ impl Sender {
         }
     }
 
-    /// Pushes a small transaction that has come over a shortcut on to the other shortcuts, if the grid seems not to deliver it. A hop then
-    /// takes a quarter of the time that an announcement and a fetch would.
+    /// Pushes a small transaction that has come over a shortcut on to the other shortcuts, if the grid seems
+    /// not to deliver it. A hop then takes a quarter of the time that an announcement and a fetch would.
     pub(crate) fn flood_shortcuts(
         &mut self,
         stored: &Incoming,
@@ -116,7 +127,8 @@ impl Sender {
         {
             return;
         }
-        // Only the origin's own push should be faster than the head. With several rows, the peers of other rows cover for a head.
+        // In a grid of one row, only the origin's own push should arrive before the head's. With several
+        // rows, the peers of other rows cover for a late head.
         let is_head_late = push.hops != 1 && net.directory.routing_grid.len() <= 1;
         if is_head_late || net.links.is_cut_off() {
             let links = shortcut_links(push.envelope.header(), holders, net.links, net.ctx);
@@ -130,7 +142,8 @@ impl Sender {
         }
     }
 
-    /// Does what a received push asks for. `push.rows` is the row count that its sender used.
+    /// Relays a received push as its sender asked: to this peer's row or site if `push.head` is set, and to
+    /// the sites in `push.onward`. `push.rows` is the row count that the sender used.
     pub(crate) fn pass_on(
         &mut self,
         push: Push,
@@ -151,7 +164,8 @@ impl Sender {
         self.push_to(&targets, push, tables, net);
     }
 
-    /// Moves the push into the backlog of each target whose line has no room, and leaves the other targets.
+    /// Defers the push on each link whose connection has no room: queues it in the link's backlog, and
+    /// removes the link from `targets`. A push that asks its receiver to reach other sites is never deferred.
     fn defer_where_full(
         &mut self,
         targets: &mut Vec<Target>,
@@ -160,7 +174,7 @@ impl Sender {
         net: &mut Network<'_>,
     ) {
         let header = push.envelope.header();
-        // The chunks of a large body wait for the window anyway.
+        // A large body is not deferred, because its chunks wait for the link's send window anyway.
         if header.body_bytes > PUSH_BODY_BYTES_MAX as u64 {
             return;
         }
@@ -170,7 +184,7 @@ impl Sender {
             else {
                 return true;
             };
-            // The remote peer owes an answer to the frames that fill the line.
+            // The remote peer must acknowledge the frames that fill the connection.
             session.expect_answer(net.ctx.now.time, AckTiming::Soon);
             if !session.bulk.backlog.defer(
                 DeferredPush { id: push.envelope.id(), rows, head, hops: push.hops },
@@ -183,7 +197,8 @@ impl Sender {
         });
     }
 
-    /// Sends a push to each target. A large body is left out; if it has few chunks, they follow the push, except under high loss.
+    /// Sends a push to each target. A large body is left out; if it has few chunks, they follow the push,
+    /// except under high loss.
     fn push_to(&mut self, targets: &[Target], push: Push, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         let reference = tables.digests.reference_to(&push.envelope, net);
         let body = push.body.filter(|body| body.len() <= PUSH_BODY_BYTES_MAX);
@@ -195,7 +210,8 @@ impl Sender {
         let is_offered = self.seeder.is_seeding(&id) || tables.bodies.has_swarm(&id);
         // Links with the same route share the copy that is kept for retries.
         let mut push = Arc::new(Push { body, chunks_follow: pushes_chunks || is_offered, ..push });
-        // In sparse mode, while no loss is seen, a small transaction is relayed without asking for acknowledgements.
+        // In sparse mode, which this peer uses while it sees no loss, a small transaction is relayed within
+        // the site without asking for acknowledgements.
         let skips_acks = push.hops > 1
             && push.body.is_some()
             && uses_sparse_mode(push.envelope.header(), tables.misses, net);
@@ -206,7 +222,7 @@ impl Sender {
                 routed.head = head;
                 routed.onward = onward;
             }
-            if skips_acks && !crosses(link, net) {
+            if skips_acks && !leads_to_other_site(link, net) {
                 relay_unnumbered(link, Push::clone(&push), reference.as_ref(), net);
                 continue;
             }
@@ -236,9 +252,11 @@ impl Sender {
                 let again_at = net.links.ping_for_timeout(link, net.ctx);
                 net.ctx.wake_at(Timer::Resend, again_at);
             }
+            // The remote peer was to relay these pushes and has not acknowledged them, so another peer is
+            // asked to.
             for push in overdue.to_substitute {
-                let near = substitutes(link, &push, net);
-                if let Some(other) = targets::another_head(&push.envelope.id(), &near, link) {
+                let candidates = substitute_candidates(link, &push, net);
+                if let Some(other) = targets::another_head(&push.envelope.id(), &candidates, link) {
                     // Counts as the last send, so that the substitute head gets no retries.
                     send_push(other, push, None, SENDS_MAX, net);
                 }
@@ -253,12 +271,13 @@ impl Sender {
 }
 
 /// Whether a link leads to another site.
-fn crosses(link: LinkId, net: &Network<'_>) -> bool {
+fn leads_to_other_site(link: LinkId, net: &Network<'_>) -> bool {
     net.ctx.sites.is_split()
         && net.links.get(link).is_some_and(|session| net.ctx.sites.is_foreign(session.location))
 }
 
-/// Where a transaction enters this peer's grid: at its origin, or at the head of the site.
+/// The targets in this peer's grid, if this peer is the first there to send the transaction: as its origin,
+/// or as the head of the site. `heads`: the mean number of heads for each row.
 fn grid_targets(id: &TxId, heads: f64, local: &[Neighbour], net: &Network<'_>) -> Vec<Target> {
     let me = &net.ctx.me;
     let reachable = !net.ctx.config.advertise.is_empty();
@@ -266,7 +285,8 @@ fn grid_targets(id: &TxId, heads: f64, local: &[Neighbour], net: &Network<'_>) -
     targets::from_origin(&targets::Origin { me, reachable, grid, heads }, id, local)
 }
 
-/// Where the origin pushes a transaction of an open register. Other sites come first, because their way is longest.
+/// The targets of the origin for a transaction of an open register. Other sites come first, because the
+/// transaction takes longest to reach them.
 fn open_targets(envelope: &Envelope, heads: f64, net: &Network<'_>) -> Vec<Target> {
     let id = envelope.id();
     let header = envelope.header();
@@ -283,23 +303,24 @@ fn open_targets(envelope: &Envelope, heads: f64, net: &Network<'_>) -> Vec<Targe
     targets
 }
 
-/// Where the origin pushes a transaction of a private register: to the members of its site, and to one member of each other site.
+/// The targets of the origin for a transaction of a private register: the members in its own site, and one
+/// member in each other site.
 fn member_targets(envelope: &Envelope, net: &Network<'_>) -> Vec<Target> {
     let is_foreign = |session: &&Session| net.ctx.sites.is_foreign(session.location);
     let (foreign, local): (Vec<_>, Vec<_>) =
         member_links(envelope.header(), net.links, net.ctx).into_iter().partition(is_foreign);
-    // A relayed link is the last choice.
-    let rank = |session: &&Session| {
+    // A link through a relay counts as not reachable, which makes it the last choice.
+    let to_neighbour = |session: &&Session| {
         let to = Neighbour::of(session, net.ctx);
         Neighbour { reachable: to.reachable && session.transport != TransportKind::Relayed, ..to }
     };
     let mut targets =
-        site_heads::to_sites(&envelope.id(), 1.0, &foreign.iter().map(rank).collect::<Vec<_>>());
+        site_heads::to_sites(&envelope.id(), 1.0, &foreign.iter().map(to_neighbour).collect::<Vec<_>>());
     targets.extend(local.iter().map(|session| Target::plain(session.link, 1)));
     targets
 }
 
-/// Where a head relays a transaction: to its row, or to its site if the transaction comes from another.
+/// The targets of a head: its row, or its whole site if the transaction comes from another site.
 fn head_targets(push: &Push, holders: &[PeerId], heads: f64, net: &Network<'_>) -> Vec<Target> {
     let id = push.envelope.id();
     let header = push.envelope.header();
@@ -311,32 +332,35 @@ fn head_targets(push: &Push, holders: &[PeerId], heads: f64, net: &Network<'_>) 
         let members = member_links(header, net.links, net.ctx).into_iter().filter(lacks);
         return members.map(|session| Target::plain(session.link, 1)).collect();
     }
-    let mut near = neighbours(header, net.links, net.ctx);
+    let mut candidates = neighbours(header, net.links, net.ctx);
     if push.rows <= 1 && holders.iter().any(|peer| net.directory.is_foreign(peer, net.ctx)) {
-        near.retain(|to| !holders.contains(&to.peer));
-        return grid_targets(&id, heads, &near, net);
+        candidates.retain(|to| !holders.contains(&to.peer));
+        return grid_targets(&id, heads, &candidates, net);
     }
-    let named = if push.rows == grid.rows { grid.clone() } else { net.directory.grid_of(push.rows, net.ctx) };
-    targets::from_head(&net.ctx.me, grid, &named, &id, &near, holders)
+    let sender_grid = if push.rows == grid.rows { grid.clone() } else { net.directory.grid_of(push.rows, net.ctx) };
+    targets::from_head(&net.ctx.me, grid, &sender_grid, &id, &candidates, holders)
 }
 
-/// The peers that could do what the remote peer of a silent link was asked to.
-fn substitutes(link: LinkId, push: &Push, net: &Network<'_>) -> Vec<Neighbour> {
+/// The peers that could relay `push` in place of the remote peer of `link`, which does not answer. They are
+/// in the same site as that peer. A local peer that is to reach other sites must be exposed, that is,
+/// dialable from there.
+fn substitute_candidates(link: LinkId, push: &Push, net: &Network<'_>) -> Vec<Neighbour> {
     let header = push.envelope.header();
     let Some(site) = net.links.get(link).and_then(|silent| net.ctx.sites.foreign(silent.location.site))
     else {
-        let mut near = neighbours(header, net.links, net.ctx);
-        near.retain(|to| push.onward.is_empty() || to.is_exposed);
-        return near;
+        let mut candidates = neighbours(header, net.links, net.ctx);
+        candidates.retain(|to| push.onward.is_empty() || to.is_exposed);
+        return candidates;
     };
     let mut foreign = foreign_neighbours(header, net.links, net.ctx);
     foreign.retain(|to| to.site == site.id);
     foreign
 }
 
-/// Sends a push, with the certificate by reference if the remote peer supports that. A retry carries the full certificate, in case the
-/// reference caused the failure. In a grid an open transaction is not retried: a peer that missed it sees its id announced, and fetches it.
-/// `sends` counts the sends of this push on the link, including this one.
+/// Sends a push, with the certificate by reference if the remote peer supports that. A retry carries the full
+/// certificate, in case the reference caused the failure. In a grid an open transaction is not retried: a
+/// peer that missed it sees its id announced, and fetches it. `sends` counts the sends of this push on the
+/// link, including this one.
 fn send_push(
     link: LinkId,
     mut push: Arc<Push>,
@@ -344,13 +368,15 @@ fn send_push(
     sends: u8,
     net: &mut Network<'_>,
 ) {
-    // Checked on a retry too: the members or writers of a private register may have changed since the first send.
+    // Checked on a retry too: the members or writers of a private register may have changed since the first
+    // send.
     let header = push.envelope.header();
     if !net.ctx.registers.is_valid(header)
         || !net.links.get(link).is_some_and(|session| session.takes(header, net.ctx))
     {
         return;
     }
+    // Of an erased transaction only the header is sent, and only to a peer that can store a header alone.
     if net.ctx.erasures.covers(&push.envelope) {
         if !net.links.get(link).is_some_and(|session| session.capabilities.reads_erasures) {
             return;
@@ -359,16 +385,18 @@ fn send_push(
         erased.body = None;
         erased.chunks_follow = false;
     }
+    // A peer that does not read offers, or is in another site, must request the chunks instead of waiting for
+    // offers.
     if push.chunk_delivery() == ChunkDelivery::Offered {
         Arc::make_mut(&mut push).chunks_follow =
             net.links.get(link).is_some_and(|session| session.capabilities.reads_offers)
-                && !crosses(link, net);
+                && !leads_to_other_site(link, net);
     }
     let header = push.envelope.header();
     let may_retry = net.directory.routing_grid.rows <= 1
         || header.private.is_some()
         || !push.onward.is_empty()
-        || crosses(link, net);
+        || leads_to_other_site(link, net);
     let own_id = (header.origin == net.ctx.me).then(|| push.envelope.id());
     // Only the acknowledgement of a push with a body shows that the remote peer stores the transaction.
     let is_own = own_id.is_some() && push.body.is_some();
@@ -392,7 +420,8 @@ fn relay_unnumbered(link: LinkId, push: Push, reference: Option<&Referring>, net
     net.links.send_unnumbered(link, SendPriority::Push, Message::Push(push.with(envelope)), net.ctx);
 }
 
-/// Sends a transaction of the outbox directly to a few linked peers, which are not asked to relay it.
+/// Retries a transaction of the outbox (own transactions that no other peer is known to hold). It goes
+/// directly to a few linked peers, which are not asked to relay it.
 pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
     let rows = net.directory.wanted_grid.rows;
     let push = Arc::new(Push::plain(envelope, body, rows, 1));

@@ -1,7 +1,9 @@
-//! Hands out the large bodies that this peer publishes, without overloading its uplink (docs/internals/dissemination.md).
+//! Hands out the large bodies that this peer publishes, without overloading its uplink
+//! (docs/internals/dissemination.md).
 //!
-//! Each chunk goes to one neighbour, a seed, and the receivers exchange the chunks among themselves. Their offers, which list the chunks that
-//! they have, show how far a body has spread. This file handles the messages; `seeding.rs` decides for one body.
+//! Each chunk goes to one neighbour, a seed, and the receivers exchange the chunks among themselves. Their
+//! offers, which list the chunks that they have, show how far a body has spread. This file handles the
+//! messages; `seeding.rs` decides for one body.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +26,8 @@ use crate::view::Size;
 
 /// Most bodies that an origin hands out at once. Receivers request further bodies directly from the origin.
 const SEEDINGS_MAX: usize = 256;
-/// Most seeds of one body; the nearest neighbours are chosen. Guess: enough connections to fill a line while TCP's windows are still small.
+/// Most seeds of one body; the nearest neighbours are chosen. Guess: enough connections to fill a line while
+/// TCP's windows are still small.
 const SEEDS_MAX: usize = 64;
 
 /// The large bodies that this peer is handing out.
@@ -42,8 +45,9 @@ impl Seeder {
         self.seedings.contains_key(id)
     }
 
-    /// Prepares to hand out the chunks of this peer's transaction, if it has enough chunks and targets for a swarm. Adds the seeds to
-    /// `targets`, the links that its header is pushed to.
+    /// Prepares to hand out the chunks of this peer's transaction, if sending every chunk to every target
+    /// would reach `swarm_chunks_min`. `targets` are the links that the header is pushed to; the seeds are
+    /// added to them.
     pub(super) fn start(
         &mut self,
         envelope: &Arc<Envelope>,
@@ -56,7 +60,7 @@ impl Seeder {
         let now = ctx.now.time;
         let is_large =
             ctx.config.swarm_chunks_min.is_some_and(|least| count as usize * targets.len() >= least);
-        // A republished transaction (`again`) needs no swarm: most peers have it already.
+        // A republished transaction (`again`) is not seeded: most peers have it already.
         if !is_large
             || header.has_few_chunks()
             || envelope.again().is_some()
@@ -64,14 +68,14 @@ impl Seeder {
         {
             return;
         }
-        // A peer that cannot be dialled may have no link to the other receivers.
-        let serves = |session: &&Session| {
+        // A seed must be dialable: a peer that cannot be dialled may have no link to the other receivers.
+        let can_seed = |session: &&Session| {
             exchanges_chunks(session, header, ctx)
                 && session.reachable
                 && !session.is_suspect(now, ctx.config.heartbeat_interval)
                 && !ctx.reputation.is_graylisted(&session.peer.id, now)
         };
-        let mut seeds: Vec<&Session> = net.links.active().filter(serves).collect();
+        let mut seeds: Vec<&Session> = net.links.active().filter(can_seed).collect();
         if seeds.len() < 2 {
             return;
         }
@@ -87,8 +91,9 @@ impl Seeder {
         ctx.wake_in(Timer::Offers, offer_interval(net.links));
     }
 
-    /// Sends each seed its first chunks, behind an offer that names them: a promise. On an idle connection the promise arrives a round trip
-    /// before the chunks, and the seed offers them meanwhile.
+    /// Sends each seed its first chunks, preceded by a *promise*: an offer that lists these chunks. On an
+    /// idle connection the promise arrives a round trip before the chunks, so the seed can already offer them
+    /// to its neighbours.
     pub(super) fn hand_out_first(
         &mut self,
         id: TxId,
@@ -102,13 +107,14 @@ impl Seeder {
             promises.entry(*link).or_default().insert(*index);
         }
         for (link, chunks) in promises {
-            // With the priority of the header, so as not to overtake it.
+            // The promise has the same priority as the header, so that it does not overtake the header.
             net.links.send(link, SendPriority::Push, Message::ChunkOffer { id, chunks }, net.ctx);
         }
         send_chunks(id, handed, server, tables, net);
     }
 
-    /// Handles a neighbour's offer, which may make room in its window.
+    /// Handles a neighbour's offer. A seed's offer confirms the chunks that it was handed, which makes room
+    /// for further chunks.
     pub(crate) fn receive_offer(
         &mut self,
         from: PeerId,
@@ -129,7 +135,8 @@ impl Seeder {
         }
     }
 
-    /// Forgets the bodies that have spread, and hands out further chunks of the others. Returns whether any body is left.
+    /// Forgets the bodies that have spread, and hands out further chunks of the others. Returns whether any
+    /// body is left.
     pub(crate) fn run_round(
         &mut self,
         server: &mut Server,
@@ -138,7 +145,7 @@ impl Seeder {
     ) -> bool {
         let delay = net.links.mean_delay();
         let now = net.ctx.now.time;
-        self.seedings.retain(|_, (_, seeding)| seeding.repair(delay, now));
+        self.seedings.retain(|_, (_, seeding)| seeding.repeat_if_stalled(delay, now));
         for id in self.seedings.keys().copied().collect::<Vec<_>>() {
             self.hand_out(id, server, tables, net);
         }

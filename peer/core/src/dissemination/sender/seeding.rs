@@ -1,8 +1,9 @@
-//! Decides how the origin (the publishing peer) hands out the chunks of one large body. `Seeder` calls it and sends the chunks
-//! (docs/internals/dissemination.md).
+//! Decides how the origin (the publishing peer) hands out the chunks of one large body. `Seeder` calls it and
+//! sends the chunks (docs/internals/dissemination.md).
 //!
-//! In the first pass each chunk goes to one neighbour, a seed, which should pass it on. Receivers send the origin offers, which list the
-//! chunks that they have. Chunks that no offer shows to have spread are handed out again in a further pass.
+//! In the first pass each chunk goes to one neighbour, a seed, which should pass it on. Receivers send the
+//! origin offers, which list the chunks that they have. Chunks that no offer shows to have spread are handed
+//! out again in a further pass.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,25 +13,32 @@ use crate::dissemination::tables::swarm::{CHUNK_WAIT_MIN, OVERDUE_MIN, WINDOW_CH
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{PeerId, Time};
 
-/// How often the chunks that have not spread are handed out again. After that the receivers ask the origin. Guess.
+/// How often the chunks that have not spread are handed out again. After that the receivers ask the origin.
+/// Guess.
 const REPEATS_MAX: u8 = 4;
-/// Chunks that each seed of the nearer half is sent before it has confirmed any: as many as it buffers while it verifies the header.
+/// How many chunks a seed is sent before it has confirmed any, if it is in the nearer half of the seeds by
+/// round trip: as many as it buffers while it verifies the header.
 const FIRST_CHUNKS_NEAR: usize = CHUNKS_PUSHED_MAX as usize;
-/// The same for the farther half. In TCP's slow start a third chunk would take one more of their long round trips.
+/// How many such chunks a seed in the farther half is sent. In TCP's slow start a third chunk would take one
+/// more of its long round trips.
 const FIRST_CHUNKS_FAR: usize = 2;
-/// One-way delays without progress that end a pass. Passing a chunk on takes four: offer, request, chunk, and the offer to the origin.
+/// A pass ends after this many one-way delays without progress. Passing a chunk on takes four: offer,
+/// request, chunk, and the offer to the origin.
 const STALLED_DELAYS: u32 = 5;
 
 /// A neighbour that is handed chunks.
 #[derive(Debug, Default)]
 struct Seed {
     peer: PeerId,
+    /// The chunks that the seed was handed in any pass.
     handed: ChunkSet,
     /// Chunks that it was handed in this pass and has not offered yet.
     unconfirmed: Vec<u32>,
-    /// How many handed chunks the seed has confirmed by offering them. Each widens its window by one, so faster seeds get more.
+    /// How many handed chunks the seed has confirmed by offering them. Each widens its window by one, so
+    /// faster seeds get more.
     confirmed: usize,
-    /// A chunk of the first pass has reached another peer through it.
+    /// During the first pass, another peer has offered a chunk that this seed was handed. Later passes use
+    /// only such seeds, if there are any.
     passes_on: bool,
 }
 
@@ -48,11 +56,13 @@ pub(super) struct Seeding {
     began: Time,
     /// When a chunk was last confirmed or passed on in this pass.
     progress: Option<Time>,
+    /// How many passes have begun after the first.
     repeats: u8,
 }
 
 impl Seeding {
-    /// `seeds`: the nearest first.
+    /// Begins the first pass over a body of `count` chunks. `seeds` must not be empty, and has the nearest
+    /// seed first.
     pub(super) fn new(count: u32, seeds: &[PeerId], now: Time) -> Self {
         Self {
             seeds: seeds.iter().map(|peer| Seed { peer: *peer, ..Seed::default() }).collect(),
@@ -65,10 +75,11 @@ impl Seeding {
         }
     }
 
-    /// The chunks to send now, dealt round-robin to the seeds whose windows have room. No seed is handed a chunk twice.
+    /// The chunks to send now, dealt round-robin to the seeds whose windows have room. No seed is handed a
+    /// chunk twice.
     pub(super) fn hand_out(&mut self) -> Vec<(PeerId, u32)> {
-        let is_first = self.repeats == 0;
-        let is_any_proven = self.seeds.iter().any(|seed| seed.passes_on);
+        let is_first_pass = self.repeats == 0;
+        let does_any_pass_on = self.seeds.iter().any(|seed| seed.passes_on);
         let near_count = self.seeds.len().div_ceil(2);
         let mut handed = Vec::new();
         loop {
@@ -76,10 +87,10 @@ impl Seeding {
             for (rank, seed) in self.seeds.iter_mut().enumerate() {
                 let first_chunks = if rank < near_count { FIRST_CHUNKS_NEAR } else { FIRST_CHUNKS_FAR };
                 let in_flight = seed.unconfirmed.len();
-                let is_chosen = if is_first {
+                let is_chosen = if is_first_pass {
                     seed.confirmed + in_flight < self.share
                 } else {
-                    seed.passes_on || !is_any_proven
+                    seed.passes_on || !does_any_pass_on
                 };
                 if is_chosen
                     && in_flight < (first_chunks + seed.confirmed).min(WINDOW_CHUNKS)
@@ -119,11 +130,12 @@ impl Seeding {
         }
     }
 
-    /// Begins another pass over the rare chunks if nothing has moved for a while. Returns `false` once there is nothing left to do.
-    /// `delay`: the mean one-way delay.
-    pub(super) fn repair(&mut self, delay: Duration, now: Time) -> bool {
+    /// Begins another pass over the rare chunks if nothing has moved for a while. Returns `false` once there
+    /// is nothing left to do. `delay`: the mean one-way delay.
+    pub(super) fn repeat_if_stalled(&mut self, delay: Duration, now: Time) -> bool {
         let due = match self.progress {
-            // On slow lines a pass takes longer than the link delays suggest, so the wait grows with the duration of the pass.
+            // On slow lines a pass takes longer than the link delays suggest, so the wait grows with the
+            // duration of the pass.
             Some(at) => at + (delay * STALLED_DELAYS).max(at.since(self.began) / 4).max(OVERDUE_MIN),
             None => self.began + CHUNK_WAIT_MIN / 2,
         };
@@ -156,12 +168,12 @@ mod tests {
         seeding.add_offer(good, &chunks_of(&first, good), Time::ZERO);
         let both = chunks_of(&first, good).iter().chain(chunks_of(&first, withholding).iter()).collect();
         seeding.add_offer(withholding, &both, Time::ZERO);
-        assert!(seeding.repair(DELAY, Time::ZERO + DELAY) && seeding.hand_out().is_empty());
+        assert!(seeding.repeat_if_stalled(DELAY, Time::ZERO + DELAY) && seeding.hand_out().is_empty());
         let later = Time::ZERO + DELAY * STALLED_DELAYS;
-        assert!(seeding.repair(DELAY, later));
+        assert!(seeding.repeat_if_stalled(DELAY, later));
         assert_eq!(seeding.hand_out(), [1, 2, 4, 5].map(|index| (good, index)));
         seeding.add_offer(PeerId::of_uri("another"), &(0..6).collect(), later);
-        assert!(!seeding.repair(DELAY, later) && chunks_of(&first, dead).contains(2));
+        assert!(!seeding.repeat_if_stalled(DELAY, later) && chunks_of(&first, dead).contains(2));
     }
 
     #[test]
@@ -175,7 +187,7 @@ mod tests {
         );
         seeding.add_offer(PeerId::of_uri("liar"), &(0..200).collect(), Time::ZERO);
         let passes =
-            (0..100).take_while(|number| seeding.repair(DELAY, Time::ZERO + CHUNK_WAIT_MIN * *number));
+            (0..100).take_while(|number| seeding.repeat_if_stalled(DELAY, Time::ZERO + CHUNK_WAIT_MIN * *number));
         assert_eq!(passes.count(), 1 + usize::from(REPEATS_MAX));
     }
 }

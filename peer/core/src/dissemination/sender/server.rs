@@ -1,7 +1,12 @@
 //! Serves other peers' requests for transactions and for the chunks of large bodies.
 //!
-//! Requested items are queued for each link. `send_bulk` asks the store for as many as the link's send window allows, and `loaded` sends
-//! each result. Transactions of a private register are revealed only to its members.
+//! Requested items are queued for each link. `send_bulk` asks the store for as many as the link's send window
+//! allows, and `loaded` sends each result. Transactions of a private register are revealed only to its
+//! members.
+//!
+//! An *item* is one transaction or one chunk. A *short id* is the 8-byte salted hash by which an announcement
+//! names a transaction. A link's *backlog* holds transactions that are not urgent, such as pushes that were
+//! deferred because the connection was full.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +29,8 @@ use crate::types::{LinkId, TxId};
 /// Approximate bytes of a bulk frame in addition to its payload.
 const FRAME_OVERHEAD_BYTES: usize = 128;
 
-/// About the bytes that a transaction takes in a frame. Its certificate does not count, because the frames of a group share it.
+/// The approximate size of a transaction in a frame, in bytes. The certificate is not counted, because frames
+/// that are sent as a group share it.
 pub(super) fn push_bytes(envelope: &Envelope, body: Option<&Payload>) -> u32 {
     (FRAME_OVERHEAD_BYTES + envelope.signed().len() + body.map_or(0, Payload::carried_len)) as u32
 }
@@ -42,7 +48,8 @@ pub(crate) struct FetchRequest<'a> {
 /// Loads and sends requested items. Each link's session keeps its queue and its send window.
 #[derive(Debug, Default)]
 pub(crate) struct Server {
-    /// Links that wait for a chunk that is being read from the store. Each link has at most `LOADS_MAX` reads in progress.
+    /// Links that wait for a chunk that is being read from the store. Each link has at most `LOADS_MAX` reads
+    /// in progress.
     chunk_loads: BTreeMap<(TxId, u32), Vec<LinkId>>,
 }
 
@@ -60,9 +67,11 @@ impl Server {
         let mut items: Vec<Item> = wanted.into_iter().map(by_id).collect();
         if salts::is_salt(&net.ctx.config.network, net.ctx.now.wall, salt) {
             let ids = short.iter().filter_map(|short| tables.seen.by_short(salt, *short));
-            // A missing `Announced` item gets no `Unavailable`, which would reveal the full id of a private transaction.
+            // A missing `Announced` item gets no `Unavailable`, which would reveal the full id of a private
+            // transaction.
             items.extend(ids.map(if net.ctx.registers.is_empty() { by_id } else { Item::Announced }));
         }
+        // The remote peer could not resolve a certificate's digest, so it gets full certificates for a while.
         if let Some(session) = net.links.get_mut(link).filter(|_| whole) {
             session
                 .transactions
@@ -82,16 +91,18 @@ impl Server {
         net: &mut Network<'_>,
     ) {
         if net.ctx.erasures.names(&id) && !net.ctx.erasures.undeliverable.contains_key(&id) {
-            // The remote peer asks again for as long as reconciliation lists the transaction. Hiding it there requires its register.
+            // The body may be erased. The remote peer would ask again for as long as reconciliation (the
+            // comparison of stores) lists the transaction. To hide it there, this peer must look up its
+            // register.
             let op = tables.operations.begin(DisseminationOperation::LookUpErased(id), net.ctx);
             net.ctx.output(Output::Lookup { op, ids: vec![id] });
         }
         let private = tables.intake.private_register_of(&id);
         let may_wait = net.links.get(link).is_some_and(|session| session.may_know(private, net.ctx));
         // `wait_for` notes the link for each chunk that has not arrived yet; the download sends it then.
-        let here: Vec<u32> =
+        let to_load: Vec<u32> =
             asked.filter(|index| !(may_wait && tables.bodies.wait_for(&id, *index, link))).collect();
-        self.queue_bulk(link, here.into_iter().map(|index| Item::Chunk(id, index)), live, tables, net);
+        self.queue_bulk(link, to_load.into_iter().map(|index| Item::Chunk(id, index)), live, tables, net);
     }
 
     /// Queues items for a link. `live`: they are small and the remote peer is waiting for them.
@@ -105,11 +116,13 @@ impl Server {
     ) {
         let Some(session) = net.links.get_mut(link) else { return };
         let mut items: Vec<Item> = items.collect();
+        // A transaction that is requested now need not be sent from the backlog as well.
         session.bulk.backlog.remove(
             items.iter().filter(|item| !matches!(item, Item::Chunk(..))).map(|item| item.content().0),
         );
         if session.line.is_slow() {
-            // The remote peer asks for what is merely queued. Only a missing certificate needs a second copy.
+            // On a slow connection the remote peer requests items that are already on their way. Only a
+            // request for a missing certificate needs a second copy.
             let under_way = session.contents_under_way();
             items.retain(|item| matches!(item, Item::Whole(_)) || !under_way.contains(&item.content()));
         }
@@ -121,7 +134,8 @@ impl Server {
         self.send_bulk(link, tables, net);
     }
 
-    /// Loads queued items for this link, and for the links that wait for their turn, as far as their send windows allow.
+    /// Loads queued items for this link, and for the links that wait for their turn, as far as their send
+    /// windows allow.
     pub(crate) fn send_bulk(&mut self, link: LinkId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         let now = net.ctx.now.time;
         while let Some(session) = net.links.get_mut(link)
@@ -144,17 +158,20 @@ impl Server {
     /// Continues after the remote peer has acknowledged bulk data.
     pub(crate) fn bulk_acknowledged(&mut self, link: LinkId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         self.send_bulk(link, tables, net);
-        // A probe that travels with a chunk waits for TCP's slow start if the connection was idle. This one usually travels alone.
-        probe(link, net);
+        // A probe (a ping that measures the delay) that travels with a chunk waits for TCP's slow start if
+        // the connection was idle. A probe that is sent now usually travels alone.
+        send_probe_if_due(link, net);
     }
 
+    /// Asks the store for an item. A chunk that is verified but not on the disk yet is sent from memory at
+    /// once.
     fn load(&mut self, link: LinkId, item: Item, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         if let Item::Chunk(id, index) = item
             && let Some(VerifiedChunk { data, proof }) = tables.unsynced_chunk(&id, index)
         {
             let chunk = Some(Loaded::Chunk { data, proof, private: tables.intake.private_register_of(&id) });
             send_item(link, item, chunk, tables, net);
-            return probe(link, net);
+            return send_probe_if_due(link, net);
         }
         let (id, what) = match item.content() {
             (id, None) => (id, LoadWhat::Envelope),
@@ -184,19 +201,22 @@ impl Server {
         if let Item::Chunk(id, index) = item {
             for link in self.chunk_loads.remove(&(id, index)).unwrap_or_default() {
                 send_item(link, item, found.clone(), tables, net);
-                probe(link, net);
+                send_probe_if_due(link, net);
                 self.send_bulk(link, tables, net);
             }
             return;
         }
         let Some(session) = net.links.get_mut(link) else { return };
+        // Where saving bytes is worth the processor time, transactions of the backlog are collected and sent
+        // as a group.
         if item.is_backlog() && session.line.is_worth_packing() {
             session.bulk.add_to_group(item, found);
         } else {
             send_item(link, item, found, tables, net);
         }
         let mut group = net.links.get_mut(link).map(|session| session.bulk.take_group()).unwrap_or_default();
-        // Loads end in any order, and transactions of the same millisecond are listed by id.
+        // Sort the group by origin and sequence number: loads end in any order, and transactions of the same
+        // millisecond are listed by id.
         group.sort_by_key(|(_, found)| match found {
             Some(Loaded::Envelope { envelope, .. }) => {
                 Some((envelope.header().origin, envelope.header().private, envelope.header().number()))
@@ -207,7 +227,7 @@ impl Server {
             send_item(link, item, found, tables, net);
         }
         self.send_bulk(link, tables, net);
-        probe(link, net);
+        send_probe_if_due(link, net);
     }
 }
 
@@ -225,15 +245,18 @@ fn send_item(
     let (id, chunk) = item.content();
     // `Whole`: the remote peer could not resolve the short reference that usually replaces a certificate.
     let is_whole = matches!(item, Item::Whole(_));
-    // Where the receivers of a large body exchange its chunks (a swarm), this peer will offer the chunks that it has.
+    // Where the receivers of a large body exchange its chunks (a swarm), this peer will offer the chunks that
+    // it has.
     let offers_follow = session.capabilities.reads_offers
         && !net.ctx.sites.is_foreign(session.location)
         && tables.bodies.has_swarm(&id);
     let may_send_unsynced = is_whole
         || matches!(item, Item::Deferred(_))
         || session.capabilities.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
+    // A transaction that the store lacks may be verified and still on its way to the disk.
     let found = found.or_else(|| tables.unsynced_envelope(&id).filter(|_| may_send_unsynced));
-    // A peer that is no member gets the same answer as for a transaction that does not exist.
+    // A peer that is not a member of a private register gets the same answer as for a transaction that does
+    // not exist.
     let found = found.filter(|found| match found {
         Loaded::Envelope { envelope, .. } => {
             session.may_know(envelope.header().private, net.ctx)
@@ -242,7 +265,8 @@ fn send_item(
         Loaded::Chunk { private, .. } => session.may_know(*private, net.ctx),
         Loaded::Untrusted { .. } => false,
     });
-    // Of an erased transaction only the header is sent, and only to a peer that can store it so.
+    // Of an erased transaction only the header is sent, and only to a peer that can store a header without
+    // its body.
     let found = found.and_then(|found| match found {
         Loaded::Envelope { envelope, .. } if net.ctx.erasures.covers(&envelope) => {
             let register = envelope.header().register_id();
@@ -263,7 +287,8 @@ fn send_item(
                 Item::Deferred(DeferredPush { rows, head, hops, .. }) => {
                     Push { head, ..Push::plain(envelope, body, rows, hops) }
                 }
-                // 0 hops marks a repair, so that the remote peer does not count it as a push of the grid.
+                // 0 hops marks the answer to a request, so that the remote peer does not count it as a push
+                // that reached it unrequested.
                 _ => Push {
                     chunks_follow: offers_follow,
                     ..Push::plain(envelope, body, net.directory.routing_grid.rows, 0)
@@ -275,15 +300,16 @@ fn send_item(
             let data = data.for_reader_of(codings);
             let bytes = (FRAME_OVERHEAD_BYTES + data.carried_len() + 32 * proof.len()) as u32;
             net.links.send(link, SendPriority::Bulk, Message::Chunk { id, index, data, proof }, net.ctx);
-            watch(link, item, bytes, false, net);
+            track_sent_frame(link, item, bytes, false, net);
         }
-        // The remote peer has not named the id, and may not be entitled to it.
+        // No `Unavailable` is sent: the remote peer has not named the full id, and may not be entitled to it.
         _ if matches!(item, Item::Announced(_) | Item::Paged(_) | Item::Deferred(_)) => {}
         _ => net.links.send(link, SendPriority::Control, Message::Unavailable { ids: vec![id] }, net.ctx),
     }
     net.links.recount_bulk(link);
 }
 
+/// Sends the transaction of an item, and counts it in the link's send window.
 fn send_transaction(link: LinkId, item: Item, push: Push, tables: &mut Tables<'_>, net: &mut Network<'_>) {
     let bytes = push_bytes(&push.envelope, push.body.as_ref());
     let is_own = push.envelope.header().origin == net.ctx.me;
@@ -296,15 +322,19 @@ fn send_transaction(link: LinkId, item: Item, push: Push, tables: &mut Tables<'_
     let envelope = carried_on(link, &push.envelope, reference.as_ref(), net.links, net.ctx);
     let class = if item.is_backlog() { SendPriority::Bulk } else { SendPriority::Push };
     net.links.send(link, class, Message::Push(push.with(envelope)), net.ctx);
-    watch(link, item, bytes, is_own && has_body, net);
+    track_sent_frame(link, item, bytes, is_own && has_body, net);
     if is_own && !has_body && item.is_backlog() {
-        // The answer comes when the remote peer has stored the body, and takes the transaction out of the outbox.
+        // The acknowledgement of a header does not show that the remote peer stores this peer's transaction,
+        // so ask. The answer comes when the body is stored, and takes the transaction out of the outbox (own
+        // transactions that no other peer is known to hold).
         net.links.send(link, class, Message::HoldsRequest { ids: vec![item.content().0] }, net.ctx);
     }
 }
 
-/// Counts the frame that was just sent in the link's window.
-fn watch(link: LinkId, item: Item, bytes: u32, is_own: bool, net: &mut Network<'_>) {
+/// Counts the frame that was just sent in the link's send window, until it is acknowledged. `is_own`: the
+/// frame has a transaction of this peer with its body, so its acknowledgement shows that the remote peer
+/// stores it.
+fn track_sent_frame(link: LinkId, item: Item, bytes: u32, is_own: bool, net: &mut Network<'_>) {
     if let Some(session) = net.links.get_mut(link) {
         let frame = SentFrame { bytes, is_bulk: true, content: Some(item.content()), again: None, is_own };
         net.ctx.wake_at(Timer::Resend, session.watch(frame, net.ctx.now.time));
@@ -312,7 +342,7 @@ fn watch(link: LinkId, item: Item, bytes: u32, is_own: bool, net: &mut Network<'
 }
 
 /// Sends a ping that measures the delay which bulk data adds, if one is due.
-fn probe(link: LinkId, net: &mut Network<'_>) {
+fn send_probe_if_due(link: LinkId, net: &mut Network<'_>) {
     let now = net.ctx.now.time;
     if net.links.probe(link, now) {
         let ping = Message::Ping { nonce: now.as_micros(), members: net.directory.checksum(), notice: None };

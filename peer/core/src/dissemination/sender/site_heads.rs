@@ -1,7 +1,9 @@
-//! Chooses the links over which a transaction is sent to other sites (docs/internals/sites.md). The caller does the sending.
+//! Chooses the links over which a transaction is sent to other sites (docs/internals/sites.md). The caller
+//! does the sending.
 //!
-//! A *site* is a group of peers that are close to each other, such as one cluster. The peer that receives the transaction for its
-//! site is the *head*, and spreads it within that site.
+//! A *site* is a group of peers that are close to each other, such as one cluster. The peer that receives the
+//! transaction for its site is the *head*, and spreads it within that site. A peer is *exposed* if peers of
+//! other sites can dial it.
 
 use super::targets::Target;
 use crate::dissemination::neighbours::Neighbour;
@@ -9,8 +11,9 @@ use crate::network::grid;
 use crate::network::site::{SiteId, Sites};
 use crate::types::{LinkId, TxId};
 
-/// `heads` peers in each site, on average. They change from transaction to transaction, and not by their round trip: a peer that only
-/// claims a site would then get all its transactions by being near.
+/// Chooses `heads` peers, on average, in each site that `foreign` has links to. The heads change from
+/// transaction to transaction. They are not chosen by their round trip: a nearby peer that falsely claims a
+/// site would then get all transactions for that site.
 pub(super) fn to_sites(tx: &TxId, heads: f64, foreign: &[Neighbour]) -> Vec<Target> {
     let mut ranked: Vec<&Neighbour> = foreign.iter().collect();
     ranked.sort_by_cached_key(|to| (to.site, !to.live, !to.reachable, grid::rank(tx, &to.peer)));
@@ -19,8 +22,10 @@ pub(super) fn to_sites(tx: &TxId, heads: f64, foreign: &[Neighbour]) -> Vec<Targ
     best.map(|to| Target::head(to.link, 1)).collect()
 }
 
-/// Asks an exposed peer to push to the sites that the origin has no answering link to. Only exposed peers have links to a site that cannot
-/// be dialled. One of the own site is best, and any that gets the transaction anyway is better than another.
+/// If the origin (the publishing peer) has no live link to some sites, asks one exposed peer to push to them,
+/// by setting `onward` in its target. Only exposed peers have links to a site that cannot be dialled.
+///
+/// Prefers a peer of the origin's own site (`local`), and then a peer that is among `targets` already.
 pub(super) fn delegate(
     tx: &TxId,
     sites: &Sites,

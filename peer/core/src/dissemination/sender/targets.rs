@@ -1,9 +1,13 @@
-//! Chooses the links that a transaction is pushed to (docs/internals/dissemination.md). Works on ids, rows and links only; `Sender` sends
-//! the pushes.
+//! Chooses the links that a transaction is pushed to (docs/internals/dissemination.md). Works on ids, rows
+//! and links only; `Sender` sends the pushes.
 //!
-//! Peers are arranged in a grid of rows, by their ids. In hop 1 the origin (the publishing peer) pushes to its own row and to a head in
-//! every other row; in hop 2 each head relays to its row. A small network has no grid, and the origin pushes to every peer. Each peer
-//! derives the row count from its own view of the membership, so the counts of two peers may differ.
+//! Peers are arranged in a grid of rows, by their ids. In hop 1 the origin (the publishing peer) pushes to
+//! its own row and to a head in every other row; in hop 2 each head relays to its row. A small network has no
+//! grid, and the origin pushes to every peer. Each peer derives the row count from its own view of the
+//! membership, so the counts of two peers may differ.
+//!
+//! A neighbour is a peer that this peer has a link to. It is `live` if it has answered recently, and
+//! `reachable` if other peers can dial it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,16 +17,18 @@ use crate::network::grid::{self, Grid};
 use crate::network::site::SiteId;
 use crate::types::{LinkId, PeerId, TxId};
 
-/// Established peers that a newcomer (see `is_newcomer`) asks to spread its transactions, in addition to its own pushes. Guess: one may be
-/// down.
+/// How many established peers a newcomer (see `is_newcomer`) asks to spread its transactions, in addition to
+/// its own pushes. Guess: one may be down.
 const HAND_OFFS: usize = 2;
 
-/// Heads in each sibling row: a row that is part of this peer's row in the grid of a sender with fewer rows. These rows are a hop behind,
-/// and the faster of two heads beats a single one (simulated, 1,000 peers of differing views at 60 ms).
+/// Heads in each sibling row. If the sender uses 8 rows and its head uses 16, one row of the sender is two
+/// rows for the head: its own and a sibling. Sibling rows get the transaction one hop later, and the faster
+/// of two heads beats a single one (simulated, 1,000 peers of differing views at 60 ms).
 const SIBLING_HEADS: f64 = 2.0;
 
-/// The nearest peers of a row are its heads, so that the way through a head is hardly longer than the direct one. Those whose round trip
-/// exceeds the shortest by less than this part of it, and this margin, take turns. Guesses: the noise of the measurement.
+/// The nearest peers of a row are its heads, so that the way through a head is hardly longer than the direct
+/// one. Peers count as equally near, and take turns, if their round trip is at most `shortest + shortest /
+/// NEAR_DIVISOR + NEAR_MARGIN`. Guesses: both allow for the noise of the measurement.
 const NEAR_DIVISOR: u32 = 8;
 const NEAR_MARGIN: Duration = Duration::from_millis(5);
 
@@ -59,17 +65,18 @@ pub(crate) struct Origin<'a> {
     pub(crate) heads: f64,
 }
 
-/// Hop 1: the origin's row, `heads` peers in every other row, and a hand-off if the origin's view is incomplete. An origin that cannot be
-/// dialled is linked only to the reachable part of its row, so it uses heads there too.
+/// The targets of hop 1: the origin's whole row, and `heads` peers in every other row. An origin that cannot
+/// be dialled is linked only to the reachable part of its row, so it uses heads there too. If the origin's
+/// view of the network is incomplete, it also hands the transaction off to established peers.
 pub(crate) fn from_origin(origin: &Origin<'_>, tx: &TxId, neighbours: &[Neighbour]) -> Vec<Target> {
     let Origin { me, reachable, grid, heads } = *origin;
-    let own = if reachable { Row::All } else { Row::Heads };
+    let in_own_row = if reachable { Row::All } else { Row::Heads };
     let mut targets = if grid.rows <= 1 {
         let helpers = if reachable { 0 } else { heads.ceil() as usize };
         to_all(tx, neighbours, helpers)
     } else {
-        let mine = grid.row(me);
-        to_rows(grid, heads, tx, neighbours, |row| if row == mine { own } else { Row::Heads })
+        let own_row = grid.row(me);
+        to_rows(grid, heads, tx, neighbours, |row| if row == own_row { in_own_row } else { Row::Heads })
     };
     if is_newcomer(grid, neighbours) {
         hand_off(neighbours, &mut targets);
@@ -77,7 +84,8 @@ pub(crate) fn from_origin(origin: &Origin<'_>, tx: &TxId, neighbours: &[Neighbou
     targets
 }
 
-/// Without a grid: pushes to every neighbour. `helpers` of them relay it to the peers that the origin has no link to.
+/// Without a grid: pushes to every neighbour. `helpers` of them relay it to the peers that the origin has no
+/// link to.
 fn to_all(tx: &TxId, neighbours: &[Neighbour], helpers: usize) -> Vec<Target> {
     let mut ranked: Vec<&Neighbour> = neighbours.iter().collect();
     if helpers > 0 {
@@ -87,43 +95,49 @@ fn to_all(tx: &TxId, neighbours: &[Neighbour], helpers: usize) -> Vec<Target> {
     ranked.iter().enumerate().map(target).collect()
 }
 
-/// Without a grid: picks a replacement for a head that does not acknowledge. It is the last-ranked peer that can be dialled, because the
-/// first-ranked ones are heads already.
+/// Without a grid: picks a replacement for a head that does not acknowledge. It is the last-ranked peer that
+/// can be dialled, because the first-ranked ones are heads already.
 pub(crate) fn another_head(tx: &TxId, neighbours: &[Neighbour], silent: LinkId) -> Option<LinkId> {
     let serves = |to: &&Neighbour| to.live && to.reachable && to.link != silent;
     neighbours.iter().filter(serves).max_by_key(|to| grid::rank(tx, &to.peer)).map(|to| to.link)
 }
 
-/// Hop 2, at a head: its own row, and heads of the sibling rows that a sender with fewer rows did not see. `named`: the grid of the
-/// sender's row count. `holders`: peers that have the transaction already. In a grid, a peer that is not `live` is skipped; if it is
-/// running after all, announcements reach it.
+/// The targets of hop 2, at a head: its own row, and heads of the sibling rows that a sender with fewer rows
+/// did not see. In a grid, a peer that is not `live` is skipped; if it is running after all, it learns of the
+/// transaction from announcements.
+///
+/// `grid` is this peer's grid, and `sender_grid` has the sender's row count. `holders` have the transaction
+/// already.
 pub(crate) fn from_head(
     me: &PeerId,
     grid: &Grid,
-    named: &Grid,
+    sender_grid: &Grid,
     tx: &TxId,
     neighbours: &[Neighbour],
     holders: &[PeerId],
 ) -> Vec<Target> {
     let lacks = |to: &&Neighbour| !holders.contains(&to.peer);
-    if grid.rows <= 1 && named.rows <= 1 {
-        // The sender cannot be dialled, so it has no link to other peers that cannot be dialled. Those that are not `live` are included:
-        // they may be running, and have few other sources.
-        let hidden = neighbours.iter().filter(lacks).filter(|to| !to.reachable);
-        return hidden.map(|to| Target::plain(to.link, 1)).collect();
+    if grid.rows <= 1 && sender_grid.rows <= 1 {
+        // The sender cannot be dialled, so it has no link to other peers that cannot be dialled. Those that
+        // are not `live` are included: they may be running, and have few other sources.
+        let undialable = neighbours.iter().filter(lacks).filter(|to| !to.reachable);
+        return undialable.map(|to| Target::plain(to.link, 1)).collect();
     }
-    let open: Vec<Neighbour> = neighbours.iter().filter(lacks).filter(|to| to.live).copied().collect();
-    let given = named.row(me);
-    if grid.rows < named.rows {
-        let mine = open.iter().filter(|to| named.row(&to.peer) == given);
-        return mine.map(|to| Target::plain(to.link, named.rows)).collect();
+    let recipients: Vec<Neighbour> = neighbours.iter().filter(lacks).filter(|to| to.live).copied().collect();
+    let assigned_row = sender_grid.row(me);
+    if grid.rows < sender_grid.rows {
+        // The sender has more rows than this peer, so this peer serves only the smaller row that the sender
+        // assigned to it.
+        let in_row = recipients.iter().filter(|to| sender_grid.row(&to.peer) == assigned_row);
+        return in_row.map(|to| Target::plain(to.link, sender_grid.rows)).collect();
     }
-    let mine = grid.row(me);
-    let finer = if grid.rows > named.rows { 0..grid.rows } else { 0..0 };
+    let own_row = grid.row(me);
+    // If this peer has more rows than the sender, the assigned row consists of several of this peer's rows.
+    let finer = if grid.rows > sender_grid.rows { 0..grid.rows } else { 0..0 };
     let siblings: BTreeSet<u32> =
-        finer.filter(|row| named.joined(row % named.rows) == given).map(|row| grid.joined(row)).collect();
-    to_rows(grid, SIBLING_HEADS, tx, &open, |row| {
-        if row == mine {
+        finer.filter(|row| sender_grid.joined(row % sender_grid.rows) == assigned_row).map(|row| grid.joined(row)).collect();
+    to_rows(grid, SIBLING_HEADS, tx, &recipients, |row| {
+        if row == own_row {
             Row::All
         } else if siblings.contains(&row) {
             Row::Heads
@@ -141,6 +155,8 @@ enum Row {
     None,
 }
 
+/// Chooses targets row by row. `serves` tells which peers of a row get the transaction, and `heads` is the
+/// mean number of heads in a row. Heads are preferably live, then dialable, then near.
 fn to_rows(
     grid: &Grid,
     heads: f64,
@@ -161,6 +177,8 @@ fn to_rows(
     }
     candidates.sort_unstable_by_key(|(row, to)| (*row, !to.live, !to.reachable, to.round_trip, to.link));
     for row in candidates.chunk_by_mut(|one, other| one.0 == other.0) {
+        // Round trips up to `near` count as equal. Among those peers, a rank that depends on the transaction
+        // decides.
         let near = row[0].1.round_trip.saturating_add(row[0].1.round_trip / NEAR_DIVISOR + NEAR_MARGIN);
         row.sort_by_key(|(_, to)| {
             (!to.live, !to.reachable, to.round_trip.max(near), grid::rank(tx, &to.peer))
@@ -171,8 +189,9 @@ fn to_rows(
     targets
 }
 
-/// Whether this peer's view is incomplete: most neighbours see at least four times as many rows, or a quarter of the rows has no link yet.
-/// Twice as many rows is normal for slightly different views, and heads cover for that.
+/// Whether this peer's view is incomplete: most neighbours see at least four times as many rows, or a quarter
+/// of the rows has no link yet. Twice as many rows is normal for slightly different views, and heads cover
+/// for that.
 fn is_newcomer(grid: &Grid, neighbours: &[Neighbour]) -> bool {
     let larger = neighbours.iter().filter(|to| to.rows / 4 >= grid.rows).count();
     if larger * 2 > neighbours.len() {
@@ -184,7 +203,8 @@ fn is_newcomer(grid: &Grid, neighbours: &[Neighbour]) -> bool {
     grid.rows > 1 && reached.len() * 4 < grid.len() * 3
 }
 
-/// Hands a transaction to established peers. The receiver of a push with `rows: 1` and `head: true` relays it to every row that it knows.
+/// Hands a transaction to established peers. The receiver of a push with `rows: 1` and `head: true` relays it
+/// to every row that it knows.
 fn hand_off(neighbours: &[Neighbour], targets: &mut Vec<Target>) {
     let mut established: Vec<&Neighbour> = neighbours.iter().filter(|to| to.rows > 1).collect();
     established.sort_by_key(|to| (!to.live, std::cmp::Reverse(to.rows), to.link));
@@ -301,9 +321,9 @@ mod tests {
                     copies[at] += 1;
                     if target.head && relayed.insert(at) {
                         let own = grid(rows_of(at));
-                        let named = grid(target.rows);
+                        let sender_grid = grid(target.rows);
                         let holders = [peers[origin], peers[from]];
-                        let next = from_head(&peers[at], &own, &named, &tx, &near(at), &holders);
+                        let next = from_head(&peers[at], &own, &sender_grid, &tx, &near(at), &holders);
                         queue.extend(next.into_iter().map(|target| (at, target)));
                     }
                 }

@@ -1,9 +1,9 @@
-//! Tracks all large bodies that are being received, within a memory budget. Each has a `Transfer`, which requests chunks from several
-//! holders (peers that have the body) and verifies each chunk's proof. `receiver/download.rs` calls this file and sends the requests
-//! (docs/internals/dissemination.md).
+//! Tracks all large bodies that are being received, within a memory budget. Each has a `Transfer`, which
+//! requests chunks from several holders (peers that have the body) and verifies each chunk's proof.
+//! `receiver/download.rs` calls this file and sends the requests (docs/internals/dissemination.md).
 //!
-//! Received chunks are available to other peers at once, and a request for a chunk that has not arrived yet waits here. Holders are tracked
-//! as peers, not links, so a transfer resumes when a holder reconnects.
+//! Received chunks are available to other peers at once, and a request for a chunk that has not arrived yet
+//! waits here. Holders are tracked as peers, not links, so a transfer resumes when a holder reconnects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,24 +18,28 @@ use crate::view::Size;
 
 /// A transfer without progress for this long is given up; reconciliation starts it again.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// How long the received part of a body is kept while no holder is linked. Guess: most outages of a mobile line are shorter.
+/// How long the received part of a body is kept while no holder is linked. Guess: most outages of a mobile
+/// line are shorter.
 const RESUMED_WITHIN: Duration = Duration::from_secs(180);
-/// Transfers, including those that wait for memory; further ones are left to reconciliation.
+/// Most transfers, including those that wait for memory. Further bodies are left to reconciliation, the
+/// periodic comparison of two peers' stores.
 const TRANSFERS_MAX: usize = 2048;
-/// Most transfers of one origin (publishing peer). An origin may send headers whose bodies no peer has, and headers are relayed before that
-/// is known.
+/// Most transfers of one origin (publishing peer), so that one origin cannot fill the table. An origin may
+/// send headers whose bodies no peer has, and headers are relayed before that is known.
 const TRANSFERS_PER_ORIGIN_MAX: usize = TRANSFERS_MAX / 2;
 
 /// The result of receiving a chunk.
 #[derive(Debug)]
 pub(crate) enum ChunkOutcome {
-    /// Ignored: its sender is not a known holder, or the chunk is a duplicate.
-    Nothing,
-    /// It does not match the body root: evidence against its sender, which is not asked again.
+    /// The body has no active transfer, the sender is not a known holder, or the chunk is a duplicate.
+    Ignored,
+    /// The chunk does not match the Merkle root in the header. That is evidence against its sender, which is
+    /// removed as a holder.
     Bad,
-    /// Accepted; these links wait for it.
+    /// The chunk is accepted. The links have requested it and wait for it.
     Progress(Vec<LinkId>),
-    /// Accepted, and the body is complete; these links wait for the chunk.
+    /// The chunk completes the body. Contains the body, all its chunks as received, and the links that wait
+    /// for this chunk.
     Whole(Arc<Body>, Vec<VerifiedChunk>, Vec<LinkId>),
 }
 
@@ -43,17 +47,20 @@ pub(crate) enum ChunkOutcome {
 #[derive(Debug)]
 pub(crate) struct Bodies {
     transfers: BTreeMap<TxId, Transfer>,
-    /// What is reserved for complete bodies that wait for the disk. It still counts in `bytes`.
+    /// The bytes reserved for each complete body that waits for the disk. They still count in `bytes`.
     unwritten: BTreeMap<TxId, u64>,
+    /// The memory reserved for active transfers and unwritten bodies.
     bytes: u64,
+    /// The memory budget.
     bytes_max: u64,
-    /// How many transfers have been started.
+    /// Counts the calls of `start`, to number the transfers in the order of their arrival.
     started: u64,
     /// When each linked holder last supplied a missing chunk.
     supplied_at: BTreeMap<PeerId, Time>,
 }
 
-/// The active transfers, or those that wait for memory, in the order in which their headers arrived.
+/// The active transfers if `active`, and otherwise those that wait for memory, in the order in which their
+/// headers arrived.
 fn in_order(transfers: &mut BTreeMap<TxId, Transfer>, active: bool) -> Vec<(&TxId, &mut Transfer)> {
     let mut chosen: Vec<_> = transfers.iter_mut().filter(|(_, transfer)| transfer.active == active).collect();
     chosen.sort_unstable_by_key(|(_, transfer)| transfer.number);
@@ -81,7 +88,8 @@ impl Bodies {
         self.transfers.len()
     }
 
-    /// Starts a transfer, which waits if the memory budget is used up. Returns `false` if there are too many, in total or of its origin.
+    /// Starts the transfer of a body of `length` bytes with the Merkle root `root`. The transfer waits if the
+    /// memory budget is used up. Returns `false` if there are too many transfers, in total or of this origin.
     pub(crate) fn start(
         &mut self,
         id: TxId,
@@ -109,13 +117,14 @@ impl Bodies {
     }
 
     /// Marks all chunks as requested from this peer, which pushes them after the header.
-    pub(crate) fn follow(&mut self, id: &TxId, from: &PeerId, now: Time) {
+    pub(crate) fn expect_pushed_chunks(&mut self, id: &TxId, from: &PeerId, now: Time) {
         if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) {
-            transfer.follow(from, now);
+            transfer.expect_pushed_chunks(from, now);
         }
     }
 
-    /// Lets a transfer take its chunks from a swarm (other receivers that offer theirs), unless the transfer waits for memory.
+    /// Lets a transfer take its chunks from a swarm (other receivers that offer theirs), unless the transfer
+    /// waits for memory.
     pub(crate) fn join_swarm(&mut self, id: &TxId, salt: u32, now: Time) {
         if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) {
             transfer.join_swarm(salt, now);
@@ -139,7 +148,8 @@ impl Bodies {
         self.transfers.get(id)?.copy_piece(index)
     }
 
-    /// Registers a link's request for a chunk. Returns `true` if the chunk is still expected; it is then sent there when it arrives.
+    /// Registers a link's request for a chunk. Returns `true` if the chunk is still expected; it is then sent
+    /// there when it arrives.
     pub(crate) fn wait_for(&mut self, id: &TxId, index: u32, link: LinkId) -> bool {
         self.transfers.get_mut(id).is_some_and(|transfer| transfer.wait_for(index, link))
     }
@@ -159,7 +169,7 @@ impl Bodies {
         }
     }
 
-    /// Adds a holder to a transfer that has none left.
+    /// Adds a holder to a transfer that has no holder left, or no link to any of its holders.
     pub(crate) fn resume(&mut self, id: &TxId, holder: PeerId, now: Time) {
         if let Some(transfer) = self.transfers.get_mut(id) {
             transfer.resume(holder, now);
@@ -173,7 +183,8 @@ impl Bodies {
         }
     }
 
-    /// Removes a holder that must not be asked again. Its outstanding chunks are requested from other holders.
+    /// Removes a holder that must not be asked again. Its outstanding chunks are requested from other
+    /// holders.
     pub(crate) fn drop_holder(&mut self, id: &TxId, holder: &PeerId) {
         if let Some(transfer) = self.transfers.get_mut(id) {
             transfer.drop_holder(holder, None);
@@ -186,7 +197,8 @@ impl Bodies {
         self.transfers.values_mut().for_each(|transfer| transfer.unlinked(peer));
     }
 
-    /// Starts the waiting transfers that fit into the memory budget. A body larger than the budget starts when no other is active.
+    /// Starts the waiting transfers that fit into the memory budget. A body larger than the budget starts
+    /// when no memory is reserved.
     fn activate(&mut self, now: Time) {
         for (_, transfer) in in_order(&mut self.transfers, false) {
             if self.bytes == 0 || self.bytes + transfer.reserved_bytes() <= self.bytes_max {
@@ -204,7 +216,8 @@ impl Bodies {
         }
     }
 
-    /// Frees the memory of a complete body that is written or dropped. Returns whether that has started a waiting transfer.
+    /// Frees the memory of a complete body that is written or dropped. Returns whether that has started a
+    /// waiting transfer.
     pub(crate) fn release(&mut self, id: &TxId, now: Time) -> bool {
         let Some(length) = self.unwritten.remove(id) else { return false };
         self.bytes -= length;
@@ -232,10 +245,10 @@ impl Bodies {
         now: Time,
     ) -> ChunkOutcome {
         let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) else {
-            return ChunkOutcome::Nothing;
+            return ChunkOutcome::Ignored;
         };
         if !transfer.wants(index, from) {
-            return ChunkOutcome::Nothing;
+            return ChunkOutcome::Ignored;
         }
         let Some(waiting) = transfer.put(index, piece, now) else {
             transfer.drop_holder(from, None);
@@ -254,7 +267,8 @@ impl Bodies {
         ChunkOutcome::Whole(body, pieces, waiting)
     }
 
-    /// The holders from which chunks are outstanding, each with the time since which it has supplied none of them.
+    /// The holders from which chunks are outstanding, each with the time since which it has supplied none of
+    /// them.
     pub(crate) fn awaited_holders(&self) -> BTreeMap<PeerId, Time> {
         let mut holders = BTreeMap::new();
         for (holder, asked_at) in self.transfers.values().flat_map(Transfer::outstanding) {
@@ -267,7 +281,8 @@ impl Bodies {
         holders
     }
 
-    /// The origins of the bodies of which a part has arrived recently.
+    /// The origins of the incomplete bodies that have some chunks and have made progress within
+    /// `BACKLOG_PAUSE_MAX`.
     pub(crate) fn arriving_origins(&self, now: Time) -> impl Iterator<Item = PeerId> {
         let is_arriving = move |transfer: &&Transfer| {
             transfer.has_chunks() && now.since(transfer.progress) < BACKLOG_PAUSE_MAX
@@ -288,22 +303,26 @@ impl Bodies {
         requests
     }
 
-    /// Removes the transfers that made no progress for too long. Returns them with the links that wait for their chunks.
+    /// Removes the transfers that made no progress for too long. Returns them with the links that wait for
+    /// their chunks.
     pub(crate) fn stalled(&mut self, now: Time) -> Vec<(TxId, BTreeSet<LinkId>)> {
         for transfer in self.transfers.values_mut() {
-            // Its chunks wait behind those of earlier bodies.
+            // A holder sends the chunks of earlier bodies first. So a transfer counts as making progress
+            // while its holder supplies chunks of any body.
             let supplied_at =
                 transfer.outstanding().next().and_then(|(holder, _)| self.supplied_at.get(&holder));
             transfer.progress = supplied_at.map_or(transfer.progress, |at| transfer.progress.max(*at));
         }
         let is_memory_wanted = self.transfers.values().any(|transfer| !transfer.active);
-        let stalled = |transfer: &Transfer| {
+        let is_stalled = |transfer: &Transfer| {
+            // A transfer that has lost the links to its holders is kept longer, unless another transfer needs
+            // its memory.
             let may_resume = transfer.is_interrupted() && !is_memory_wanted;
             transfer.active
                 && now.since(transfer.progress) >= if may_resume { RESUMED_WITHIN } else { STALLED_AFTER }
         };
         let ids: Vec<TxId> =
-            self.transfers.iter().filter(|(_, transfer)| stalled(transfer)).map(|(id, _)| *id).collect();
+            self.transfers.iter().filter(|(_, transfer)| is_stalled(transfer)).map(|(id, _)| *id).collect();
         let removed = ids.into_iter().filter_map(|id| Some((id, self.remove(&id, now)?)));
         removed.map(|(id, transfer)| (id, transfer.into_waiting())).collect()
     }

@@ -1,7 +1,12 @@
-//! The table of transactions that have begun to arrive from other peers and are not stored durably yet. The receiver adds each one, and
-//! removes it once it is stored or refused. Further copies that arrive meanwhile are merged into the same entry.
+//! The table of transactions that have begun to arrive from other peers and are not stored durably yet. The
+//! receiver adds each one, and removes it once it is stored or refused. Further copies that arrive meanwhile
+//! are merged into the same entry.
 //!
 //! Transactions that are dated in the future are held back in a second table until their time comes.
+//!
+//! A push is a frame that carries a transaction. Its envelope has the header, the signature and the
+//! certificate of the origin, the peer that published it. A large body follows in chunks. What is dropped
+//! here comes later by reconciliation, the periodic comparison of two peers' stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,21 +22,24 @@ use crate::types::bounds::{CHUNK_BYTES, CHUNKS_PUSHED_MAX, PUBLISHED_AHEAD_MS_MA
 use crate::types::{LinkId, PeerId, TxId, WallTime};
 use crate::view::Size;
 
-/// Arriving transactions; further ones are dropped, and reconciliation brings them later. 8,192 small bodies take at most 32 MiB, and as
-/// much again if they came compressed.
+/// Most arriving transactions; further ones are dropped, and reconciliation brings them later. 8,192 small
+/// bodies take at most 32 MiB, and as much again if they came compressed.
 pub(crate) const PENDING_MAX: usize = 8192;
-/// Transactions dated in the future. When it is full, the one furthest ahead is dropped.
+/// Most transactions that are held back. Beyond that, the one dated furthest ahead is dropped.
 const HELD_BACK_MAX: usize = 1024;
-/// Of so many dropped ones, and at most twice as many in 7 MB, the date is remembered. Further ones are requested again.
+/// For how many transactions that did not fit into `held_back` the publication time is remembered, so that
+/// they are not requested too early. At most twice as many are kept, in 7 MB. A forgotten one is requested
+/// again.
 const DROPPED_AHEAD_PER_GENERATION: usize = 57_344;
-/// Links that wait for the answer whether this peer stores one transaction. Further ones are answered from the store.
+/// Most links that wait to be told that one arriving transaction is durable. Further ones are answered from
+/// the store.
 const ASKING_LINKS_MAX: usize = 16;
-/// Frames to be acknowledged for one transaction.
+/// Most frames that wait for their acknowledgement, for one transaction.
 const ACKS_MAX: usize = 8;
-/// Other signatures over the same header that are kept until the first is checked.
+/// Most copies of one transaction with a different envelope that are kept until the first copy is checked.
 const ALTERNATES_MAX: usize = 2;
-/// Transactions whose chunks are buffered until their header is checked, at most 16 MiB for about a millisecond. Chunks of further ones are
-/// dropped, and requested later.
+/// Most transactions whose chunks are buffered until their header is checked: at most 16 MiB, for about a
+/// millisecond. Chunks of further transactions are dropped, and requested later.
 const EARLY_CHUNK_BUFFERS_MAX: usize = 256;
 
 /// When a transaction whose signer is not trusted may be requested again.
@@ -39,7 +47,8 @@ const EARLY_CHUNK_BUFFERS_MAX: usize = 256;
 pub(crate) enum Refetch {
     /// After its refusal has expired.
     Later,
-    /// It has waited in the quarantine, so other peers may hold a newer signature by now.
+    /// Immediately: the transaction has waited in the quarantine, so other peers may hold a newer signature
+    /// by now.
     AtOnce,
 }
 
@@ -47,28 +56,35 @@ pub(crate) enum Refetch {
 #[derive(Debug, Clone)]
 pub(crate) struct Incoming {
     pub(crate) push: Push,
+    /// The peer that sent `push`.
     pub(crate) from: PeerId,
     /// Peers known to have it, which are not sent it again.
     pub(crate) holders: Vec<PeerId>,
-    /// Frames to acknowledge once it is durable.
+    /// The frames to acknowledge once the transaction is durable, each as its link and its sequence number on
+    /// that link.
     pub(crate) acks: Vec<(LinkId, u64)>,
     /// At least one copy was pushed without a request. Copies that this peer has requested have `hops` 0.
     pub(crate) pushed: bool,
     /// The part that is verified, and so may be relayed.
     pub(crate) verified: VerifiedPart,
-    /// This peer stores it already: its origin has published it again with a later date, and only the signature is new.
+    /// This peer stores it already: its origin has published it again with a later date, and only the
+    /// signature is new.
     pub(crate) is_stored: bool,
-    /// Applies if the signer turns out not to be trusted.
+    /// When to request the transaction again if its signer turns out not to be trusted.
     pub(crate) refetch: Refetch,
-    /// [`Intake::trust_changes`] when its signature check began.
+    /// The value of [`Intake::trust_changes`] when the signature check began. If the value has changed since,
+    /// a verdict of "untrusted" is out of date.
     pub(crate) checked_under: u64,
     /// Links whose remote peer has asked whether this peer stores the transaction.
     pub(crate) asked: Vec<LinkId>,
-    /// Chunks that the origin has said it is sending, until the next round of offers takes them.
+    /// Indexes of the chunks that the origin has said it is sending. The next round of chunk offers takes
+    /// them, and counts them as requested.
     pub(crate) promised: Vec<u32>,
-    /// Copies with a different envelope, each with its sender. They are tried if `push` turns out to be forged.
+    /// Copies with a different envelope, each with its sender. They are tried if `push` turns out to be
+    /// forged.
     alternates: Vec<(PeerId, Push)>,
-    /// Chunks that match the body root of a header that is not checked yet.
+    /// Chunks that arrived before the header was checked, each with its index. They are compared with the
+    /// body root afterwards.
     early: Vec<(u32, VerifiedChunk)>,
 }
 
@@ -104,11 +120,12 @@ impl Incoming {
 #[derive(Debug, Clone)]
 pub(crate) enum VerifiedPart {
     Nothing,
-    /// The header. The body comes in chunks.
+    /// Only the header. The body comes in chunks.
     Header,
-    /// Header and body. The chunks of a large body serve requests until it is on the disk.
+    /// Header and body. The chunks of a large body are kept, to serve other peers' requests until the body is
+    /// on the disk.
     Whole(Payload, Vec<VerifiedChunk>),
-    /// The header. The body is erased.
+    /// Only the header. The body was erased, so the header is stored alone.
     Erased,
 }
 
@@ -118,10 +135,11 @@ pub(crate) struct Intake {
     /// Boxed, so that the table stays small after a burst.
     // tidy: never iterated
     pending: HashMap<TxId, Box<Incoming>>,
+    /// Transactions that are dated in the future, by publication time.
     pub(crate) held_back: BTreeMap<(WallTime, TxId), Incoming>,
     /// The publication times of transactions that did not fit into `held_back`.
     dropped_ahead: Generations<TxId, WallTime, DROPPED_AHEAD_PER_GENERATION>,
-    /// How often trust has changed since the start.
+    /// How often it has changed which signers are trusted, since this peer started.
     pub(crate) trust_changes: u64,
     /// Ids in `pending` that have buffered chunks.
     early: BTreeSet<TxId>,
@@ -141,13 +159,13 @@ impl Intake {
         ]
     }
 
-    /// Adds a transaction. Returns it if `PENDING_MAX` is reached.
+    /// Adds a transaction. Returns it as the error if `PENDING_MAX` is reached.
     pub(crate) fn add(&mut self, incoming: Incoming) -> Result<(), Box<Incoming>> {
         if self.pending.len() >= PENDING_MAX {
             return Err(Box::new(incoming));
         }
         let key = incoming.key();
-        // A copy may have come while the clock was behind.
+        // An earlier copy may have been held back while this peer's clock was behind.
         self.held_back.remove(&(key.published, key.id));
         self.pending.insert(key.id, Box::new(incoming));
         Ok(())
@@ -171,8 +189,8 @@ impl Intake {
         self.pending.remove(id)
     }
 
-    /// Records that the remote peer of `link` has asked whether this peer stores the transaction. Returns whether the link will be answered
-    /// once the transaction is durable.
+    /// Records that the remote peer of `link` has asked whether this peer stores the transaction. Returns
+    /// whether the link will be answered once the transaction is durable.
     pub(crate) fn note_question(&mut self, id: &TxId, link: LinkId) -> bool {
         let Some(Incoming { asked, .. }) = self.get_mut(id) else { return false };
         if asked.len() < ASKING_LINKS_MAX && !asked.contains(&link) {
@@ -181,8 +199,8 @@ impl Intake {
         asked.contains(&link)
     }
 
-    /// Buffers a chunk of a transaction whose header is not checked yet, if `from` sent that header with `chunks_follow`. Returns whether
-    /// the chunk was buffered.
+    /// Buffers a chunk of a transaction whose header is not checked yet, if `from` sent that header with
+    /// `chunks_follow`. Returns whether the chunk was buffered.
     pub(crate) fn keep_early(&mut self, id: &TxId, from: &PeerId, index: u32, chunk: &VerifiedChunk) -> bool {
         let Some(incoming) = self.pending.get_mut(id) else { return false };
         let is_expected = matches!(incoming.verified, VerifiedPart::Nothing)
@@ -205,8 +223,11 @@ impl Intake {
         self.pending.get_mut(id).map(|incoming| std::mem::take(&mut incoming.early)).unwrap_or_default()
     }
 
-    /// Adds another copy. If its signature differs, it is kept for [`Self::next_copy`], so that a forgery does not displace the real one.
-    /// Beyond `ALTERNATES_MAX` forgeries, reconciliation brings the real one. Returns whether its frame will be acknowledged.
+    /// Records another copy of an arriving transaction. Returns whether the frame `ack` will be acknowledged.
+    ///
+    /// If the copy's envelope differs, it is kept for [`Self::next_copy`], so that a forgery that came first
+    /// does not displace the real transaction. Beyond `ALTERNATES_MAX` forgeries, reconciliation brings the
+    /// real one.
     pub(crate) fn add_duplicate(&mut self, push: &Push, from: PeerId, ack: Option<(LinkId, u64)>) -> bool {
         let id = push.envelope.id();
         if let Some(incoming) = self.pending.get_mut(&id)
@@ -218,8 +239,8 @@ impl Intake {
         self.record_duplicate(&id, push, from, ack)
     }
 
-    /// Records the sender of another copy and the frame to acknowledge, without comparing envelopes. Returns whether that frame will be
-    /// acknowledged together with the frame of the first copy.
+    /// Records the sender of another copy and the frame to acknowledge, without comparing envelopes. Returns
+    /// whether that frame will be acknowledged together with the frame of the first copy.
     pub(crate) fn record_duplicate<E>(
         &mut self,
         id: &TxId,
@@ -233,8 +254,9 @@ impl Intake {
         }
         incoming.pushed |= push.hops > 0;
         if push.head && !incoming.push.head {
-            // Peers form `rows` groups, and a sender asks one peer of each, the head, to relay to the rest of its group. That duty
-            // holds whichever copy brings it (docs/internals/dissemination.md).
+            // Peers form `rows` groups, and a sender asks one peer of each, the head, to relay to the rest of
+            // its group. This peer must relay even if only a later copy asks it to
+            // (docs/internals/dissemination.md).
             incoming.push.head = true;
             incoming.push.rows = push.rows;
             incoming.push.hops = push.hops;
@@ -247,7 +269,8 @@ impl Intake {
         ack.is_some()
     }
 
-    /// Replaces a forged copy by the next one. Returns `None`, and forgets the transaction, if there is no other.
+    /// Replaces a forged copy by the next one. Returns `None`, and forgets the transaction, if there is no
+    /// other.
     pub(crate) fn next_copy(&mut self, id: &TxId) -> Option<&Incoming> {
         self.take_early(id);
         let Some((from, push)) = self.pending.get_mut(id)?.alternates.pop() else {
@@ -273,20 +296,22 @@ impl Intake {
         }
     }
 
-    /// Returns a test of whether a transaction is held back, or was dropped for lack of room and would be held back again.
+    /// Returns a test of whether a transaction is held back, or was dropped for lack of room and would be
+    /// held back again.
     pub(crate) fn held_back(&self, now: WallTime) -> impl Fn(&TxId) -> bool {
         let kept: BTreeSet<TxId> = self.held_back.keys().map(|(_, id)| *id).collect();
         let limit = WallTime::from_unix_ms(now.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX));
         move |id| kept.contains(id) || self.dropped_ahead.get(id).is_some_and(|published| *published > limit)
     }
 
-    /// The headers of the transactions that are held back; `None` if there is no room for more.
+    /// The headers of the transactions that are held back; `None` if that table is full, and so may have
+    /// dropped some.
     pub(crate) fn held_back_headers(&self) -> Option<impl Iterator<Item = &Header>> {
         let headers = self.held_back.values().map(|incoming| incoming.push.envelope.header());
         (self.held_back.len() < HELD_BACK_MAX).then_some(headers)
     }
 
-    /// Takes the transactions published up to `until`.
+    /// Removes and returns the held-back transactions that were published up to `until`.
     pub(crate) fn release(&mut self, until: WallTime) -> Vec<Incoming> {
         let later = self.held_back.split_off(&(until, TxId::from_bytes([0xff; 32])));
         std::mem::replace(&mut self.held_back, later).into_values().collect()

@@ -1,11 +1,15 @@
-//! Estimates how often pushes are lost, from how received transactions arrived (docs/internals/dissemination.md).
+//! Estimates how often pushes (frames that carry a transaction unrequested) are lost, from how received
+//! transactions arrived (docs/internals/dissemination.md).
 //!
-//! An origin pushes a transaction to one or more heads in each row of peers, which relay it to their row. The estimate sets how many heads
-//! are used, how often announcements are repeated, and how soon a missing transaction is fetched. A peer that has seen no loss for a while
-//! is calm, and announces to fewer peers.
+//! The origin (the publishing peer) pushes a transaction to one or more heads in each row of peers, and the
+//! heads relay it to their row. A peer that misses the push learns the id from another peer's announcement,
+//! and fetches the transaction: a *repair*.
 //!
-//! The estimate is for one path from an origin through one head. It counts only transactions whose push never arrived: counting all fetched
-//! ones would mistake lateness for loss, and drift.
+//! The estimate sets how many heads are used, how often announcements are repeated, and how soon a missing
+//! transaction is fetched. A peer that has seen no loss for a while is *calm*, and announces to fewer peers.
+//!
+//! The estimate is for one path from an origin through one head. It counts only transactions whose push never
+//! arrived: counting all fetched ones would mistake lateness for loss, and drift.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -15,38 +19,49 @@ use crate::view::Size;
 
 /// Weight of one transaction in the estimate (docs/internals/dissemination.md).
 const GAIN: f64 = 0.05;
-/// Share of peers that may miss all pushes of a transaction. With 20 % of frames dropped, a whole number of heads and a share of 0.1 need
-/// three heads: 2.4 copies, above the target of 2.2. With two, the slowest tenth waits for announcements. A mean over rows between the two
-/// meets both targets (simulated, 1,000 peers at 60 ms: 0.16 gives 2.21 copies, 0.18 gives 2.13; to 90 % of peers, the median is 184 and
-/// 197 ms, and p95 is 267 ms with both).
+/// Share of peers that may miss all pushes of a transaction.
+///
+/// The value is a compromise for a network that drops 20 % of frames. A share of 0.1 with a whole number of
+/// heads needs three heads, which costs 2.4 copies for each peer, above the target of 2.2. With two heads,
+/// the slowest tenth of the peers waits for announcements. Two heads in some rows and three in the others
+/// meet both targets (simulated, 1,000 peers at 60 ms: 0.16 gives 2.21 copies and 0.18 gives 2.13; the median
+/// time to reach 90 % of the peers is 184 and 197 ms, and p95 is 267 ms with both).
 const MISSED_MAX: f64 = 0.18;
-/// Extra heads per unit of loss, even if fewer would satisfy `MISSED_MAX`: at 10 % loss, the slowest tenth of the peers should not all wait
-/// for announcements (docs/internals/dissemination.md).
+/// Extra heads per unit of loss, even if fewer would satisfy `MISSED_MAX`: at 10 % loss, the slowest tenth of
+/// the peers should not all wait for announcements (docs/internals/dissemination.md).
 const HEADS_FOR_MISSED: f64 = 2.3;
-/// From this estimate on, announcements are repeated more and fetches start sooner (docs/internals/dissemination.md).
+/// From this estimate on, announcements are repeated more and fetches start sooner
+/// (docs/internals/dissemination.md).
 const LOSSY_MIN: f64 = 0.1;
-/// Heads per row at most (docs/internals/dissemination.md): a third still helps, a fourth costs more than announcements do.
+/// Most heads per row (docs/internals/dissemination.md): a third still helps, a fourth costs more than
+/// announcements do.
 const HEADS_MAX: f64 = 3.0;
-/// A push that comes later than this after the transaction counts as missing. Guess: ten times what two hops take
-/// on a WAN.
+/// If a transaction came by repair, its push counts as lost unless it arrives within this time. Guess: ten
+/// times what two hops take on a WAN.
 const PUSH_MISSED_AFTER: Duration = Duration::from_secs(3);
-/// Transactions that wait to be classified as pushed or missed; further ones are not counted. 3 s at 1,000 transactions/s.
+/// Most transactions that wait to be classified as pushed or missed; further ones are not counted. Enough for
+/// 3 s at 1,000 transactions/s.
 const UNCLASSIFIED_MAX: usize = 4096;
-/// Transactions that must arrive by a push, one after the other, before the peer is calm. If one push in ten is lost, that happens by
-/// chance one time in thirty.
+/// Transactions that must arrive by a push, one after the other, before the peer is calm. If one push in ten
+/// is lost, that happens by chance one time in thirty.
 const CALM_AFTER_PUSHES: u32 = 32;
-/// How long the peer is not calm after a repair or a change of its links. Guess: a newcomer has made its links by then.
+/// How long the peer is not calm after a repair or a change of its links. Guess: a newcomer has made its
+/// links by then.
 const CALM_AFTER: Duration = Duration::from_secs(10);
 
 /// The estimated loss rate, and the transactions that are not counted in it yet.
 #[derive(Debug, Default)]
 pub(crate) struct LossEstimate {
+    /// The probability, from 0 to 1, that the push through one head does not reach this peer.
     estimate: f64,
     /// The transactions in `order` whose push has not arrived.
     unpushed: BTreeSet<TxId>,
+    /// The transactions that are not counted yet, oldest first, each with the time at which it is classified.
     order: VecDeque<(Time, TxId)>,
-    /// Pushes since the last repair. Unlike the estimate it counts late pushes as missed, because announcements help against both.
+    /// Transactions that have arrived by a push since the last repair. Unlike the estimate, this treats a
+    /// late push as missed, because announcements help against both lateness and loss.
     streak: u32,
+    /// The peer is not calm before this time.
     calm_from: Time,
 }
 
@@ -99,7 +114,8 @@ impl LossEstimate {
         {
             self.order.pop_front();
             let missed = f64::from(u8::from(self.unpushed.remove(&id)));
-            // The number of heads is a mean: each row gets one of the two nearest whole numbers.
+            // The number of heads is a mean: the share `above` of the rows gets one head more than the
+            // others. `expected` is the chance of missing the pushes of all heads if the estimate is right.
             let heads = self.heads().floor();
             let above = self.heads().fract();
             let expected =
@@ -110,6 +126,7 @@ impl LossEstimate {
 
     /// Heads per row that an origin pushes to, on average over rows: enough that few peers miss all pushes.
     pub(crate) fn heads(&self) -> f64 {
+        // Solves `estimate ^ heads = MISSED_MAX` for the number of heads.
         let enough = MISSED_MAX.ln() / self.estimate.clamp(0.001, 0.99).ln();
         enough.max(1.0 + HEADS_FOR_MISSED * self.estimate).min(HEADS_MAX)
     }
@@ -119,8 +136,8 @@ impl LossEstimate {
         self.estimate >= LOSSY_MIN
     }
 
-    /// Loss on a scale from 0 (none) to 1 (half of `LOSSY_MIN` or more). It shortens the wait before a fetch, which pays off at a lower
-    /// loss than repeating announcements does.
+    /// Loss on a scale from 0 (none) to 1 (half of `LOSSY_MIN` or more). It shortens the wait before a fetch,
+    /// which pays off at a lower loss than repeating announcements does.
     pub(crate) fn lossiness(&self) -> f64 {
         (self.estimate / (LOSSY_MIN / 2.0)).min(1.0)
     }

@@ -1,4 +1,7 @@
-//! The tables that both sending and receiving consult: which transactions this peer knows, which are arriving, and how many pushes are lost.
+//! The tables that both sending and receiving consult: which transactions this peer knows, which are
+//! arriving, and how many pushes (frames that carry a transaction unrequested) are lost.
+//!
+//! This file lends the tables out as one `Tables`, and has the operations that span several of them.
 
 pub(super) mod bodies;
 pub(super) mod intake;
@@ -25,13 +28,15 @@ use crate::types::{LinkId, PeerId, TxId};
 /// Why a pending request to the driver (a signature check or a store access) was made.
 #[derive(Debug)]
 pub(crate) enum DisseminationOperation {
+    /// Checks the signature and the certificate of a received transaction.
     Verify(TxId),
+    /// Writes a received transaction to the store.
     Persist(TxId),
     /// Checks whether a received transaction is already stored.
     LookUp(TxId),
     /// Finds the register of a transaction whose chunks were requested although an erasure names it.
     LookUpErased(TxId),
-    /// Checks which of these are stored, to answer the remote peer of a link.
+    /// Checks which of `ids` are stored, to answer the remote peer of a link.
     AnswerHolds {
         link: LinkId,
         ids: Vec<TxId>,
@@ -41,7 +46,8 @@ pub(crate) enum DisseminationOperation {
         link: LinkId,
         item: Item,
     },
-    /// Reads a stored transaction to relay it to this peer's row.
+    /// Reads a stored transaction that this peer was asked to relay, usually to its row of the grid.
+    /// `holders` are the peers known to have it; the other fields are the routing fields of `Push`.
     LoadForRow {
         rows: u32,
         head: bool,
@@ -62,7 +68,8 @@ pub(crate) struct Tables<'a> {
 }
 
 impl Tables<'_> {
-    /// Drops an arriving transaction so that it can be received again, and tells the subsystems that wait for it.
+    /// Drops an arriving transaction so that it can be received again, and tells the subsystems that wait for
+    /// it.
     pub(crate) fn give_up(&mut self, id: TxId, ctx: &mut Context) {
         self.intake.remove(&id);
         self.release_body(&id, ctx);
@@ -70,7 +77,8 @@ impl Tables<'_> {
         ctx.signal(Signal::Arrived { id, is_kept: false });
     }
 
-    /// Passes the memory of a large body that is written or dropped on to the transfers that wait for it.
+    /// Frees the memory reserved for a large body that was written or dropped, so that waiting transfers can
+    /// start.
     pub(crate) fn release_body(&mut self, id: &TxId, ctx: &mut Context) {
         if self.bodies.release(id, ctx.now.time) {
             ctx.wake_at(Timer::Bodies, ctx.now.time);
@@ -86,7 +94,8 @@ impl Tables<'_> {
         }
     }
 
-    /// Returns a verified transaction that is not durable yet, which this peer may already have relayed or offered.
+    /// Returns a verified transaction that is not durable yet, which this peer may already have relayed or
+    /// offered.
     pub(crate) fn unsynced_envelope(&self, id: &TxId) -> Option<Loaded> {
         let incoming = self.intake.get(id)?;
         let body = match &incoming.verified {

@@ -1,8 +1,9 @@
-//! Saves bandwidth on pushes: replaces the origin's certificate in an outgoing envelope by its digest (a reference), and resolves incoming
-//! references (docs/internals/encoding.md).
+//! Saves bandwidth on pushes: replaces the origin's certificate in an outgoing envelope by its digest (a
+//! reference), and resolves incoming references (docs/internals/encoding.md).
 //!
-//! An envelope is a transaction as it travels; its origin is the peer that signed it. A reference is resolved from the origin's record, the
-//! signed self-description that peers keep of each member. The receiver fetches again what it cannot resolve.
+//! An envelope is a transaction as it travels; its origin is the peer that signed it. A reference is resolved
+//! from the origin's record, the signed self-description that peers keep of each member. The receiver fetches
+//! again what it cannot resolve.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,19 +17,20 @@ use crate::membership::{Directory, Network};
 use crate::message::Push;
 use crate::types::{Hash, LinkId, PeerId};
 
-/// Most origins in the cache. A full cache is cleared; hashing a certificate again takes a few microseconds. A cached certificate may keep
-/// the frame that it arrived in alive: at most 4 MiB in total. Guess.
+/// Most origins in the cache. A full cache is cleared; hashing a certificate again takes a few microseconds.
+/// A cached certificate may keep the frame that it arrived in alive: at most 4 MiB in total. Guess.
 const ORIGINS_MAX: usize = 64;
 
 /// Cache of the certificates and digests of recent origins: the same few are used repeatedly.
 #[derive(Debug, Default)]
 pub(crate) struct CertificateDigests {
+    /// Each origin's certificate, and the digest of that certificate.
     known: BTreeMap<PeerId, (Bytes, Hash)>,
 }
 
 impl CertificateDigests {
     /// Returns the digest of a certificate that belongs to `peer`.
-    fn of(&mut self, peer: &PeerId, certificate: &Bytes) -> Hash {
+    fn digest_of(&mut self, peer: &PeerId, certificate: &Bytes) -> Hash {
         if let Some((known, digest)) = self.known.get(peer)
             && known == certificate
         {
@@ -42,8 +44,8 @@ impl CertificateDigests {
         digest
     }
 
-    /// Returns the envelope with its certificate by reference, if the origin's record has the same certificate and other peers have had
-    /// time to learn that record.
+    /// Returns the envelope with its certificate by reference, if the origin's record has the same
+    /// certificate and other peers have had time to learn that record.
     pub(crate) fn reference_to(&mut self, envelope: &Envelope, net: &Network<'_>) -> Option<Referring> {
         let after = net.ctx.config.references_after?;
         let now = net.ctx.now.time;
@@ -52,11 +54,11 @@ impl CertificateDigests {
         if certificate.is_empty() || certificate != envelope.certificate() || now < since + after {
             return None;
         }
-        Some(envelope.referring(self.of(&origin, &certificate)))
+        Some(envelope.referring(self.digest_of(&origin, &certificate)))
     }
 
-    /// Resolves the certificate of a push, sharing the bytes with the origin's record. Returns the push as the error if the certificate is
-    /// unknown.
+    /// Resolves the certificate of a push, sharing the bytes with the origin's record. Returns the push as
+    /// the error if the certificate is unknown.
     #[expect(clippy::result_large_err, reason = "both variants are a push")]
     pub(crate) fn resolve(
         &mut self,
@@ -67,13 +69,13 @@ impl CertificateDigests {
         let referring = match push.envelope.clone() {
             Carried::Whole(envelope) => {
                 // The signature check needs the digest.
-                envelope.cache_certificate_digest(|certificate| self.of(&origin, certificate));
+                envelope.cache_certificate_digest(|certificate| self.digest_of(&origin, certificate));
                 return Ok(push.with(envelope));
             }
             Carried::Referring(referring) => referring,
         };
         match directory.certificate_of(&origin) {
-            Some((certificate, _)) if self.of(&origin, &certificate) == *referring.digest() => {
+            Some((certificate, _)) if self.digest_of(&origin, &certificate) == *referring.digest() => {
                 let envelope = Arc::new(referring.with(certificate));
                 Ok(push.with(envelope))
             }
@@ -82,7 +84,9 @@ impl CertificateDigests {
     }
 }
 
-/// Returns the form in which an envelope is sent on this link. `reference` comes from [`CertificateDigests::reference_to`].
+/// Returns the envelope as it is sent on this link: with the reference if there is one and the remote peer
+/// currently accepts references, and otherwise with the full certificate. `reference` comes from
+/// [`CertificateDigests::reference_to`].
 pub(crate) fn carried_on(
     link: LinkId,
     envelope: &Arc<Envelope>,
@@ -90,9 +94,9 @@ pub(crate) fn carried_on(
     links: &Links,
     ctx: &Context,
 ) -> Carried {
-    let is_read = links.get(link).is_some_and(|session| session.transactions.reads_references(ctx.now.time));
+    let reads_references = links.get(link).is_some_and(|session| session.transactions.reads_references(ctx.now.time));
     match reference {
-        Some(reference) if is_read => Carried::Referring(reference.clone()),
+        Some(reference) if reads_references => Carried::Referring(reference.clone()),
         _ => Carried::Whole(envelope.clone()),
     }
 }
@@ -108,10 +112,10 @@ mod tests {
         let old = Bytes::from_static(b"old");
         let new = Bytes::from_static(b"new");
         for certificate in [&old, &old, &new, &old] {
-            assert_eq!(digests.of(&peer, certificate), certificate_digest(certificate));
+            assert_eq!(digests.digest_of(&peer, certificate), certificate_digest(certificate));
         }
         for number in 0..1000 {
-            digests.of(&PeerId::of_uri(&number.to_string()), &old);
+            digests.digest_of(&PeerId::of_uri(&number.to_string()), &old);
             assert!(digests.known.len() <= ORIGINS_MAX);
         }
     }

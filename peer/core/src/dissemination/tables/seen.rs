@@ -1,8 +1,11 @@
-//! A bounded cache of recent transaction ids and their status. It deduplicates incoming transactions without a store read, and finds the id
-//! behind a short form, the 8-byte salted hash that announcements carry.
+//! A bounded cache of recent transaction ids and their status. It deduplicates incoming transactions without
+//! a store read, and finds the id behind a short form, the 8-byte salted hash that announcements carry.
 //!
-//! The cache has two generations: when the young one is full, the old one is evicted. An evicted transaction may still be stored:
-//! [`TransactionStatus::MaybeHeld`] means that the store must be checked.
+//! The cache has two generations: when the young one is full, the old one is evicted. An evicted transaction
+//! may still be stored: [`TransactionStatus::MaybeHeld`] means that the store must be checked.
+//!
+//! An origin (the publishing peer) can republish a transaction: the id stays the same, and the publication
+//! time is later. Retention deletes stored transactions by their publication time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,15 +15,20 @@ use crate::message::short_id;
 use crate::types::{Time, TxId, WallTime};
 use crate::view::Size;
 
-/// How many of the newest ids are always remembered: 57 s at 1,000 tx/s. The cache holds at most twice as many, in 9 MB.
+/// How many of the newest ids are always remembered: 57 s at 1,000 tx/s. The cache holds at most twice as
+/// many, in 9 MB.
 const IDS_PER_GENERATION: usize = 57_344;
-/// The same for the index of short forms: announcements arrive within seconds.
+/// How many of the newest ids can always be found by their short form. Fewer are enough, because
+/// announcements arrive within seconds.
 const SHORT_IDS_PER_GENERATION: usize = 7_168;
-/// A store read that began before a transaction became durable has finished after this time. Guess: many times what a read takes.
+/// A store read that began before a transaction became durable has finished after this time. Guess: many
+/// times what a read takes.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
-/// Retention keeps transactions for a minute after their publication; half of that allows for the time of an answer.
+/// Retention keeps every transaction for at least a minute after its publication. A transaction counts as
+/// surely stored for half of that, which leaves time for the answer to reach the peer that asked.
 const RETENTION_SAFE_AGE_MS: u64 = 30_000;
-/// Salts in use at once: the salt changes with each epoch of ten minutes, and the previous, current and next are accepted.
+/// Salts in use at once: the salt changes with each epoch of ten minutes, and the previous, current and next
+/// are accepted.
 const SALTS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +47,8 @@ struct Entry {
     state: State,
     /// This peer has relayed the transaction to its row, the group of peers that it forwards pushes to.
     relayed: bool,
-    /// It was received and stored, and is of an open register.
+    /// The transaction came from another peer, was stored, and belongs to an open register. So any peer may
+    /// be told of it.
     is_received_open: bool,
     published: WallTime,
 }
@@ -106,14 +115,15 @@ impl RecentTransactions {
         Self { complete_since: wall, ..Self::default() }
     }
 
-    /// The status of an id with this publication time. If it was republished since it was seen, the cached status is unreliable: retention
-    /// may have removed it, and its age counts from the new time.
+    /// The status of an id with this publication time. If the transaction was republished since it was seen,
+    /// the cached status is unreliable: retention may have removed the stored copy, and the transaction's age
+    /// counts from the new time.
     pub(crate) fn known(&self, id: &TxId, published: WallTime, now: Time) -> TransactionStatus {
         let entry = self.states.get(id);
-        let is_again = entry.is_some_and(|entry| entry.published < published);
+        let is_republished = entry.is_some_and(|entry| entry.published < published);
         match status_of(entry, now.max(self.forgotten_until)) {
-            TransactionStatus::Held if is_again => TransactionStatus::MaybeHeld,
-            TransactionStatus::Refused if is_again => TransactionStatus::New,
+            TransactionStatus::Held if is_republished => TransactionStatus::MaybeHeld,
+            TransactionStatus::Refused if is_republished => TransactionStatus::New,
             TransactionStatus::New if entry.is_none() && published <= self.complete_since => {
                 TransactionStatus::MaybeHeld
             }
@@ -121,7 +131,8 @@ impl RecentTransactions {
         }
     }
 
-    /// The cached status of an id, regardless of its publication time: pending, held, refused, or new as far as the cache knows.
+    /// The cached status of an id, regardless of its publication time: pending, held, refused, or new as far
+    /// as the cache knows.
     pub(crate) fn remembered(&self, id: &TxId, now: Time) -> TransactionStatus {
         status_of(self.states.get(id), now.max(self.forgotten_until))
     }
@@ -132,8 +143,9 @@ impl RecentTransactions {
         matches!(state, Some(State::Held(since)) if since + SETTLED_AFTER <= now)
     }
 
-    /// Whether the store surely has a transaction, and any peer may be told so: it is of an open register, was received from another peer,
-    /// and is too young for retention to remove. `floor`: the publication time before which the store keeps only its outbox.
+    /// Whether the store surely has a transaction, and any peer may be told so: it is of an open register,
+    /// was received from another peer, and is too young for retention to remove. `floor`: the publication
+    /// time before which the store keeps only its outbox.
     pub(crate) fn is_surely_stored(&self, id: &TxId, now: WallTime, floor: WallTime) -> bool {
         self.states.get(id).is_some_and(|entry| {
             let is_young = now.as_unix_ms().abs_diff(entry.published.as_unix_ms()) < RETENTION_SAFE_AGE_MS;
@@ -144,8 +156,9 @@ impl RecentTransactions {
         })
     }
 
-    /// Notes that a transaction that has just become durable is of an open register.
-    pub(crate) fn received_open(&mut self, id: &TxId) {
+    /// Notes that a transaction from another peer, which has just become durable, belongs to an open
+    /// register.
+    pub(crate) fn mark_received_open(&mut self, id: &TxId) {
         if let Some(entry) = self.states.get_mut(id) {
             entry.is_received_open = true;
         }
@@ -172,7 +185,7 @@ impl RecentTransactions {
         self.last_refusal_ends > Time::ZERO
     }
 
-    /// Ends all refusals so far, because trust has changed.
+    /// Ends all refusals so far, because a signer that was not trusted may be trusted now.
     pub(crate) fn forget_refusals(&mut self) {
         self.forgotten_until = self.last_refusal_ends;
     }
@@ -199,24 +212,28 @@ impl RecentTransactions {
         }
     }
 
-    /// Forgets all stored transactions that may be private, so that the store is asked about them: it has deleted those of one register.
+    /// Forgets all stored transactions that may be private, so that the store is asked about them again.
+    /// Needed when this peer takes part in a private register again whose transactions the store has deleted:
+    /// the cache does not know which ids those are.
     pub(crate) fn forget_private(&mut self) {
         self.states.retain(|entry| entry.is_received_open || !matches!(entry.state, State::Held(_)));
         self.complete_since = self.latest_published.into_iter().fold(self.complete_since, WallTime::max);
         self.short.clear();
     }
 
-    /// Marks a transaction as relayed to this peer's row. Returns `true` if it is in the cache and was not relayed before.
-    pub(crate) fn relay(&mut self, id: &TxId) -> bool {
+    /// Marks a transaction as relayed to this peer's row. Returns `true` if it is in the cache and was not
+    /// relayed before.
+    pub(crate) fn mark_relayed(&mut self, id: &TxId) -> bool {
         self.states.get_mut(id).is_some_and(|entry| !std::mem::replace(&mut entry.relayed, true))
     }
 
+    /// Sets the state of an id. A new id is also added to the indexes of short forms.
     fn set(&mut self, id: TxId, published: WallTime, state: State) {
         if let Some(known) = self.states.get_mut(&id) {
             // A republished transaction is relayed again.
             if known.published != published {
                 known.relayed = false;
-                // It may be in either generation.
+                // The entry may be in either generation, so the latest time of both is raised.
                 self.latest_published = self.latest_published.map(|latest| latest.max(published));
             }
             known.state = state;
@@ -225,6 +242,7 @@ impl RecentTransactions {
         }
         let [young, old] = self.latest_published;
         if self.states.insert(id, Entry { state, relayed: false, is_received_open: false, published }) {
+            // The old generation was evicted, so ids up to its latest publication time may be missing.
             self.complete_since = self.complete_since.max(old);
             self.latest_published = [published, young];
         } else {
@@ -239,8 +257,8 @@ impl RecentTransactions {
         }
     }
 
-    /// Finds the id with this short form among the newest. A salt is indexed on first use; the caller accepts only salts of the current
-    /// epochs, so that a remote peer cannot force new indexes to be built.
+    /// Finds the id with this short form among the newest. A salt is indexed on first use; the caller accepts
+    /// only salts of the current epochs, so that a remote peer cannot force new indexes to be built.
     pub(crate) fn by_short(&mut self, salt: u64, short: [u8; 8]) -> Option<TxId> {
         if !self.short.iter().any(|(known, _)| *known == salt) {
             if self.short.len() >= SALTS_MAX {
@@ -346,7 +364,7 @@ mod tests {
             |seen: &RecentTransactions, now, floor| seen.is_surely_stored(&id(1), at(now), at(floor));
         seen.held(id(1), at(100), Time::ZERO);
         assert!(!is_sure(&seen, 100, 0), "it may be private");
-        seen.received_open(&id(1));
+        seen.mark_received_open(&id(1));
         assert!(is_sure(&seen, 100, 100));
         assert!(!is_sure(&seen, 100, 101) && !is_sure(&seen, 100 + RETENTION_SAFE_AGE_MS, 0), "retention");
         seen.forget(&id(1));
@@ -356,10 +374,10 @@ mod tests {
     #[test]
     fn a_transaction_is_relayed_once() {
         let mut seen = RecentTransactions::new(at(0));
-        assert!(!seen.relay(&id(1)), "it is not known");
+        assert!(!seen.mark_relayed(&id(1)), "it is not known");
         seen.pending(id(1), at(1));
-        assert!(seen.relay(&id(1)));
+        assert!(seen.mark_relayed(&id(1)));
         seen.held(id(1), at(1), Time::ZERO);
-        assert!(!seen.relay(&id(1)));
+        assert!(!seen.mark_relayed(&id(1)));
     }
 }

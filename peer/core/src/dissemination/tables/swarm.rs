@@ -1,8 +1,13 @@
-//! One receiver's view of a swarm: the peers that exchange the chunks of one large body (docs/internals/dissemination.md).
+//! One receiver's view of a swarm: the peers that exchange the chunks of one large body
+//! (docs/internals/dissemination.md).
 //!
-//! Each receiver sends its neighbours (linked peers) offers, which list the chunks that it has or expects. This file records the offers,
-//! and decides which chunk to request from which neighbour and which neighbours get an offer. `receiver/offers.rs` calls it, in periodic
-//! rounds and as offers and chunks arrive, and sends the messages.
+//! Each receiver sends its neighbours (linked peers) offers, which list the chunks that it has or expects.
+//! This file records the offers, and decides which chunk to request from which neighbour and which neighbours
+//! get an offer. `receiver/offers.rs` calls it, in periodic rounds and as offers and chunks arrive, and sends
+//! the messages.
+//!
+//! The origin is the peer that published the body. A chunk is *outstanding* from its request until it arrives
+//! or times out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,30 +17,35 @@ use crate::types::{PeerId, Time};
 
 /// Most outstanding chunks per neighbour: 512 KiB fill 40 Mbit/s at 100 ms of round trip.
 pub(crate) const WINDOW_CHUNKS: usize = 32;
-/// Chunks in the first request to a neighbour. One chunk exceeds TCP's initial window (RFC 6928), and two take no more round trips.
+/// Chunks in the first request to a neighbour. One chunk exceeds TCP's initial window (RFC 6928), and two
+/// take no more round trips.
 const FIRST_REQUEST_CHUNKS: usize = 2;
-/// Outstanding chunks of all neighbours together: 4 MiB fill 100 Mbit/s at 330 ms.
+/// Most outstanding chunks of all neighbours together: 4 MiB fill 100 Mbit/s at 330 ms.
 const CHUNKS_IN_FLIGHT_MAX: usize = 256;
-/// Neighbours whose offers are kept; a peer in the largest network has about 400 links.
+/// Most neighbours whose offers are kept; a peer in the largest network has about 400 links.
 const NEIGHBOURS_MAX: usize = 512;
 /// The rarest chunk is chosen among this many, which bounds the work for the largest bodies.
 const CANDIDATES_MAX: usize = 256;
 /// Shortest timeout for a chunk that only one peer is known to have: a holder serves other peers too.
 pub(crate) const CHUNK_WAIT_MIN: Duration = Duration::from_secs(2);
-/// Shortest timeout otherwise, however short the delays are: covers a busy processor or disk. Guess.
+/// Shortest timeout for a chunk that several neighbours offer, however short the delays are: covers a busy
+/// processor or disk. Guess.
 pub(crate) const OVERDUE_MIN: Duration = Duration::from_millis(100);
-/// A chunk is overdue after this many times the usual latency (simulated: 3 saves up to 6 % of the copies, but takes a seventh longer
-/// where peers withhold).
+/// A chunk is overdue after this many times the smoothed latency (simulated: 3 saves up to 6 % of the copies,
+/// but the transfer takes a seventh longer where peers withhold chunks).
 const OVERDUE_LATENCIES: u32 = 2;
-/// A chunk is prompt if its latency is within this margin of its neighbour's lowest: the line has room (simulated).
+/// A chunk is prompt if its latency is within this margin of its neighbour's lowest. That shows that the
+/// network path has room, so the neighbour's window grows (simulated).
 const PROMPT_LATENCY_MAX: Duration = Duration::from_millis(30);
-/// A chunk that takes this much longer than the fastest from its neighbour has waited in a queue. Guess: about a round trip of a WAN,
-/// which a chunk may wait for TCP's window.
+/// A chunk that takes this much longer than the fastest from its neighbour has waited in a queue, so the
+/// neighbour's window shrinks. Guess: about a round trip of a WAN, which a chunk may wait for TCP's window.
 const QUEUED_LATENCY_MIN: Duration = Duration::from_millis(100);
-/// Offers that a receiver sends in one round. Each names all its chunks, so few and frequent ones spread them fastest (simulated).
+/// Most offers that a receiver sends in one round. Each offer lists all chunks of its sender, so few and
+/// frequent offers spread the chunks fastest (simulated).
 const OFFERS_PER_ROUND: usize = 6;
-/// The pause between a body's offers grows by one step for each this many chunks of the body; a step is a round or a new chunk. That keeps
-/// the bitmaps of the largest bodies below a tenth of their traffic.
+/// Slows the offers of large bodies down. For example, a body of 4,096 chunks is offered only after four
+/// steps, where a step is a round or a new chunk. That keeps the offers' bitmaps below a tenth of the traffic
+/// of the largest bodies.
 const CHUNKS_PER_PAUSE: u32 = 1024;
 
 /// How a neighbour's round-trip time compares with that of the others.
@@ -43,31 +53,36 @@ const CHUNKS_PER_PAUSE: u32 = 1024;
 pub(crate) enum Distance {
     #[default]
     Near,
-    /// Its chunks would arrive last, and near neighbours will soon have them too. So it is not asked while a near one is, until the swarm
-    /// is `wait_max` old.
+    /// A far neighbour's chunks would arrive last, and near neighbours will soon have them too. So it is not
+    /// asked while chunks of a near neighbour are outstanding, until the swarm is `wait_max` old.
     Far { wait_max: Duration },
 }
 
+/// What this peer knows of one other peer of the swarm.
 #[derive(Debug, Default)]
 struct Neighbour {
+    /// The chunks that the neighbour has offered.
     has: ChunkSet,
     distance: Distance,
-    /// How many chunks may be outstanding; 0 counts as 1. Grows by one with each prompt chunk, just behind TCP's own window, so that
-    /// requests and offers do not wait behind chunks.
+    /// How many chunks may be outstanding; 0 counts as 1. Grows by one with each prompt chunk, just behind
+    /// TCP's own window, so that requests and offers do not wait behind chunks.
     window: usize,
     /// The shortest time from a request to its chunk.
     fastest: Option<Duration>,
+    /// When the neighbour last delivered a chunk that it had offered.
     delivered_at: Time,
-    asked: usize,
+    /// How many chunks are outstanding from the neighbour.
+    outstanding: usize,
     /// A request has timed out, and no chunk has come since.
     is_late: bool,
-    /// It is the origin, and has named chunks that it sends unasked.
+    /// The neighbour is the origin, and has listed chunks that it sends without a request.
     has_promised: bool,
     /// `Swarm::revision` when this neighbour was last sent an offer.
     offered_revision: u32,
 }
 
 impl Neighbour {
+    /// Adapts the window to a chunk that arrived `took` after its request.
     fn adapt_window(&mut self, took: Duration) {
         let fastest = *self.fastest.insert(self.fastest.map_or(took, |fastest| fastest.min(took)));
         if took > fastest + QUEUED_LATENCY_MIN {
@@ -77,7 +92,8 @@ impl Neighbour {
         }
     }
 
-    /// Whether its outstanding chunks will probably arrive soon. A first request may wait for TCP's slow start, or go to a dead peer.
+    /// Whether its outstanding chunks will probably arrive soon. A first request may wait for TCP's slow
+    /// start, or go to a dead peer.
     fn is_reliable(&self) -> bool {
         !self.is_late && (self.fastest.is_some() || self.has_promised)
     }
@@ -86,18 +102,20 @@ impl Neighbour {
     fn room(&self) -> usize {
         let is_untried = self.fastest.is_none() && !self.is_late;
         let window = if is_untried { FIRST_REQUEST_CHUNKS } else { self.window.max(1) };
-        window.saturating_sub(self.asked)
+        window.saturating_sub(self.outstanding)
     }
 }
 
 /// The exchange of one body's chunks, as one receiver sees it.
 #[derive(Debug, Default)]
 pub(crate) struct Swarm {
+    /// The chunks that this peer has received and verified.
     pub(crate) held: ChunkSet,
     /// Grows whenever there is more to offer.
     revision: u32,
     /// Chunks that are neither held nor requested.
-    open: ChunkSet,
+    unrequested: ChunkSet,
+    /// The outstanding chunks by index, each with the neighbour that was asked and the time of the request.
     asked: BTreeMap<u32, (PeerId, Time)>,
     /// For each chunk, how many neighbours have offered it.
     offers: Vec<u16>,
@@ -107,20 +125,21 @@ pub(crate) struct Swarm {
     began: Time,
     /// When the swarm began, or last delivered a chunk.
     progress: Time,
-    /// Rounds and new chunks since the last offers; `None` if all neighbours know of every chunk.
+    /// Rounds and new chunks since the last offers were sent; `None` if there is nothing new to offer.
     steps_since_offer: Option<u32>,
     /// Makes peers choose differently among equally rare chunks.
     salt: u32,
 }
 
 impl Swarm {
+    /// Creates the swarm of a body of `count` chunks, of which this peer has `held`.
     pub(crate) fn new(count: u32, held: ChunkSet, salt: u32, now: Time) -> Self {
-        let open: ChunkSet = (0..count).filter(|index| !held.contains(*index)).collect();
+        let unrequested: ChunkSet = (0..count).filter(|index| !held.contains(*index)).collect();
         let revision = held.iter().count() as u32;
         Self {
             held,
             revision,
-            open,
+            unrequested,
             offers: vec![0; count as usize],
             began: now,
             progress: now,
@@ -129,11 +148,13 @@ impl Swarm {
         }
     }
 
-    /// Whether no neighbour has delivered anything for so long that the holders of the whole body are to be asked.
+    /// Whether no neighbour has delivered a chunk for `CHUNK_WAIT_MIN`. The caller then asks the peers that
+    /// have the whole body.
     pub(crate) fn is_stalled(&self, now: Time) -> bool {
         now.since(self.progress) >= CHUNK_WAIT_MIN
     }
 
+    /// The number of chunks in the body.
     pub(crate) fn count(&self) -> u32 {
         self.offers.len() as u32
     }
@@ -142,18 +163,18 @@ impl Swarm {
         self.neighbours.contains_key(peer)
     }
 
-    /// The neighbours that have a chunk which is not requested yet, each with whether it is late.
+    /// The neighbours that have a chunk which is not requested yet, as `(is_late, peer)`.
     pub(crate) fn sources(&self) -> impl Iterator<Item = (bool, PeerId)> {
         let useful =
-            self.neighbours.iter().filter(|(_, it)| it.has.intersection(&self.open).next().is_some());
+            self.neighbours.iter().filter(|(_, neighbour)| neighbour.has.intersection(&self.unrequested).next().is_some());
         useful.map(|(peer, neighbour)| (neighbour.is_late, *peer))
     }
 
-    /// Records an offer. Returns whether to request from this neighbour at once. A late neighbour is asked only in the next round, for the
-    /// chunks that the other neighbours leave.
+    /// Records an offer. Returns whether to request from this neighbour at once. A late neighbour is asked
+    /// only in the next round, for the chunks that the other neighbours leave.
     pub(crate) fn add_offer(&mut self, from: PeerId, chunks: &ChunkSet) -> bool {
         let count = self.count();
-        let Some(neighbour) = entry(&mut self.neighbours, from) else { return false };
+        let Some(neighbour) = get_or_add_neighbour(&mut self.neighbours, from) else { return false };
         for index in chunks.difference(&neighbour.has).take_while(|index| *index < count).collect::<Vec<_>>()
         {
             neighbour.has.insert(index);
@@ -164,18 +185,19 @@ impl Swarm {
 
     /// Records chunks that the origin sends unasked. They count as requested from it.
     pub(crate) fn add_promise(&mut self, origin: PeerId, mut chunks: Vec<u32>, now: Time) {
-        chunks.retain(|index| self.open.contains(*index));
+        chunks.retain(|index| self.unrequested.contains(*index));
         chunks.truncate(CHUNKS_IN_FLIGHT_MAX - self.asked.len());
         if !chunks.is_empty()
-            && let Some(neighbour) = entry(&mut self.neighbours, origin)
+            && let Some(neighbour) = get_or_add_neighbour(&mut self.neighbours, origin)
         {
             neighbour.has_promised = true;
             self.mark_asked(origin, &chunks, now);
         }
     }
 
-    /// The chunks that are held, or on their way from a reliable neighbour. Offering the latter lets the offer and the request of the next
-    /// hop travel meanwhile; a request that comes too early waits for the chunk.
+    /// The chunks to offer: those that are held, or on their way from a reliable neighbour. Offering a chunk
+    /// before it arrives saves time, because the offer and the next peer's request travel meanwhile. A
+    /// request that comes too early waits for the chunk.
     pub(crate) fn held_or_expected(&self) -> ChunkSet {
         let mut chunks = self.held.clone();
         for (index, (peer, _)) in &self.asked {
@@ -186,14 +208,14 @@ impl Swarm {
         chunks
     }
 
-    /// Forgets a neighbour. Its outstanding chunks are requested from others.
+    /// Forgets a neighbour. Its outstanding chunks can then be requested from other neighbours.
     pub(crate) fn remove(&mut self, peer: &PeerId) {
         let Some(neighbour) = self.neighbours.remove(peer) else { return };
         for index in neighbour.has.difference(&self.held) {
             self.offers[index as usize] = self.offers[index as usize].saturating_sub(1);
         }
         for (index, _) in self.asked.extract_if(.., |_, (asked, _)| asked == peer) {
-            self.open.insert(index);
+            self.unrequested.insert(index);
         }
     }
 
@@ -202,29 +224,30 @@ impl Swarm {
         self.held.insert(index);
         self.revision += 1;
         *self.steps_since_offer.get_or_insert(0) += 1;
-        self.open.remove(index);
+        self.unrequested.remove(index);
         if let Some((peer, at)) = self.asked.remove(&index)
             && let Some(neighbour) = self.neighbours.get_mut(&peer)
         {
-            neighbour.asked -= 1;
+            neighbour.outstanding -= 1;
             if peer == *from {
                 let took = now.since(at);
                 neighbour.adapt_window(took);
                 self.latency = Some(self.latency.map_or(took, |latency| (latency * 7 + took) / 8));
             }
         }
-        if let Some(neighbour) = self.neighbours.get_mut(from).filter(|it| it.has.contains(index)) {
+        if let Some(neighbour) = self.neighbours.get_mut(from).filter(|neighbour| neighbour.has.contains(index)) {
             neighbour.delivered_at = now;
             neighbour.is_late = false;
             self.progress = now;
         }
     }
 
-    /// Chooses the chunks to request from a neighbour now, the rarest first.
+    /// Chooses the chunks to request from a neighbour now, and marks them as outstanding. Prefers the chunks
+    /// that the fewest neighbours offer. Returns the indexes in ascending order.
     pub(crate) fn choose_requests(&mut self, peer: &PeerId, distance: Distance, now: Time) -> Vec<u32> {
         if let Distance::Far { wait_max } = distance
             && now < self.began + wait_max
-            && self.neighbours.values().any(|other| other.distance == Distance::Near && other.asked > 0)
+            && self.neighbours.values().any(|other| other.distance == Distance::Near && other.outstanding > 0)
         {
             return Vec::new();
         }
@@ -234,7 +257,7 @@ impl Swarm {
         if room == 0 {
             return Vec::new();
         }
-        let mut chosen: Vec<u32> = neighbour.has.intersection(&self.open).take(CANDIDATES_MAX).collect();
+        let mut chosen: Vec<u32> = neighbour.has.intersection(&self.unrequested).take(CANDIDATES_MAX).collect();
         chosen.sort_unstable_by_key(|index| (self.offers[*index as usize], index ^ self.salt));
         chosen.truncate(room);
         chosen.sort_unstable();
@@ -244,37 +267,39 @@ impl Swarm {
 
     fn mark_asked(&mut self, peer: PeerId, chunks: &[u32], now: Time) {
         let Some(neighbour) = self.neighbours.get_mut(&peer) else { return };
-        neighbour.asked += chunks.len();
+        neighbour.outstanding += chunks.len();
         for index in chunks {
-            self.open.remove(*index);
+            self.unrequested.remove(*index);
             self.asked.insert(*index, (peer, now));
         }
+        // These chunks now count as expected, so there is more to offer.
         if neighbour.is_reliable() && !chunks.is_empty() {
             self.revision += 1;
             self.steps_since_offer.get_or_insert(0);
         }
     }
 
-    /// Reopens the chunks whose neighbour has delivered nothing for too long. The timeout is short only if another neighbour has the chunk.
+    /// Times out the outstanding chunks whose neighbour has delivered nothing for too long, so that they can
+    /// be requested again. The timeout is short only if another neighbour has the chunk.
     pub(crate) fn expire(&mut self, now: Time) {
-        let short =
+        let short_timeout =
             self.latency.map_or(CHUNK_WAIT_MIN, |latency| (latency * OVERDUE_LATENCIES).max(OVERDUE_MIN));
         self.asked.retain(|index, (peer, at)| {
             let Some(neighbour) = self.neighbours.get_mut(peer) else { return false };
-            let wait = if self.offers[*index as usize] > 1 { short } else { short.max(CHUNK_WAIT_MIN) };
+            let wait = if self.offers[*index as usize] > 1 { short_timeout } else { short_timeout.max(CHUNK_WAIT_MIN) };
             let is_overdue = now.since(neighbour.delivered_at.max(*at)) >= wait;
             if is_overdue {
-                neighbour.asked = neighbour.asked - 1;
+                neighbour.outstanding = neighbour.outstanding - 1;
                 neighbour.window = 0;
                 neighbour.is_late = true;
-                self.open.insert(*index);
+                self.unrequested.insert(*index);
             }
             !is_overdue
         });
     }
 
-    /// Chooses the peers to send an offer in this round: the first of `candidates` that were not offered the latest chunks, and may
-    /// lack some.
+    /// Chooses the peers to send an offer in this round: the first of `candidates` that were not offered the
+    /// latest chunks, and may lack some.
     pub(crate) fn choose_recipients(&mut self, candidates: impl FnOnce() -> Vec<PeerId>) -> Vec<PeerId> {
         self.steps_since_offer = self.steps_since_offer.map(|steps_since_offer| steps_since_offer + 1);
         if self
@@ -284,20 +309,22 @@ impl Swarm {
             return Vec::new();
         }
         let offered = self.held_or_expected();
-        let is_news = |peer: &PeerId| {
-            entry(&mut self.neighbours, *peer).is_some_and(|neighbour| {
+        let needs_offer = |peer: &PeerId| {
+            get_or_add_neighbour(&mut self.neighbours, *peer).is_some_and(|neighbour| {
                 std::mem::replace(&mut neighbour.offered_revision, self.revision) < self.revision
                     && offered.difference(&neighbour.has).next().is_some()
             })
         };
         let recipients: Vec<PeerId> =
-            candidates().into_iter().filter(is_news).take(OFFERS_PER_ROUND).collect();
+            candidates().into_iter().filter(needs_offer).take(OFFERS_PER_ROUND).collect();
         self.steps_since_offer = (!recipients.is_empty()).then_some(0);
         recipients
     }
 }
 
-fn entry(neighbours: &mut BTreeMap<PeerId, Neighbour>, peer: PeerId) -> Option<&mut Neighbour> {
+/// Returns a neighbour's state, adding the neighbour if it is new. `None` if it is new and `NEIGHBOURS_MAX`
+/// is reached.
+fn get_or_add_neighbour(neighbours: &mut BTreeMap<PeerId, Neighbour>, peer: PeerId) -> Option<&mut Neighbour> {
     let has_room = neighbours.len() < NEIGHBOURS_MAX || neighbours.contains_key(&peer);
     has_room.then(|| neighbours.entry(peer).or_default())
 }

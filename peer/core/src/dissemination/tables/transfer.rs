@@ -1,8 +1,8 @@
-//! The download of one large body: its holders (the peers that can supply it), the chunks received and requested, and the links that wait
-//! for chunks. `bodies.rs` keeps one `Transfer` for each body.
+//! The download of one large body: its holders (the peers that can supply it), the chunks received and
+//! requested, and the links that wait for chunks. `bodies.rs` keeps one `Transfer` for each body.
 //!
-//! Each holder has a window of outstanding chunks. Chunks that time out are requested again, and every chunk is verified against the Merkle
-//! root from the transaction's header.
+//! Each holder has a window of outstanding chunks. Chunks that time out are requested again, and every chunk
+//! is verified against the Merkle root from the transaction's header.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,25 +16,29 @@ use crate::data::tree::{self, Body};
 use crate::types::bounds::{CHUNK_BYTES, CHUNKS_PER_REQUEST_MAX};
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 
-/// Holders remembered for one arriving transaction: the peers that its body can be requested from.
+/// Most holders that are remembered for one arriving transaction.
 pub(super) const SOURCES_MAX: usize = 16;
-/// A holder that could not supply a body is not asked again for this long. Guess: its disk may need some seconds to recover.
+/// A holder that could not supply a body is not asked again for this long. Guess: its disk may need some
+/// seconds to recover.
 pub(super) const SUSPENDED_FOR: Duration = Duration::from_secs(2);
-/// Other peers' requests that wait for chunks of one body; further ones are answered with `Unavailable`. Enough for the 128 peers of a row
-/// (the group that this peer relays to), each with a full window.
+/// Most requests of other peers that wait for chunks of one body; further ones are answered with
+/// `Unavailable`. Enough for the 128 peers of a row (the group that this peer relays to), each with a full
+/// window.
 pub(super) const WAITING_FOR_CHUNKS_MAX: usize = 4096;
-/// The chunks of a longer body are copied to their place as they arrive, so that the body is never in memory twice. A shorter one is
-/// assembled at the end, which saves a copy of each relayed chunk. Guess.
+/// A body up to this size is assembled once all chunks have arrived, which saves a copy of each relayed
+/// chunk. The chunks of a longer body are copied to their place as they arrive, so that the body is never in
+/// memory twice. Guess.
 const ASSEMBLED_AT_END_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// A verified chunk, in the form in which it was received.
+/// A chunk in the form in which it was received, with its Merkle proof. Despite the name, it is verified only
+/// once `Transfer::put` has accepted it.
 #[derive(Debug, Clone)]
 pub(crate) struct VerifiedChunk {
     pub(crate) data: Payload,
     pub(crate) proof: Vec<Hash>,
 }
 
-/// A request to be sent.
+/// A request to be sent on `link`, for `count` consecutive chunks from the index `first` on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) link: LinkId,
@@ -60,30 +64,39 @@ struct Holder {
     late: u32,
 }
 
+/// The download of one body.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
     /// The peer that published the transaction. It is asked last, because all other peers would ask it too.
     pub(super) origin: PeerId,
+    /// The size of the body in bytes.
     length: u64,
     root: Hash,
+    /// The number of chunks in the body.
     count: u32,
+    /// The received chunks by index, each with its leaf hash in the Merkle tree.
     pieces: Vec<Option<(Hash, VerifiedChunk)>>,
-    /// The plain bytes of a long body, which `pieces` then lack; otherwise empty.
+    /// The uncompressed bytes of a body above `ASSEMBLED_AT_END_BYTES_MAX`, which are then left out of
+    /// `pieces`. Empty for a shorter body.
     buffer: Vec<u8>,
+    /// How many chunks have arrived.
     received: u32,
     /// Links that have requested a chunk that has not arrived, by chunk index.
     waiting: BTreeMap<u32, Vec<LinkId>>,
+    /// The total number of links in the lists of `waiting`.
     waiting_count: usize,
     /// Every chunk below this index was requested at least once, or arrived unrequested.
     next: u32,
     /// Chunks to request again, after a timeout or the loss of their holder.
-    again: BTreeSet<u32>,
+    to_retry: BTreeSet<u32>,
+    /// The outstanding chunks by index, each with the peer that was asked and the time of the request.
     asked: BTreeMap<u32, (PeerId, Time)>,
     holders: Vec<Holder>,
-    /// Former holders, and from when they may be asked again, if ever.
+    /// Former holders, each with the time from which it may resume the transfer; `None` for never.
     dropped: BTreeMap<PeerId, Option<Time>>,
     /// Set if other receivers offer the chunks. The holders are then asked only while the swarm is stalled.
     pub(super) swarm: Option<Swarm>,
+    /// When the transfer last made progress. `Bodies` gives up a transfer that makes none for too long.
     pub(super) progress: Time,
     /// Transfers take their turns in the order of these numbers.
     pub(super) number: u64,
@@ -104,7 +117,8 @@ impl Transfer {
         }
     }
 
-    /// What the transfer counts in the memory budget. A body that is assembled at the end needs room for its chunks and for their copy.
+    /// What the transfer counts in the memory budget. A body that is assembled at the end needs room for its
+    /// chunks and for their copy.
     pub(super) fn reserved_bytes(&self) -> u64 {
         if self.length > ASSEMBLED_AT_END_BYTES_MAX { self.length } else { 2 * self.length }
     }
@@ -115,6 +129,8 @@ impl Transfer {
         }
     }
 
+    /// Removes a holder and requeues its outstanding chunks. It may resume the transfer from `until` on, or
+    /// never if that is `None`.
     pub(super) fn drop_holder(&mut self, holder: &PeerId, until: Option<Time>) {
         if self.is_holder(holder) && self.dropped.len() < SOURCES_MAX {
             self.dropped.insert(*holder, until);
@@ -123,7 +139,8 @@ impl Transfer {
         self.unlinked(holder);
     }
 
-    /// Adds a holder if no other is being asked, unless it is still dropped.
+    /// Adds a holder if the transfer has no holder left, or no link to any. A dropped holder is not added
+    /// before its time.
     pub(super) fn resume(&mut self, holder: PeerId, now: Time) {
         self.dropped.retain(|_, until| until.is_none_or(|until| now < until));
         if (self.holders.is_empty() || self.is_interrupted())
@@ -152,13 +169,13 @@ impl Transfer {
     }
 
     /// Marks all chunks as requested from this peer, which pushes them after the header.
-    pub(super) fn follow(&mut self, from: &PeerId, now: Time) {
+    pub(super) fn expect_pushed_chunks(&mut self, from: &PeerId, now: Time) {
         while let Some(index) = self.next_index() {
             self.asked.insert(index, (*from, now));
         }
     }
 
-    /// A chunk that has arrived.
+    /// Returns a copy of a chunk that has arrived. For a long body, its bytes are copied out of `buffer`.
     pub(super) fn copy_piece(&self, index: u32) -> Option<VerifiedChunk> {
         let mut piece = self.piece(index)?.clone();
         if let Some(plain) = self.buffer.chunks(CHUNK_BYTES).nth(index as usize) {
@@ -190,16 +207,17 @@ impl Transfer {
         self.waiting.into_values().flatten().collect()
     }
 
-    /// Whether to accept this chunk from this peer. A second holder may push chunks unrequested; the first copy wins.
+    /// Whether to accept this chunk from this peer. A second holder may push chunks unrequested; the first
+    /// copy wins. A chunk that waits for a retry is accepted from any peer.
     pub(super) fn wants(&self, index: u32, from: &PeerId) -> bool {
         let is_known = self.is_holder(from)
-            || self.again.contains(&index)
+            || self.to_retry.contains(&index)
             || self.swarm.as_ref().is_some_and(|swarm| swarm.is_neighbour(from));
         index < self.count && is_known && self.piece(index).is_none()
     }
 
-    /// Stores a chunk and returns the links that wait for it; `None` if it does not match the root. Memory grows with the chunks received,
-    /// not with the size that a header claims.
+    /// Stores a chunk and returns the links that wait for it; `None` if it does not match the root. Memory
+    /// grows with the chunks received, not with the size that a header claims.
     pub(super) fn put(&mut self, index: u32, mut piece: VerifiedChunk, now: Time) -> Option<Vec<LinkId>> {
         let leaf = tree::leaf(piece.data.plain());
         let at = index.into();
@@ -225,7 +243,7 @@ impl Transfer {
         self.pieces[index as usize] = Some((leaf, piece));
         self.received += 1;
         self.asked.remove(&index);
-        self.again.remove(&index);
+        self.to_retry.remove(&index);
         self.progress = now;
         let waiting = self.waiting.remove(&index).unwrap_or_default();
         self.waiting_count -= waiting.len();
@@ -236,7 +254,8 @@ impl Transfer {
         self.received == self.count
     }
 
-    /// Assembles the body. Also returns the chunks as received, whose plain bytes now share the body's buffer.
+    /// Assembles the body. Also returns the chunks as received, whose plain bytes now share the body's
+    /// buffer.
     pub(super) fn into_body(self) -> (Arc<Body>, Vec<VerifiedChunk>) {
         let (leaves, mut pieces): (_, Vec<VerifiedChunk>) = self.pieces.into_iter().flatten().unzip();
         let mut bytes = self.buffer;
@@ -265,7 +284,9 @@ impl Transfer {
             return;
         }
         self.expire(now, link);
-        let mut near: Vec<(u32, bool, Duration, PeerId, LinkId)> = self
+        // Holders with fewer timeouts are asked first. Among those the origin comes last, and the others in
+        // the order of their round trips.
+        let mut ranked_holders: Vec<(u32, bool, Duration, PeerId, LinkId)> = self
             .holders
             .iter()
             .filter_map(|known| {
@@ -273,17 +294,19 @@ impl Transfer {
                 link(&known.peer).map(|to| (known.late, is_origin, to.timeout, known.peer, to.link))
             })
             .collect();
-        near.sort_unstable();
-        for (late, _, _, peer, link) in near {
+        ranked_holders.sort_unstable();
+        for (late, _, _, peer, link) in ranked_holders {
             let window = (WINDOW_CHUNKS >> late.min(16)).max(1);
             let in_flight = self.asked.values().filter(|(asked, _)| *asked == peer).count();
-            // Half a window at a time, so that requests are few and the pipe stays full.
+            // Refill the window only when it is half empty, so that requests are few and the connection stays
+            // busy.
             if in_flight > window / 2 {
                 continue;
             }
             for _ in in_flight..window {
                 let Some(index) = self.next_index() else { break };
                 self.asked.insert(index, (peer, now));
+                // Extend the previous request if this chunk follows its last one.
                 match requests.last_mut() {
                     Some(Request { link: last, id: of, first, count })
                         if *last == link
@@ -299,13 +322,15 @@ impl Transfer {
         }
     }
 
+    /// The size that a chunk must have. Only the last chunk may be shorter than `CHUNK_BYTES`.
     fn chunk_bytes(&self, index: u32) -> usize {
         let start = u64::from(index) * CHUNK_BYTES as u64;
         self.length.saturating_sub(start).min(CHUNK_BYTES as u64) as usize
     }
 
+    /// Takes the next chunk to request: retries first, then the chunks that were never requested.
     fn next_index(&mut self) -> Option<u32> {
-        if let Some(index) = self.again.pop_first() {
+        if let Some(index) = self.to_retry.pop_first() {
             return Some(index);
         }
         while self.next < self.count {
@@ -322,7 +347,8 @@ impl Transfer {
         self.asked.values().copied()
     }
 
-    /// Whether a part has arrived, and there is no link to a holder of the rest.
+    /// Whether the transfer has lost its links halfway: some chunks have arrived and holders are known, but
+    /// no chunk is outstanding.
     pub(super) fn is_interrupted(&self) -> bool {
         self.has_chunks() && self.asked.is_empty() && !self.holders.is_empty()
     }
@@ -331,7 +357,8 @@ impl Transfer {
         self.received > 0
     }
 
-    /// Requeues the chunks that timed out. Those of a busy holder wait, unless another holder answers more than twice as fast.
+    /// Requeues the chunks that timed out, and counts the timeout against their holders. The chunks of a busy
+    /// holder do not time out, unless a holder without timeouts answers more than twice as fast.
     fn expire(&mut self, now: Time, link: &impl Fn(&PeerId) -> Option<HolderLink>) {
         let punctual = self.holders.iter().filter(|holder| holder.late == 0);
         let fastest = punctual.filter_map(|holder| Some(link(&holder.peer)?.timeout)).min();
@@ -350,14 +377,16 @@ impl Transfer {
         self.requeue(is_late);
     }
 
-    fn requeue(&mut self, which: impl Fn(&PeerId, Time) -> bool) {
-        let again = &mut self.again;
+    /// Queues outstanding chunks for a retry. `should_retry` gets the peer that was asked and the time of the
+    /// request.
+    fn requeue(&mut self, should_retry: impl Fn(&PeerId, Time) -> bool) {
+        let to_retry = &mut self.to_retry;
         self.asked.retain(|index, (peer, at)| {
-            let back = which(peer, *at);
-            if back {
-                again.insert(*index);
+            let is_retried = should_retry(peer, *at);
+            if is_retried {
+                to_retry.insert(*index);
             }
-            !back
+            !is_retried
         });
     }
 }
