@@ -1,12 +1,18 @@
-//! Stores transactions from a backup. They pass the same checks as transactions from another peer, except that they may be dated in the
-//! future: other peers delay such a transaction until its date, so the backup may have its only copy.
+//! Stores transactions from a backup. They pass the same checks as transactions from another peer, except
+//! that they may be dated in the future: other peers delay such a transaction until its date, so the backup
+//! may have its only copy.
 //!
-//! A batch goes through three steps: lookup in the store, verification, and writing. Each step finishes for the whole batch
-//! before the next begins, which preserves the order of the transactions. Other peers fetch them when they next compare their
-//! stores with this peer's.
+//! A batch goes through three steps: lookup in the store, verification, and writing. Each step finishes for
+//! the whole batch before the next begins, which preserves the order of the transactions. Other peers fetch
+//! them when they next compare their stores with this peer's.
 //!
-//! The administrator can vouch for transactions whose signer was revoked later. That holds only for these transactions and only at this
-//! peer: if peers took each other's word for it, any peer could pass off new transactions of a stolen key as history.
+//! The administrator can vouch for transactions whose signer was revoked later. That holds only for these
+//! transactions and only at this peer: if peers took each other's word for it, any peer could pass off new
+//! transactions of a stolen key as history.
+//!
+//! A private register has a *declaration*, the signed list of its members and writers. An *erasure* is a
+//! signed order to delete a body. A *floor* is the publication time before which retention keeps no
+//! transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,29 +26,31 @@ use crate::event::{
 use crate::types::bounds::BODY_BYTES_MAX;
 use crate::types::{OpId, PeerId, WallTime};
 
-/// Batches under way; a further one fails. The caller bounds their size.
+/// Most batches in progress; a further one fails. The caller bounds their size.
 const BATCHES_MAX: usize = 2;
 
 #[derive(Debug)]
 struct Batch {
     transactions: Vec<RestoredTransaction>,
-    /// `None` while the transaction is under way.
+    /// The outcome of each transaction, at the same index; `None` while the transaction is in progress.
     outcomes: Vec<Option<RestoreOutcome>>,
-    /// Unanswered effects of the present step.
+    /// How many signature checks or writes of the current step have no result yet.
     waiting: usize,
 }
 
-/// State of the restores.
+/// The batches that are being restored.
 #[derive(Debug, Default)]
 pub(crate) struct Restores {
-    /// By the caller's token.
+    /// The batches by the caller's token, which the reply repeats.
     batches: BTreeMap<u64, Batch>,
-    /// Each with the token of its batch and the index of its transaction.
+    /// The pending lookups, signature checks and writes, each with the token of its batch and the index of
+    /// its transaction. A lookup covers the whole batch, and has index 0.
     pub(crate) operations: Operations<(u64, usize)>,
 }
 
 impl Restores {
-    /// Asks the store which of the transactions it has.
+    /// Starts a batch by asking the store which of the transactions it has. Fails the batch if the peer is
+    /// draining or `BATCHES_MAX` is reached.
     pub(crate) fn begin(&mut self, token: u64, transactions: Vec<RestoredTransaction>, ctx: &mut Context) {
         if ctx.lifecycle.is_draining || self.batches.len() >= BATCHES_MAX {
             let reason = if ctx.lifecycle.is_draining {
@@ -53,14 +61,15 @@ impl Restores {
             let outcomes = vec![RestoreOutcome::Failed(reason.to_owned()); transactions.len()];
             return ctx.output(Output::RestoreReply { token, outcomes });
         }
-        let ids = transactions.iter().map(|it| it.envelope.id()).collect();
+        let ids = transactions.iter().map(|transaction| transaction.envelope.id()).collect();
         self.batches
             .insert(token, Batch { outcomes: vec![None; transactions.len()], transactions, waiting: 0 });
         let op = self.operations.begin((token, 0), ctx);
         ctx.output(Output::Lookup { op, ids });
     }
 
-    /// Has the transactions verified that the store lacks.
+    /// Handles the result of the lookup, and requests a signature check for each transaction that the store
+    /// lacks.
     pub(crate) fn looked_up(&mut self, op: OpId, held: &[StoredAs], ctx: &mut Context) {
         let Some((token, _)) = self.operations.end(op) else { return };
         let Some(batch) = self.batches.get_mut(&token) else { return };
@@ -83,8 +92,9 @@ impl Restores {
         self.reply_if_done(token, ctx);
     }
 
-    /// Notes a verdict. After the last one, writes the transactions that pass the other checks too. Returns the registers in which
-    /// these transactions have changed a pending removal.
+    /// Records the result of one signature check. After the last result of a batch, writes the transactions
+    /// that pass the other checks too. Returns the private registers in which these transactions have changed
+    /// the pending removal of a writer.
     pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) -> BTreeSet<RegisterId> {
         let mut changed = BTreeSet::new();
         let Some((token, index)) = self.operations.end(op) else { return changed };
@@ -103,7 +113,7 @@ impl Restores {
         }
         let all = batch.transactions.iter().zip(&mut batch.outcomes).enumerate();
         for (index, (transaction, outcome)) in all.filter(|(_, (_, outcome))| outcome.is_none()) {
-            changed.extend(keep_of_removed_writer(transaction.envelope.header(), ctx));
+            changed.extend(keep_despite_pending_removal(transaction.envelope.header(), ctx));
             if let Err(refusal) = check(transaction, ctx) {
                 *outcome = Some(RestoreOutcome::Refused(refusal));
                 continue;
@@ -152,9 +162,9 @@ impl Restores {
     }
 }
 
-/// Makes a transaction valid if the removal of its writer is pending: the member that was backed up had stored it. Returns its register
-/// in that case.
-fn keep_of_removed_writer(header: &Header, ctx: &mut Context) -> Option<RegisterId> {
+/// Keeps a transaction of a private register valid although the removal of its writer is pending, because the
+/// member that was backed up had stored it. Returns the register if that has changed the removal.
+fn keep_despite_pending_removal(header: &Header, ctx: &mut Context) -> Option<RegisterId> {
     let id = header.private.filter(|_| header.origin != ctx.me && !ctx.registers.is_valid(header))?;
     let register = ctx.registers.get_mut(&id).filter(|register| register.is_member)?;
     let has_changed = register.update_removals(|removals, declaration| {
@@ -165,14 +175,15 @@ fn keep_of_removed_writer(header: &Header, ctx: &mut Context) -> Option<Register
     has_changed.then_some(id)
 }
 
-/// The checks of a transaction that need no signature.
+/// Checks everything but the signature: the body, that this peer holds the register, the origin's right to
+/// write there, and retention. A transaction without a body passes only if this peer knows of its erasure.
 fn check(
     RestoredTransaction { envelope, body, .. }: &RestoredTransaction,
     ctx: &Context,
 ) -> Result<(), RestoreRefusal> {
     let header = envelope.header();
     let published = envelope.key().published;
-    let register = || header.register.clone();
+    let register_name = || header.register.clone();
     let is_whole = |bytes: usize, root| bytes as u64 == header.body_bytes && root == header.body_root;
     if header.body_bytes > BODY_BYTES_MAX
         || body.as_ref().is_some_and(|body| !is_whole(body.bytes().len(), body.root()))
@@ -181,30 +192,32 @@ fn check(
     }
     match header.private {
         None if !ctx.config.holds.contains(&header.register) => {
-            return Err(RestoreRefusal::NotHeld(register()));
+            return Err(RestoreRefusal::NotHeld(register_name()));
         }
-        Some(id) if !ctx.registers.get(&id).is_some_and(|it| it.is_member) => {
-            return Err(RestoreRefusal::NoMember(register()));
+        Some(id) if !ctx.registers.get(&id).is_some_and(|register| register.is_member) => {
+            return Err(RestoreRefusal::NoMember(register_name()));
         }
         Some(id) if !ctx.registers.is_valid(header) => {
             let is_pending = header.origin == ctx.me
                 && ctx
                     .registers
                     .get(&id)
-                    .is_some_and(|it| it.declaration().pending_removal(&ctx.uri).is_some());
+                    .is_some_and(|register| register.declaration().pending_removal(&ctx.uri).is_some());
             let refusal =
                 if is_pending { RestoreRefusal::OwnRemovalPending } else { RestoreRefusal::RemovedWriter };
-            return Err(refusal(register()));
+            return Err(refusal(register_name()));
         }
         _ => {}
     }
     check_retention(header, published, ctx)?;
     if body.is_none() && !ctx.erasures.covers(envelope) {
-        return Err(RestoreRefusal::UnknownErasure(register()));
+        return Err(RestoreRefusal::UnknownErasure(register_name()));
     }
     Ok(())
 }
 
+/// Refuses a transaction that was published before its register's floor. A floor may stem from an earlier,
+/// shorter retention, so the refusal says whether the present retention would delete the transaction too.
 fn check_retention(header: &Header, published: WallTime, ctx: &Context) -> Result<(), RestoreRefusal> {
     let now = ctx.now.wall;
     let (floor, by_present_retention) =
@@ -213,6 +226,7 @@ fn check_retention(header: &Header, published: WallTime, ctx: &Context) -> Resul
         } else {
             let age_ms = u128::from(now.as_unix_ms().saturating_sub(published.as_unix_ms()));
             let is_too_old = ctx.config.retention_age.is_some_and(|age| age_ms > age.as_millis());
+            // If the floor has risen since the peer started, the present retention has raised it.
             (ctx.store.floor, is_too_old || ctx.store.floor > ctx.store.inherited_floor)
         };
     if published < floor {

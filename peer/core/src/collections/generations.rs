@@ -1,4 +1,5 @@
-//! A bounded map that forgets its oldest entries, a whole generation at a time. Removing them one by one would cost a cache miss each.
+//! A bounded map that forgets its oldest entries, a whole generation at a time. Removing them one by one
+//! would cost a cache miss each.
 //!
 //! New keys go into `young`. When that has `N` keys it becomes `old`, and the previous `old` is dropped.
 
@@ -6,8 +7,8 @@ use std::hash::Hash;
 
 use crate::collections::sequential_map::SequentialMap;
 
-/// Keeps the last `N` new keys, and at most twice as many. A hash table grows when it is seven eighths full, so an `N` of seven eighths of
-/// a power of two wastes least memory.
+/// Keeps the last `N` new keys, and at most twice as many. A hash table grows when it is seven eighths full,
+/// so an `N` of seven eighths of a power of two wastes least memory.
 #[derive(Debug)]
 pub(crate) struct Generations<K, V, const N: usize> {
     young: SequentialMap<K, V>,
@@ -33,7 +34,8 @@ impl<K: Eq + Hash, V, const N: usize> Generations<K, V, N> {
         self.young.get_mut(key).or_else(|| self.old.get_mut(key))
     }
 
-    /// Adds a key that the map lacks. Returns whether that began a new generation, so that the one before the last is forgotten.
+    /// Adds a key, which must not be in the map yet. Returns whether that began a new generation, and so
+    /// dropped the entries of `old`.
     pub(crate) fn insert(&mut self, key: K, value: V) -> bool {
         let is_full = self.young.len() >= N;
         if is_full {

@@ -1,7 +1,8 @@
 //! A hash map for keys that are mostly looked up in the order of their insertion.
 //!
-//! Transactions are stored, announced and acknowledged in about the order in which they arrive. A lookup therefore first tries the entry
-//! that the last lookup found, and the one after it. That avoids the hash table, where each key costs two cache misses.
+//! Transactions are stored, announced and acknowledged in about the order in which they arrive. A lookup
+//! therefore first tries the entry that the last lookup found, and the one after it. That avoids the hash
+//! table, where each key costs two cache misses.
 
 use std::hash::Hash;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,11 +10,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
-/// A map that stores its entries side by side. Its owner limits its size.
+/// A map that stores its entries in one array, in the order of their insertion. It is unbounded, so its owner
+/// must limit its size.
 #[derive(Debug)]
 pub(crate) struct SequentialMap<K, V> {
     entries: IndexMap<K, V, RandomState>,
-    /// The position that the last lookup found. It is only a hint, so removals need not correct it. Unlike a `Cell`, an atomic is `Sync`.
+    /// The position that the last lookup found. It is only a hint, so removals need not correct it. Unlike a
+    /// `Cell`, an atomic is `Sync`.
     last_found: AtomicUsize,
 }
 
@@ -54,7 +57,8 @@ impl<K: Eq + Hash, V> SequentialMap<K, V> {
         self.entries.insert(key, value);
     }
 
-    /// Moves the last entry into the gap. If each insertion evicts the oldest key, consecutive keys thus remain neighbours.
+    /// Removes a key, and moves the last entry into the gap. If the owner evicts the oldest key for each
+    /// insertion, keys that were inserted one after another thus stay next to each other.
     pub(crate) fn remove(&mut self, key: &K) {
         self.entries.swap_remove(key);
     }
