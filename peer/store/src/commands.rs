@@ -1,4 +1,8 @@
 //! The commands for the store of a stopped peer: `sorcha-peer store check`, `stats`, `repair` and `import`.
+//!
+//! Each command takes the peer's state directory, which contains the store's folder, and locks it. A command
+//! therefore fails while a peer runs there. The directory may instead contain an *old* store, in an earlier
+//! format: `check` and `stats` read an old store as it is, and `repair` and `import` convert it.
 
 use std::fs::File;
 use std::path::Path;
@@ -16,6 +20,7 @@ use crate::salvage::{Salvager, salvage};
 use crate::startup::record_import_losses;
 use crate::verify::{read_folder_stats, verify_folder};
 
+/// Locks the state directory until the returned file is dropped. Fails if the directory has no store.
 fn lock(directory: &Path) -> Result<File, OpenError> {
     if has_store(directory) {
         lock_directory(directory)
@@ -24,7 +29,7 @@ fn lock(directory: &Path) -> Result<File, OpenError> {
     }
 }
 
-/// Runs `read` on the folder of the store.
+/// Calls `read` with the store's folder and the state directory. Fails if the folder is missing.
 fn read_folder<T>(directory: &Path, read: fn(&Path, &Path) -> Result<T, OpenError>) -> Result<T, OpenError> {
     let folder = directory.join(STORE_FOLDER);
     if folder.exists() {
@@ -36,7 +41,8 @@ fn read_folder<T>(directory: &Path, read: fn(&Path, &Path) -> Result<T, OpenErro
     )))
 }
 
-/// Checks the store of a state directory that no peer uses. Reads all of it, and changes nothing but the lock file.
+/// Checks the store of a state directory that no peer uses. Reads all of it, and changes nothing but the lock
+/// file.
 pub fn check(directory: &Path) -> Result<CheckReport, OpenError> {
     let _lock = lock(directory)?;
     import::check_one_store(directory)?;
@@ -51,15 +57,17 @@ pub fn read_stats(directory: &Path) -> Result<StatsReport, OpenError> {
         .map_or_else(|| read_folder(directory, read_folder_stats), |old| Ok(inspect(old)?.1))
 }
 
-/// Repairs the store of a state directory that no peer uses: reads all of it, makes its indices anew, and rewrites the segments that have
-/// damage or removed transactions. Needs no room beyond the store's reserve. Imports a store of an earlier format.
+/// Repairs the store of a state directory that no peer uses: reads all of it, rebuilds its indices, and
+/// rewrites the segments that have damage or removed transactions. Needs no disk space beyond the store's
+/// reserve. Imports a store of an earlier format.
 pub fn repair(directory: &Path) -> Result<RepairReport, OpenError> {
     let settings = Settings { distrusts_indices: true, ..Settings::default() };
     open_and_compact(directory, lock(directory)?, &settings, &mut |_| ())
 }
 
-/// Imports a store of an earlier format, as the first start of a peer does. With `via` its files are first moved to that folder, so that
-/// the disk need not hold both stores. Does nothing to a store of this format.
+/// Imports a store of an earlier format, as the first start of a peer does. With `via`, the old store's files
+/// are first moved to that folder, so that the disk need not hold both stores. A store of the current format
+/// is only opened and compacted.
 pub fn import(
     directory: &Path,
     via: Option<&Path>,
@@ -78,6 +86,8 @@ pub fn import(
     Ok(report)
 }
 
+/// Does the work that `repair` and `import` share: imports an old store, opens the store, recovers lost
+/// transactions from the copies in `damaged/`, compacts the log and closes the store.
 fn open_and_compact(
     directory: &Path,
     lock: File,
@@ -93,11 +103,11 @@ fn open_and_compact(
     };
     let bytes_before = if folder.path().exists() { folder.disk_bytes() } else { old_bytes() };
     let mut findings = import::prepare(directory, settings, progress)?;
-    let (shared, later) = open_folder(folder, settings, Some(lock))?;
+    let (shared, open_findings) = open_folder(folder, settings, Some(lock))?;
     if let Err(error) = record_import_losses(&shared, &findings) {
         findings.notes.push(format!("the peer's status will not show all of this loss: {error}"));
     }
-    findings.extend(later);
+    findings.extend(open_findings);
     let salvaged = salvage(&shared, Salvager::Repair);
     findings.lost -= salvaged.positions;
     findings.notes.extend(salvaged.notes);

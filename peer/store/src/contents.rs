@@ -1,5 +1,8 @@
-//! What a store holds: its state and its index. One lock guards both, so that a reader sees them at the same moment. Nothing that holds the
-//! lock waits for the disk.
+//! The contents of a store in memory: its state (cursors, outbox and so on) and its index of transactions.
+//!
+//! One lock guards both, so that a reader sees them at the same moment. No thread waits for the disk while it
+//! holds that lock. A transaction is *set aside* (hidden from readers) while its private register does not
+//! allow it.
 
 use std::sync::Arc;
 
@@ -12,18 +15,22 @@ use crate::state::State;
 
 pub(crate) struct Contents {
     pub(crate) state: State,
+    /// The index of all segments. A reader clones it, and then reads the disk without the lock.
     pub(crate) view: View,
+    /// The totals of each open register, once a reader has asked for them.
     pub(crate) open_totals: OpenTotalsCache,
+    /// The totals of each private register.
     pub(crate) private: PrivateTotals,
-    /// A loss has made `private` too high, until the maintenance thread has counted again.
+    /// The totals in `private` still include transactions that the disk has lost. The maintenance thread
+    /// counts again and clears this flag.
     pub(crate) is_private_stale: bool,
     /// The segment that is appended to. All earlier ones are sealed.
     pub(crate) open_segment: Arc<Segment>,
 }
 
-/// Changes of the index. The caller changes the state to match.
+/// These methods change only the index. The caller changes the state to match.
 impl Contents {
-    /// Adds a transaction of the open segment. `part_entries` is that of `Limits`.
+    /// Adds a transaction of the open segment to the index. `part_entries` is `Limits::part_entries`.
     pub(crate) fn index(&mut self, entry: Entry, is_set_aside: bool, part_entries: usize) {
         match entry.private_register() {
             Some(register) => self.private.add(register, &entry.row, is_set_aside),
@@ -32,7 +39,8 @@ impl Contents {
         self.view.append(&self.open_segment, part_entries, entry, is_set_aside);
     }
 
-    /// Takes a transaction out, unless it has been lost since its entry was read.
+    /// Removes a transaction from the index. Does nothing if the transaction has been lost since its entry
+    /// was read.
     pub(crate) fn unindex(&mut self, entry: &Entry) {
         let Some(was_set_aside) = self.view.remove(entry) else { return };
         match entry.private_register() {
@@ -41,6 +49,7 @@ impl Contents {
         }
     }
 
+    /// Marks a private transaction as set aside, in the index and in the totals of its register.
     pub(crate) fn index_as_set_aside(&mut self, entry: &Entry) {
         if let Some(register) = entry.private_register().filter(|_| self.view.set_aside(entry)) {
             self.private.add(register, &entry.row, true);

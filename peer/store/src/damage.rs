@@ -1,8 +1,11 @@
-//! Decides where a transaction that the disk has lost returns, and lets readers wait for it. The state's `Losses` say what is missing.
+//! Decides at which position a lost transaction is stored when it *returns*, and lets readers wait for it. A
+//! transaction that the disk has lost returns when another peer sends it again, or when it is found in a copy
+//! of a damaged segment. `Losses` in the store's state lists the missing transactions.
 //!
-//! The position of a lost transaction is *reserved* for it, so that a reader who has passed it does not get it twice. Readers that reach
-//! the position meanwhile wait for a moment. A reader that has waited in vain is told of a gap. That ends the reservation, and the
-//! transaction returns under a new position.
+//! The position of a lost transaction is *reserved* for it, so that a reader that has already read the
+//! transaction does not get it twice. A reader that reaches a reserved position waits for a moment. If the
+//! transaction does not return in time, the reader is told of a gap. That ends the reservation, and the
+//! transaction later returns at a new position.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -14,40 +17,46 @@ use sorcha_peer_core::types::TxId;
 
 use crate::error::StoreError;
 
-/// Readers that wait at a time. They occupy threads that fetching needs too, of which there are 16.
+/// Most readers that wait at a time. Each blocks one of 16 threads, which are also needed to fetch the lost
+/// transactions.
 const WAITING_READERS_MAX: usize = 6;
-/// Transactions of one repair that other peers are asked for by id. Reconciliation finds further ones.
+/// Most transactions of one repair that are requested from other peers by id. Reconciliation finds the rest.
 const ASKED_MAX: usize = 4096;
 
-/// Takes the id of each removed transaction, to ask other peers for it.
+/// Is called with the id of each lost transaction, so that the peer can request it from other peers.
 pub(crate) type DamageListener = Box<dyn Fn(TxId) + Send>;
 
 #[derive(Default)]
 struct State {
+    /// The positions to which lost transactions may still return.
     reserved: RoaringTreemap,
-    /// Until when readers wait at reserved positions; `None`: they do not.
+    /// Until when readers wait at reserved positions. `None`: readers do not wait.
     wait_until: Option<Instant>,
-    /// Damaged transactions since the start.
+    /// The number of transactions that were found damaged since the store was opened.
     found: u64,
     waiting_readers: usize,
     listener: Option<DamageListener>,
+    /// See `DamageTracker::warning`.
     warning: String,
 }
 
 impl State {
-    /// How much longer readers wait; `None`: no longer.
+    /// How much longer readers wait. `None`: the wait is over, or no position is reserved.
     fn remaining_wait(&self) -> Option<Duration> {
         self.wait_until.filter(|_| !self.reserved.is_empty())?.checked_duration_since(Instant::now())
     }
 }
 
-/// Tracks the damaged transactions of one store. Lock the store's contents first.
+/// Tracks the damaged transactions of one store. A thread that also needs the lock of the store's contents
+/// must take that lock first.
 #[derive(Default)]
 pub(crate) struct DamageTracker {
     state: Mutex<State>,
+    /// See `DamageTracker::returned`.
     returned: AtomicU64,
+    /// Wakes the waiting readers when a transaction returns.
     restored: Condvar,
-    /// See `Limits::refetch_wait`.
+    /// How long readers wait after a position is reserved, or claimed by its returning transaction.
     refetch_wait: Duration,
 }
 
@@ -60,18 +69,19 @@ impl DamageTracker {
         self.state.lock().listener = Some(listener);
     }
 
-    /// How many missing transactions have returned since the start. A view from before a return lacks the transaction, though it is no
-    /// longer missing.
+    /// The number of missing transactions that have returned since the store was opened. A read during which
+    /// this number changes must be repeated: its view of the index may lack a transaction that no longer
+    /// counts as missing.
     pub(crate) fn returned(&self) -> u64 {
         self.returned.load(Ordering::SeqCst)
     }
 
-    /// Damaged transactions since the start.
+    /// The number of transactions that were found damaged since the store was opened.
     pub(crate) fn found(&self) -> u64 {
         self.state.lock().found
     }
 
-    /// See `Store::disk_warning`.
+    /// Describes a problem with the store's files that has lost no transaction. Empty if there is none.
     pub(crate) fn warning(&self) -> String {
         self.state.lock().warning.clone()
     }
@@ -80,7 +90,8 @@ impl DamageTracker {
         self.state.lock().warning = warning;
     }
 
-    /// Notes `count` lost transactions, and has those fetched again whose ids are given.
+    /// Counts `count` lost transactions, and passes the known `ids` to the listener, which fetches them
+    /// again.
     pub(crate) fn note_lost(&self, ids: impl Iterator<Item = TxId>, count: u64) {
         let mut state = self.state.lock();
         state.found += count;
@@ -89,14 +100,16 @@ impl DamageTracker {
         }
     }
 
-    /// Reserves positions that no reader has seen empty.
+    /// Reserves the positions of lost transactions, and makes readers wait there. No reader may have been
+    /// told of a gap at these positions.
     pub(crate) fn reserve(&self, positions: &RoaringTreemap) {
         let mut state = self.state.lock();
         state.reserved |= positions;
         state.wait_until = Some(Instant::now() + self.refetch_wait);
     }
 
-    /// Whether a transaction that is about to be written may take its old position. Readers then wait for that write.
+    /// Returns whether a lost transaction that is about to be written may take its old position. If so,
+    /// readers wait longer, to give that write time.
     pub(crate) fn claim(&self, position: u64) -> bool {
         let mut state = self.state.lock();
         let is_reserved = state.reserved.contains(position);
@@ -106,7 +119,8 @@ impl DamageTracker {
         is_reserved
     }
 
-    /// Notes that `count` transactions are no longer missing, and which still are.
+    /// Notes that `count` transactions are no longer missing, and wakes the waiting readers. `missing` has
+    /// the positions that are still missing.
     pub(crate) fn note_returned(&self, count: u64, missing: &RoaringTreemap) {
         let mut state = self.state.lock();
         state.reserved &= missing;
@@ -114,15 +128,16 @@ impl DamageTracker {
         self.restored.notify_all();
     }
 
-    /// The error for a reader of a missing transaction.
+    /// The error for a reader that asks for a missing transaction: `Refetching` while the reader should wait,
+    /// and `Missing` afterwards.
     pub(crate) fn describe_missing(&self, id: &TxId, position: u64) -> StoreError {
         let state = self.state.lock();
         let is_awaited = state.reserved.contains(position) && state.remaining_wait().is_some();
         if is_awaited { StoreError::Refetching } else { StoreError::Missing(*id) }
     }
 
-    /// Called before a reader passes these positions. Fails with `Refetching` while the reader should wait for one of them; otherwise
-    /// they are no longer reserved.
+    /// Must be called before a reader passes the empty positions `from..=to`. Fails with `Refetching` while
+    /// the reader should wait for one of them. Otherwise ends their reservation.
     pub(crate) fn check_gap(&self, (from, to): Run) -> Result<(), StoreError> {
         let mut state = self.state.lock();
         if from > to || state.reserved.range_cardinality(from..=to) == 0 {
@@ -135,7 +150,9 @@ impl DamageTracker {
         Ok(())
     }
 
-    /// Blocks until more than `returned` transactions have returned, or the wait for them is over.
+    /// Blocks until another transaction has returned, or the wait is over. `returned` is the count of
+    /// returned transactions that the caller saw before its read. If too many readers wait already, ends the
+    /// wait instead of blocking.
     pub(crate) fn wait(&self, returned: u64) {
         let mut state = self.state.lock();
         let Some(wait) = state.remaining_wait().filter(|_| self.returned() == returned) else { return };

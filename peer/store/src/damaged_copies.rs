@@ -1,7 +1,10 @@
-//! Decides which damaged segments the folder `damaged` keeps, so that a repair does not fill the disk.
+//! Decides which damaged segments are kept in the folder `damaged/`, within limits, so that repairs do not
+//! fill the disk. Lost transactions may later be recovered from these files.
 //!
-//! A segment is kept by a hard link, which takes room from the moment that a compaction deletes the segment. A file that may hold the only
-//! copy of a transaction is never deleted here, and goes before one whose lost transactions other peers hold.
+//! A segment is kept by a hard link, which takes disk space only once a compaction deletes the original. A
+//! kept file is *replaceable* if other peers hold all transactions that it has lost. Any other file may be
+//! the *only copy* of a transaction. An only copy is never deleted here, and has priority over a replaceable
+//! file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -10,23 +13,27 @@ use crate::folder::{Folder, write_synced};
 use crate::log::name::{FileName, SEGMENT};
 use crate::room::Purpose;
 
-/// In the state directory: segments that have lost transactions, as they were.
+/// The folder in the state directory that keeps damaged segments as they were before their repair.
 pub(crate) const DAMAGED_DIRECTORY: &str = "damaged";
-/// In the store's folder: the names of the kept files that are [`Loss::HeldElsewhere`]. Without it every file counts as an only copy.
+/// The file in the store's folder that lists the kept files that are [`Loss::HeldElsewhere`]. If this list is
+/// missing, every file counts as an only copy.
 const REPLACEABLE_FILE: &str = "replaceable";
-/// So many files are kept whatever the room: the first, from before anything was lost, and the last ones, which show what still fails.
+/// This many files are kept regardless of the disk space: the first one, from before anything was lost, and
+/// the latest ones, which show what still fails.
 const USUAL_FILES: usize = 3;
-/// Further only copies are kept while all files take at most one of so many parts of the room for transactions (guess).
+/// Further only copies are kept while all kept files take at most 1 / `ROOM_PARTS` of the space that is left
+/// for transactions (guess).
 const ROOM_PARTS: u64 = 10;
 
 /// What a damaged segment has lost, the most valuable first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Loss {
-    /// As `OnlyCopy`, on pages that the disk cannot read. It may read them again, so such a file is always kept.
+    /// Like `OnlyCopy`, but on pages that the disk cannot read. The disk may read them again later, so such a
+    /// file is always kept.
     UnreadableOnlyCopy,
-    /// Perhaps a transaction that no other peer is known to hold.
+    /// The loss may include a transaction that no other peer is known to hold.
     OnlyCopy,
-    /// Only transactions that other peers hold.
+    /// Other peers hold all of the lost transactions.
     HeldElsewhere,
 }
 
@@ -56,6 +63,7 @@ pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<
             continue;
         }
         files.insert(file.clone(), original.len());
+        // Delete the second oldest replaceable file, so that the oldest stays as long as possible.
         while files.len() > USUAL_FILES
             && let Some(surplus) = replaceable.iter().nth(1).or(replaceable.first()).cloned()
         {
@@ -66,6 +74,7 @@ pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<
         replaceable.extend((*loss == Loss::HeldElsewhere).then_some(file));
     }
     let names = Vec::from_iter(replaceable).join("\n");
+    // An outdated list could mark an only copy as replaceable, so no list is safer.
     if names != listed && write_synced(&list, names.as_bytes()).is_err() {
         let _stays = std::fs::remove_file(list);
     }
@@ -73,7 +82,7 @@ pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<
     names.filter(|file| files.contains_key(file)).map(|file| directory.join(file)).collect()
 }
 
-/// Returns whether the file has got its second name.
+/// Creates a hard link to a file of the store in `directory`. Returns whether that has succeeded.
 fn link(folder: &Folder, directory: &Path, file: &str) -> bool {
     let _loan = folder.room.lend(0);
     sorcha_pki::files::make_directory(directory).is_ok()

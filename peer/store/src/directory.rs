@@ -1,4 +1,5 @@
-//! The state directory around a store: its lock, and the creation of the store's folder.
+//! Creates and locks the state directory, and creates the store's folder inside it. The state directory is
+//! where a peer keeps its files; the lock keeps a second process from using the same store.
 
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io::{self, Read, Write};
@@ -19,6 +20,7 @@ const LOCK_FILE: &str = "store.lock";
 
 /// Creates the state directory where it is missing.
 pub(crate) fn create_directory(directory: &Path) -> Result<(), OpenError> {
+    // The number of directories that are about to be created.
     let missing = directory.ancestors().take_while(|part| !part.exists()).count();
     let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     // A new directory is durable once its parent is synced.
@@ -27,7 +29,8 @@ pub(crate) fn create_directory(directory: &Path) -> Result<(), OpenError> {
     synced.map_err(|error| OpenError::of_directory(directory, &error))
 }
 
-/// Locks the state directory. The error names the process that has locked it.
+/// Locks the state directory until the returned file is dropped. If another process has the lock, the error
+/// names that process.
 pub(crate) fn lock_directory(directory: &Path) -> Result<File, OpenError> {
     let opened = open_or_create(&directory.join(LOCK_FILE), false);
     let mut file = opened.map_err(|error| OpenError::of_directory(directory, &error))?;
@@ -42,7 +45,7 @@ pub(crate) fn lock_directory(directory: &Path) -> Result<File, OpenError> {
         }
         Err(TryLockError::Error(error)) => return Err(OpenError::of_directory(directory, &error)),
     }
-    // The process id is for people: on a full disk the lock works without it.
+    // The process id only serves error messages, so a failed write (on a full disk) is ignored.
     let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
     Ok(file)
 }
@@ -53,7 +56,7 @@ pub fn is_in_use(directory: &Path) -> bool {
         .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-/// Creates an empty store in a folder, in place of what is there.
+/// Creates an empty store with a random id in `folder`. Deletes whatever the folder contained.
 pub(crate) fn create_store(folder: &Path) -> io::Result<()> {
     ignore_missing(std::fs::remove_dir_all(folder))?;
     DirBuilder::new().mode(0o700).create(folder)?;
@@ -63,7 +66,7 @@ pub(crate) fn create_store(folder: &Path) -> io::Result<()> {
     write_synced(&folder.join(TAIL_FILE), &tail.encode())
 }
 
-/// Gives the new store of a state directory its final name.
+/// Renames the complete new store from `store.new` to `store`, durably.
 pub(crate) fn install_store(directory: &Path) -> io::Result<()> {
     std::fs::rename(directory.join(NEW_STORE_FOLDER), directory.join(STORE_FOLDER))?;
     sync_directory(directory)

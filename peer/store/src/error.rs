@@ -1,4 +1,5 @@
-//! Errors of the store: why it does not open, and what a read or a write can end in.
+//! The errors of the store. `OpenError` tells the user why a store does not open. `StoreError` is the
+//! internal error of a read or a write, and becomes a `StoreFault` before it reaches the caller of the store.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,10 +8,11 @@ use rustix::io::Errno;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::TxId;
 
-/// Why a store could not be opened. Nothing was changed, except that a missing directory may have been created.
+/// Why a store could not be opened. Nothing was changed, except that a missing directory may have been
+/// created.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Not a store at all.
+    /// The file or folder is not a Sorcha store.
     #[error("{} is not a Sorcha store ({detail}): move it away, or name another state directory", file.display())]
     Foreign {
         file: PathBuf,
@@ -25,7 +27,8 @@ pub enum OpenError {
     Unusable(String),
 }
 
-/// What to name in place of a directory without a store.
+/// Completes the message of `OpenError::Missing`. A user who has named the store's own folder is pointed to
+/// the directory around it.
 fn describe_wanted(directory: &Path) -> &'static str {
     if directory.ends_with("store") && directory.is_dir() { "around it" } else { "of a peer that has run" }
 }
@@ -55,7 +58,8 @@ impl OpenError {
         ))
     }
 
-    /// The disk answers with errors for a whole file. That may pass, so the file is not given up.
+    /// The disk returns errors for a whole file. The fault may be temporary, so the store refuses to open
+    /// instead of treating the file as lost.
     pub(crate) fn unreadable(file: &Path, error: &io::Error) -> Self {
         Self::Unusable(format!(
             "{} cannot be used ({error}): check the disk and try again; if the file is beyond rescue, move it away, and the peer fetches its transactions from other peers",
@@ -69,7 +73,7 @@ impl OpenError {
     }
 }
 
-/// The files in which a read has met damage.
+/// The files in which a read has found damage, and which the maintenance thread should therefore repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Suspect {
     /// The segment with this number, or its index table.
@@ -95,7 +99,7 @@ pub(crate) enum StoreError {
         "transaction {0} was damaged on the disk of this peer, which has asked other peers for it: try again in a moment"
     )]
     Missing(TxId),
-    /// The writer has refused an operation of another thread of the store.
+    /// The writer thread has refused an operation, or the disk has too little space for a write.
     #[error("{0}")]
     Refused(StoreFault),
     #[error("the store is closed: the peer is shutting down")]
@@ -122,8 +126,9 @@ impl StoreError {
         Self::Damaged { suspect, detail: format!("{} is damaged: {detail}", path.display()) }
     }
 
-    /// Turns the error of a read into damage if the file is missing, too short or unreadable. A lack of rights, memory or file
-    /// descriptors says nothing about the file.
+    /// Turns the I/O error of a read into `Damaged` if the file is missing, too short or unreadable. Other
+    /// errors stay as they are, because a lack of permissions, memory or file descriptors says nothing about
+    /// the file.
     pub(crate) fn blame(self, suspect: Suspect) -> Self {
         use io::ErrorKind::{NotFound, UnexpectedEof};
         match self {
@@ -136,7 +141,8 @@ impl StoreError {
         }
     }
 
-    /// Whether the disk, or the account of its room, has refused a write.
+    /// Whether a write has failed for lack of disk space, as reported by the disk or by the store's own
+    /// accounting.
     pub(crate) fn is_lack_of_room(&self) -> bool {
         matches!(self.to_fault(), StoreFault::Full(_))
     }
@@ -164,7 +170,8 @@ impl StoreError {
             {
                 OpenError::of_directory(directory, &io::Error::new(error.kind(), self.to_string()))
             }
-            // The fault's own text promises to resume, which a program that exits cannot do.
+            // The message of the fault says that the store accepts writes again once there is space. That is
+            // wrong for a program that exits.
             Self::Refused(StoreFault::Full(_)) => {
                 OpenError::of_directory(directory, &io::ErrorKind::StorageFull.into())
             }

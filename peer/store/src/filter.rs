@@ -1,12 +1,12 @@
-//! The filter of a subscriber. It matches a transaction's labels: its origin (the publishing peer) and its register (a named series of
-//! transactions).
+//! The filter of a subscriber. It matches a transaction's labels: its origin (the publishing peer) and its
+//! register (a named series of transactions).
 
 use bytes::Bytes;
 use sorcha_peer_core::types::PeerId;
 use sorcha_registers::wildcard::matches_any;
 
-/// Which transactions a subscriber wants: those that match one of the registers or patterns, and one of the origins. No registers and no
-/// patterns: every register matches. No origins: every origin matches.
+/// Which transactions a subscriber wants: those that match one of the registers or patterns, and one of the
+/// origins. No registers and no patterns: every register matches. No origins: every origin matches.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CursorFilter {
     /// Names of registers.

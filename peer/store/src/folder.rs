@@ -1,5 +1,9 @@
-//! The folder of a store. Log, snapshots and index tables reach the disk only through it, so that tests can make any call fail, and cut the
-//! power between any two.
+//! Access to the files in the store's folder. The log, the snapshots and the index tables reach the disk only
+//! through `Folder`, so that tests can make any call fail, and simulate a power cut between any two calls.
+//!
+//! `Folder` also caches open files and verified blocks. It can *hold* a file, which means keeping it open
+//! until further notice. If another program deletes or replaces a held file, the file is *displaced*: the
+//! store can still read it, and writes it back under its name.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -24,13 +28,14 @@ use crate::room::{DiskSpace, Purpose, RESERVE_FILE, Room, SpaceCache};
 
 /// Ends the name of a file until it is complete.
 pub(crate) const UNFINISHED_SUFFIX: &str = ".new";
-/// Files that stay open for reading; others are opened on demand (guess: an eighth of the usual limit of a process).
+/// Files that stay open for reading; others are opened on demand (guess: an eighth of the usual limit of a
+/// process).
 const OPEN_FILES_MAX: usize = 128;
-/// Memory that the cache needs for a block beside its bytes (guess).
+/// Memory that the cache needs for a block in addition to the block's bytes (guess).
 const BLOCK_OVERHEAD_BYTES: u64 = 96;
 /// The usual size of a cached block: a page of an index table.
 const BLOCK_BYTES_USUAL: u64 = 4096;
-/// Bytes of a deleted file that are written back at a time.
+/// Bytes that are copied at a time when a displaced file is written back.
 const COPY_BYTES: usize = 1024 * 1024;
 
 /// A call to the file system.
@@ -49,12 +54,14 @@ pub(crate) enum Call {
 
 /// Sees every call before it is made. Tests use it to inject faults.
 pub(crate) trait Interceptor: Send + Sync {
-    /// An error is returned in place of the call. `bytes` are those of the file that the call concerns.
+    /// Runs before a call on the file `name`. If it returns an error, the call is not made and fails with
+    /// that error. `bytes` is the range of the file that the call affects.
     fn before(&self, call: Call, name: &str, bytes: Range<u64>) -> io::Result<()>;
-    /// Replaces the space that the file system reports.
+    /// The disk space to report instead of the real one. `None`: the real space is measured.
     fn space(&self) -> Option<DiskSpace>;
 }
 
+/// Weighs a cached block by the memory that it takes.
 #[derive(Clone)]
 struct BlockWeight;
 
@@ -64,22 +71,25 @@ impl Weighter<(u64, u64), Bytes> for BlockWeight {
     }
 }
 
+/// The folder of a store, with its caches and the accounting of its disk space.
 pub(crate) struct Folder {
     path: PathBuf,
     pub(crate) room: Arc<Room>,
     is_read_only: bool,
     interceptor: Option<Arc<dyn Interceptor>>,
-    /// By the id of their [`FileReader`].
+    /// The files that are open for reading, by the id of their [`FileReader`].
     open_files: Cache<u64, Arc<File>>,
-    /// Verified parts of files, by the id of their reader and their offset.
+    /// Parts of files whose checksums are verified, by the id of their reader and their offset.
     blocks: Cache<(u64, u64), Bytes, BlockWeight>,
     next_reader_id: AtomicU64,
-    /// Files that stay open, by name, so that they can be read after another program has deleted them.
+    /// The held files, by name. They stay open, so that they can be read after another program has deleted
+    /// them.
     held_files: Mutex<BTreeMap<String, Arc<File>>>,
     pub(crate) retries: ReadRetries,
 }
 
 impl Folder {
+    /// Creates no file or folder. `cache_bytes` limits the cache of blocks.
     pub(crate) fn new(path: PathBuf, cache_bytes: u64, interceptor: Option<Arc<dyn Interceptor>>) -> Self {
         // The cache allocates its table in advance, and grows beyond it.
         let blocks_expected = (cache_bytes / BLOCK_BYTES_USUAL).min(4096) as usize;
@@ -87,7 +97,7 @@ impl Folder {
         let injector = interceptor.clone();
         let cache = SpaceCache::default();
         let gauge = move || {
-            let injected = injector.as_ref().and_then(|it| it.space());
+            let injected = injector.as_ref().and_then(|interceptor| interceptor.space());
             injected.or_else(|| cache.get_or_measure(Instant::now(), || DiskSpace::at(&measured)))
         };
         Self {
@@ -103,12 +113,12 @@ impl Folder {
         }
     }
 
-    /// Another folder of the same state directory.
+    /// Returns the folder `name` in the same state directory, with the same interceptor.
     pub(crate) fn beside(&self, name: &str, cache_bytes: u64) -> Self {
         Self::new(self.path.with_file_name(name), cache_bytes, self.interceptor.clone())
     }
 
-    /// Makes every change fail.
+    /// Makes every call except reads fail.
     pub(crate) fn read_only(self) -> Self {
         Self { is_read_only: true, ..self }
     }
@@ -117,6 +127,8 @@ impl Folder {
         &self.path
     }
 
+    /// Runs `work`, unless the interceptor or the read-only mode refuses the call. Adds the file's path to
+    /// the error.
     fn call<T>(
         &self,
         call: Call,
@@ -144,7 +156,7 @@ impl Folder {
                 Ok(metadata) => {
                     names.extend(entry.file_name().into_string().map(|name| (name, metadata.len())));
                 }
-                // It was deleted just now.
+                // The file was deleted after the folder was listed. A broken link, in contrast, is an error.
                 Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {}
                 Err(error) => return Err(StoreError::io(&path, error)),
             }
@@ -173,12 +185,13 @@ impl Folder {
         self.call(Call::Read, name, 0..u64::MAX, || std::fs::read(self.path.join(name)))
     }
 
-    /// Writes a file that has this name only once it is complete. The name is durable after [`Self::sync`].
+    /// Writes and syncs a file under a temporary name, and then renames it. The new name is durable only
+    /// after [`Self::sync`].
     pub(crate) fn write_file(self: &Arc<Self>, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let unfinished = format!("{name}{UNFINISHED_SUFFIX}");
         let file = self.create(&unfinished)?;
         let written = file.write(0, bytes).and_then(|()| file.sync()).and_then(|()| self.finish(name));
-        // Where this fails too, the next start removes the file.
+        // If the removal fails too, the next start removes the file.
         written.inspect_err(|_| drop(self.remove(&unfinished)))
     }
 
@@ -204,7 +217,7 @@ impl Folder {
         self.path.join(name).metadata().is_ok_and(|file| file.nlink() > 1)
     }
 
-    /// The space that the folder's files take on the disk, without the reserve.
+    /// The disk space that the folder's files take, without the placeholder file of the reserve.
     pub(crate) fn disk_bytes(&self) -> u64 {
         let mut bytes = 0;
         visit_tree(&self.path, &mut |path, metadata| {
@@ -227,24 +240,25 @@ impl Folder {
         self.held(name).is_some_and(|file| !has_name(&file, &self.path.join(name), 0))
     }
 
-    /// Stops holding a file, unless that would lose it.
+    /// Stops holding a file, unless it is displaced: closing a displaced file would lose its content.
     pub(crate) fn release(&self, name: &str) {
         if !self.is_displaced(name) {
             self.held_files.lock().remove(name);
         }
     }
 
-    /// The length of a file as a new reader finds it; 0 if it is missing.
+    /// The length of the held file with this name, or else of the file in the folder; 0 if there is neither.
     pub(crate) fn length(&self, name: &str) -> Result<u64, StoreError> {
         let Some(file) = self.held(name) else { return Ok(self.list()?.get(name).copied().unwrap_or(0)) };
         Ok(file.metadata().map_err(|error| StoreError::io(&self.path.join(name), error))?.len())
     }
 
-    /// Copies a displaced file to its name, durably.
+    /// Writes a displaced file back under its name, durably, and holds the copy instead.
     pub(crate) fn write_back(self: &Arc<Self>, name: &str) -> Result<(), StoreError> {
         let length = self.length(name)?;
         let unfinished = format!("{name}{UNFINISHED_SUFFIX}");
-        // Like a compaction, it gives back as much as it takes.
+        // This counts as a compaction, because closing the deleted file frees as much space as the copy
+        // takes.
         self.room.check(Purpose::Compaction, length)?;
         let _loan = self.room.lend_to_compaction(length);
         let source = self.reader(name.to_owned());
@@ -260,7 +274,8 @@ impl Folder {
     }
 }
 
-/// Whether a path leads to an open file, and that has at least this length. An error that says nothing about it counts as yes.
+/// Whether `path` still leads to the open `file`, and the file has at least `length_min` bytes. If that
+/// cannot be checked, the result is true unless `path` is missing.
 fn has_name(file: &File, path: &Path, length_min: u64) -> bool {
     match (file.metadata(), std::fs::metadata(path)) {
         (Ok(open), Ok(named)) => {
@@ -298,10 +313,12 @@ impl FileWriter {
         Self { folder: Arc::clone(folder), name: name.to_owned(), file, id }
     }
 
-    /// Whether the file still has its name, and at least this length.
+    /// Whether the file still has its name and at least `length_min` bytes. False means that another program
+    /// has deleted, replaced or truncated it.
     pub(crate) fn is_in_place(&self, length_min: u64) -> bool {
         let path = self.folder.path.join(&self.name);
-        // The usual case reads no timestamps. Once they are read, Linux (since 6.13) updates the inode's times with the very next write.
+        // Try `statx` first, which need not read timestamps. Once they are read, Linux (since 6.13) updates
+        // the inode's times with the very next write.
         let is_unchanged = statx(CWD, &path, AtFlags::empty(), StatxFlags::INO | StatxFlags::SIZE)
             .is_ok_and(|named| named.stx_size >= length_min && self.id == Some(FileId::from(named)));
         is_unchanged || has_name(&self.file, &path, length_min)
@@ -330,6 +347,7 @@ impl FileWriter {
 pub(crate) struct FileReader {
     folder: Arc<Folder>,
     name: String,
+    /// Identifies this reader's entries in the folder's caches.
     id: u64,
 }
 
@@ -343,7 +361,8 @@ impl FileReader {
         self.folder.open_files.get_or_insert_with(&self.id, open)
     }
 
-    /// Keeps the file open until the folder removes or releases it. Does nothing if the file cannot be opened.
+    /// Keeps the file open until the folder removes or releases it. Does nothing if the file cannot be
+    /// opened.
     pub(crate) fn hold(&self) {
         if self.folder.held(&self.name).is_none()
             && let Ok(file) = self.open()
@@ -382,7 +401,8 @@ impl Drop for FileReader {
     }
 }
 
-/// Opens a file for one user alone, and creates it where it is missing. Under `sudo` that user is the owner of the directory.
+/// Opens a file for reading and writing. A missing file is created with access for its owner only. Under
+/// `sudo`, the file is given to the owner of the directory.
 pub(crate) fn open_or_create(path: &Path, truncate: bool) -> io::Result<File> {
     let file =
         OpenOptions::new().read(true).write(true).create(true).truncate(truncate).mode(0o600).open(path)?;
@@ -390,12 +410,13 @@ pub(crate) fn open_or_create(path: &Path, truncate: bool) -> io::Result<File> {
     Ok(file)
 }
 
+/// Makes the names in a directory durable. An empty path means the current directory.
 pub(crate) fn sync_directory(directory: &Path) -> io::Result<()> {
     let is_current = directory.as_os_str().is_empty();
     File::open(if is_current { Path::new(".") } else { directory })?.sync_all()
 }
 
-/// The result of a removal, for which a missing file is a success.
+/// Turns the error "not found" of a removal into a success.
 pub(crate) fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
     removed.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

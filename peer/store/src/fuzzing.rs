@@ -1,4 +1,6 @@
-//! Feeds arbitrary bytes to the decoders of the log, and to those of the stores that are imported.
+//! The entry points for the fuzzers. Each writes a store with arbitrary bytes into a temporary directory, and
+//! then opens and reads it. They cover the decoders of the log, and those of the old format (a database and a
+//! journal) that the store imports.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,14 +23,16 @@ use crate::log::name::{FileName, SEGMENT};
 use crate::recovery::listing::Listing;
 use crate::{Store, StoreOptions, check};
 
+/// The store id in the old databases and journals that are generated here. The value is arbitrary.
 const OLD_STORE: u64 = 7;
 
-/// In memory where the system has such a folder: each input syncs a few dozen times.
+/// Prefers a file system in memory, because each input causes a few dozen syncs.
 fn temporary_directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a temporary directory")
 }
 
-/// Starts a peer's store and reads all of it. Whatever it has kept must be readable, and a second start must find the same.
+/// Opens the store as a peer does, and reads it. The store may refuse to open. If it opens, whatever it has
+/// kept must be readable, and a second start must find as many transactions.
 fn open_and_read(directory: &Path) {
     let options = StoreOptions {
         directory: directory.to_owned(),
@@ -48,9 +52,9 @@ fn open_and_read(directory: &Path) {
     store.inspect_ranges(&[query], None).expect("the index can be read");
     store.cursor_lags(None).expect("the cursors can be read");
     store.close();
-    let (store, again) = Store::open_counting(&options).expect("it has opened before");
+    let (store, reopened) = Store::open_counting(&options).expect("it has opened before");
     store.close();
-    assert_eq!(again.transactions, recovered.transactions);
+    assert_eq!(reopened.transactions, recovered.transactions);
 }
 
 /// Opens a store whose only segment has these intact frames, each a kind and a content, followed by `more`.
@@ -84,7 +88,8 @@ pub fn journal(groups: &[(u64, &[u8])], more: &[u8]) {
     open_and_read(directory.path());
 }
 
-/// Rows of one transaction in a store of format 6, and others.
+/// The arbitrary values that are written into a database of format 6: the rows of one transaction, of a
+/// cursor and of a peer's record.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Rows<'a> {
     /// An encoded `LogEntry`.
@@ -93,7 +98,7 @@ pub struct Rows<'a> {
     pub certificate: &'a [u8],
     /// The first segment of the body.
     pub segment: &'a [u8],
-    /// Runs of a cursor.
+    /// The encoded ranges that a cursor has acknowledged out of order.
     pub ahead: &'a [u8],
     /// An encoded `SignedRecord`.
     pub record: &'a [u8],

@@ -1,13 +1,12 @@
-//! The durable store of a peer: transactions, cursors of subscribers, records of other peers, and the incarnation (start number).
+//! The durable store of a peer: transactions, cursors of subscribers, records of other peers, and the
+//! incarnation (start number).
 //!
-//! One append-only log is the only truth. A writer thread appends operations in groups and answers them once they are synced; reads run
-//! beside it. The store trusts its callers to have verified what they write. A position is a transaction's place in the order of arrival,
-//! and the head is the last assigned one. A cursor is a subscriber's named place in the log. A register is a named series of transactions:
-//! open to all peers, or private to the members that its signed declarations list. A transaction that the declarations do not allow is set
-//! aside (hidden).
+//! One append-only log, split into files called *segments*, is the source of truth. A writer thread appends
+//! operations in *groups* that share one sync, and answers them after that sync. Reads run concurrently. The
+//! store trusts its callers to have verified what they write.
 //!
-//! This file is the whole interface: [`Store`] for a running peer, and [`check`], [`read_stats`], [`repair`] and [`import()`] for a stopped
-//! one. Behind it, from the bottom up:
+//! This file is the whole interface: [`Store`] for a running peer, and [`check`], [`read_stats`], [`repair`]
+//! and [`import()`] for a stopped one. Behind it, from the bottom up:
 //!
 //! | module | job |
 //! |---|---|
@@ -21,6 +20,21 @@
 //! | `import` | stores of formats 3 to 6 |
 //!
 //! Size: the methods of one type, each of which only hands its work to one of these modules.
+//!
+//! # Terms
+//!
+//! A *position* is a transaction's place in the order of arrival, and the *head* is the last assigned
+//! position. A *cursor* is a subscriber's named place in the log. Its *replica* has the part of its state
+//! that does not depend on positions, and that other peers can therefore keep too.
+//!
+//! A *register* is a named series of transactions. It is either open to all peers, or private to the members
+//! that its signed *declarations* list. A transaction that the declarations do not allow is *set aside*
+//! (hidden from reads). The *outbox* lists the transactions that clients submitted here and that no other
+//! peer is known to hold.
+//!
+//! Retention removes the open transactions that were published before a time called the *floor*. A
+//! transaction's *origin* is the peer that published it, and its *number* is the sequence number that the
+//! origin gave it. A *stream* is one series of such numbers, from one start of one origin.
 
 mod commands;
 mod contents;
@@ -105,28 +119,31 @@ pub use self::types::{
     StoreStats, StoredChunk, StoredErasure, StoredTransaction,
 };
 
-/// A handle to an open store. Clones share it. The store stays open until [`Store::close`], also after the last handle is dropped.
+/// A handle to an open store. Clones share it. The store stays open until [`Store::close`], also after the
+/// last handle is dropped.
 #[derive(Debug, Clone)]
 pub struct Store {
     shared: Arc<Shared>,
-    /// The peer of the store.
+    /// The id of the peer that owns this store.
     own: PeerId,
 }
 
 /// Opening and closing.
 impl Store {
-    /// Opens the store of a state directory, or creates it. Imports a store of an earlier format, and repairs what damage it meets. Blocks.
+    /// Opens the store of a state directory, or creates it. Imports a store of an earlier format, and repairs
+    /// what damage it meets. Blocks.
     pub fn open(options: &StoreOptions) -> Result<(Self, RecoveredState), OpenError> {
         Self::open_at(options, Some(sorcha_peer_system::clock::wall_now()))
     }
 
-    /// Opens a store whose positions continue as if every run were one, so that tests can name them.
+    /// Opens a store whose positions do not jump at a start, so that tests can predict them.
     #[cfg(any(test, feature = "testing"))]
     pub fn open_counting(options: &StoreOptions) -> Result<(Self, RecoveredState), OpenError> {
         Self::open_at(options, None)
     }
 
-    /// As [`Self::open`], with the time from which the positions continue; `None`: without a jump.
+    /// Like [`Self::open`], but the positions of this run continue from the time `begin` instead of the
+    /// current time. With `None`, they continue from the last position without a jump.
     pub fn open_at(
         options: &StoreOptions,
         begin: Option<WallTime>,
@@ -140,28 +157,30 @@ impl Store {
         Ok((Self { shared, own: options.own }, recovered))
     }
 
-    /// Commits the operations in the queue and closes the store; later calls fail. Blocks until that is done, except when it is called by a
-    /// [`Reply`].
+    /// Commits the operations in the queue and closes the store; later calls fail. Blocks until that is done,
+    /// except when it is called by a [`Reply`].
     pub fn close(&self) {
         self.shared.close();
     }
 }
 
-/// Writes. The [`Reply`] comes once the operation is durable, or at once where the queue is full or the store closed. After an error of the
-/// disk an operation may be durable although it was refused.
+/// Writes. The [`Reply`] is called once the operation is durable, or immediately if the queue is full or the
+/// store is closed. After a disk error, an operation may be durable although it was refused.
 impl Store {
-    /// Until the result is dropped, new operations do not start a group, so that they are committed together.
+    /// Until the returned guard is dropped, new operations do not wake the writer thread, so that they can be
+    /// committed in one group.
     pub fn gather(&self) -> Gathering {
         Gathering::begin(Arc::clone(&self.shared))
     }
 
-    /// Calls `listener` on the writer's thread whenever it has answered a group. Only the first listener counts.
+    /// Calls `listener` on the writer thread after the replies of each group. Only the first listener is
+    /// registered; later ones are ignored.
     pub fn after_replies(&self, listener: impl Fn() + Send + Sync + 'static) {
         let _first = self.shared.queue.after_replies.set(Box::new(listener));
     }
 
-    /// Stores a transaction with the next group. The reply is its position; a known transaction keeps its first position, and a transaction
-    /// that is set aside is refused.
+    /// Stores a transaction with the next group. The reply is its position. A transaction that is already
+    /// stored keeps its position, and one that is set aside is refused.
     pub fn persist(
         &self,
         envelope: Arc<Envelope>,
@@ -174,7 +193,8 @@ impl Store {
         self.shared.push(operation, reply, |outcome| outcome.position);
     }
 
-    /// Replaces the envelope of a transaction by that of a later publication.
+    /// Replaces the envelope of a stored transaction by that of a later publication of the same transaction.
+    /// The reply is its position.
     pub fn replace(&self, envelope: Arc<Envelope>, reply: Reply<u64>) {
         self.shared.push(WriteOperation::Replace(envelope), reply, |outcome| outcome.position);
     }
@@ -185,48 +205,53 @@ impl Store {
             .push(WriteOperation::PersistHeader { envelope, received }, reply, |outcome| outcome.position);
     }
 
-    /// Stores an erasure, and removes the bodies that it names in its register. Their headers and positions stay. No read finds such a body
-    /// afterwards, and its bytes leave the disk with the next compaction. The reply is whether the store had any of them.
+    /// Stores an erasure, and removes the bodies that it names in its register. Their headers and positions
+    /// stay. No read finds such a body afterwards, and its bytes leave the disk with the next compaction. The
+    /// reply is whether the store had any of them.
     pub fn erase(&self, erasure: Arc<SignedErasure>, received: WallTime, reply: Reply<bool>) {
         purge::erase(&self.shared, erasure, received, reply);
     }
 
-    /// Replaces the confirmations of a register's erasures. After a crash they may be missing.
+    /// Replaces the members' confirmations of a register's erasures. Does not wait for the disk, so a crash
+    /// may lose the change.
     pub fn save_confirmations(&self, confirmations: &Confirmations) {
         let record = Record::Change(confirmations_to_change(confirmations));
         self.shared.queue.push(WriteOperation::Append(vec![record]), None);
     }
 
-    /// Lowers the floor to the epoch, until retention raises it again.
+    /// Lowers the floor to the Unix epoch, so that the peer accepts expired transactions until retention
+    /// raises the floor again. `at` is the time of the request.
     pub fn accept_expired(&self, at: WallTime, reply: Reply<u64>) {
         let record = Record::Change(Change::AcceptExpired(at.as_unix_ms()));
         self.shared.push(WriteOperation::Append(vec![record]), reply, |outcome| outcome.position);
     }
 
-    /// As [`Self::compact`], and deletes the copies of damaged segments. Fails if erased bodies may be left in the state directory.
+    /// Removes erased bodies from the disk: runs [`Self::compact`], and deletes the copies of damaged
+    /// segments. Fails if erased bodies may be left in the state directory.
     pub fn purge(&self) -> Result<(), StoreFault> {
         purge::purge(&self.shared)
     }
 
-    /// Rewrites every segment that has removed transactions or erased bodies now, instead of within the hour. Blocks until that is done.
+    /// Rewrites every segment that has removed transactions or erased bodies now, instead of within the hour.
+    /// Blocks until that is done.
     pub fn compact(&self) -> Result<(), StoreFault> {
         self.shared.compact()
     }
 
-    /// Lists the oldest transactions of the outbox, at most `limit`: those that clients submitted and no other peer is known to hold. The list
-    /// includes the effects of all earlier operations.
+    /// Lists the oldest transactions of the outbox, at most `limit`: those that clients submitted and no
+    /// other peer is known to hold. The list includes the effects of all earlier operations.
     pub fn list_outbox(&self, limit: usize, reply: Reply<OutboxList>) {
         self.shared.push(WriteOperation::ListOutbox(limit), reply, |outcome| outcome.outbox);
     }
 
-    /// Takes transactions out of the outbox because other peers hold them. After a crash some may be in the outbox again. Transactions that
-    /// are set aside are also deleted from the store.
+    /// Takes transactions out of the outbox because other peers hold them. After a crash some may be in the
+    /// outbox again. Transactions that are set aside are also deleted from the store.
     pub fn remove_from_outbox(&self, keys: Vec<SyncKey>) {
         self.shared.queue.push(WriteOperation::RemoveFromOutbox(keys), None);
     }
 
-    /// Runs one step of retention. `limits` concern the open registers; `private` lists private ones, each with the time before which its
-    /// transactions are removed.
+    /// Runs one step of retention. `limits` apply to the open registers. `private` lists private registers,
+    /// each with the time before which its transactions are removed.
     pub fn apply_retention(
         &self,
         limits: RetentionLimits,
@@ -237,8 +262,8 @@ impl Store {
             .push(WriteOperation::ApplyRetention { limits, private }, reply, |outcome| outcome.retention);
     }
 
-    /// Stores the declarations of a private register, and sets aside or restores its transactions in the same step. The reply is the last
-    /// assigned position.
+    /// Stores the declarations of a private register, and sets aside or restores its transactions in the same
+    /// step. The reply is the last assigned position.
     pub fn save_register(&self, update: Arc<RegisterUpdate>, reply: Reply<u64>) {
         self.shared.private_names.update(&update);
         self.shared.push(WriteOperation::SaveRegister { update, own: Some(self.own) }, reply, |outcome| {
@@ -277,7 +302,8 @@ impl Store {
             .map(|_| ())
     }
 
-    /// Changes a cursor and its replica in one step, and creates both where they do not exist. Returns whether the change applies.
+    /// Changes a cursor and its replica in one step, and creates both if they do not exist. Returns false,
+    /// and changes nothing, if the cursor has since been deleted or replaced by another of the same name.
     pub async fn change_cursor(&self, name: &str, change: CursorChange) -> Result<bool, StoreFault> {
         Ok(self
             .shared
@@ -291,7 +317,8 @@ impl Store {
         Ok(self.shared.push_and_wait(WriteOperation::DeleteCursor(name.to_owned())).await?.existed)
     }
 
-    /// Stops counting the transactions that are missing now.
+    /// Accepts the loss of the damaged transactions that are missing now, so that they no longer count as
+    /// missing.
     pub async fn accept_loss(&self) -> Result<(), StoreFault> {
         let settled = (&self.shared.contents.lock().state.losses.missing).into();
         let accepted = LossRecord { settled, is_uncounted: Some(false), ..LossRecord::default() };
@@ -304,9 +331,10 @@ impl Store {
     }
 }
 
-/// Reads. They block. A damaged transaction is removed, and the read waits a moment until another peer has sent it again.
+/// Reads. They block the calling thread, unless their description says otherwise. A read that finds a damaged
+/// transaction has it removed, and waits a moment for another peer to send it again.
 impl Store {
-    /// One transaction, with its body where that is small.
+    /// Reads one transaction. Its body is included if it is small.
     pub fn transaction(&self, id: &TxId) -> Result<Option<StoredTransaction>, StoreFault> {
         self.shared.read(|| Ok(by_id::read_transaction(&self.shared, id)?.map(StoredTransaction::from)))
     }
@@ -324,7 +352,8 @@ impl Store {
         })
     }
 
-    /// Transactions for another peer, in the order of `ids`, with bodies of at most `body_bytes_max`. An erased one has no body.
+    /// Transactions for another peer, in the order of `ids`, with bodies of at most `body_bytes_max`. An
+    /// erased one has no body.
     pub fn transactions(
         &self,
         ids: &[TxId],
@@ -333,7 +362,8 @@ impl Store {
         self.shared.read(|| by_id::read_for_peer(&self.shared, ids, body_bytes_max))
     }
 
-    /// One chunk of a body with its proof, for another peer, and the transaction's register if that is private.
+    /// One chunk of a body with its proof, for another peer, and the transaction's register if that is
+    /// private.
     pub fn chunk(&self, id: &TxId, index: u32) -> Result<Option<StoredChunk>, StoreFault> {
         self.shared.read(|| by_id::read_chunk(&self.shared, id, index))
     }
@@ -343,13 +373,14 @@ impl Store {
         self.shared.read(|| ids.iter().map(|id| by_id::read_presence(&self.shared, id)).collect())
     }
 
-    /// The highest valid transaction number of each origin (publishing peer) in a private register, also where retention has removed that
-    /// transaction.
+    /// The highest valid transaction number of each origin in a private register. Transactions that retention
+    /// has removed count too.
     pub fn last_numbers(&self, register: RegisterId) -> Result<Vec<(PeerId, TransactionNumber)>, StoreFault> {
         self.shared.read(|| summaries::read_last_numbers(&self.shared, register))
     }
 
-    /// The void transactions of a private register, and those that were stored after their origin's removal: the newest `limit` of each.
+    /// Lists the newest `limit` transactions of a private register that are set aside, and then the newest
+    /// `limit` that were stored after their origin's removal. `removed_at` says when each writer was removed.
     pub fn transactions_of_removed_writers(
         &self,
         register: RegisterId,
@@ -360,7 +391,8 @@ impl Store {
             .read(|| read::removed_writers::read_transactions(&self.shared, register, removed_at, limit))
     }
 
-    /// The open registers with their totals. The first call reads the whole index, and later calls read only memory.
+    /// The open registers with their totals. The first call reads the whole index, and later calls read only
+    /// memory.
     pub fn open_registers(&self) -> Result<OpenRegisterList, StoreFault> {
         self.shared.read(|| summaries::list_open_registers(&self.shared))
     }
@@ -372,12 +404,13 @@ impl Store {
         })
     }
 
-    /// A transaction of this peer that is set aside, with its whole body. No other read finds it.
+    /// Reads a transaction of this peer that was set aside and so has returned to the outbox, with its whole
+    /// body. No other read finds it.
     pub fn returned_transaction(&self, id: &TxId) -> Result<Option<(Arc<Envelope>, Bytes)>, StoreFault> {
         self.shared.read(|| by_id::read_returned(&self.shared, id))
     }
 
-    /// At most two ids that begin with `prefix`: two mean that it is ambiguous.
+    /// At most two ids that begin with `prefix`. Two results mean that the prefix is ambiguous.
     pub fn ids_with_prefix(&self, prefix: &[u8]) -> Result<Vec<TxId>, StoreFault> {
         self.shared.read(|| by_id::find_ids_with_prefix(&self.shared, prefix))
     }
@@ -387,8 +420,9 @@ impl Store {
         self.shared.read(|| keys.iter().map(|key| by_id::find_idempotency_key(&self.shared, key)).collect())
     }
 
-    /// Fingerprints, ids or parts of ranges: of the open transactions by (publication time, id), or of a selection by (register, publication
-    /// time, id).
+    /// Answers the range queries of a reconciliation, each with the range's fingerprint, its ids or its
+    /// subranges. Without `selection`, the ranges cover the open transactions in the order (publication time,
+    /// id). With it, they cover the selected registers in the order (register, publication time, id).
     pub fn inspect_ranges(
         &self,
         ranges: &[RangeQuery],
@@ -416,8 +450,8 @@ impl Store {
         self.shared.read(|| by_position::read_around(&self.shared, position, before, after))
     }
 
-    /// The last `limit` transactions up to `position` that may match a filter, by position. A name in the filter matches both the open and
-    /// the private register that have it.
+    /// The last `limit` transactions up to `position` that may match a filter, by position. A name in the
+    /// filter matches both the open and the private register that have it.
     pub fn last_matching(
         &self,
         position: u64,
@@ -427,14 +461,18 @@ impl Store {
         self.shared.read(|| by_position::read_last_matching(&self.shared, position, limit, filter))
     }
 
-    /// The log after `position`: at most `limit` transactions, and the gaps before, between and after them. Empty at the end of the log.
+    /// The log after `position`: at most `limit` transactions, and the gaps before, between and after them.
+    /// Empty at the end of the log.
     pub fn log_after(&self, position: u64, limit: usize) -> Result<Vec<LogItem>, StoreFault> {
         self.shared.read(|| by_position::read_items(&self.shared, position, limit))
     }
 
-    /// A stretch of the log after `position` and up to `end_max` at most, with at most `limit` transactions that may match a filter. The
-    /// others are not read; `with_numbers` returns their sequence numbers. `None`: a gap that concerns the filter comes within `limit`
-    /// positions, which [`Self::log_after`] describes.
+    /// Reads at most `limit` transactions that may match a filter, after `position` and up to `end_max`. The
+    /// result says where the read has ended. Other transactions are not read; with `with_numbers`, the result
+    /// has their sequence numbers.
+    ///
+    /// Returns `None` if the read could not cover `limit` positions, because `end_max` or a gap that may
+    /// affect the filter comes first. Use [`Self::log_after`] then, which describes gaps.
     pub fn filtered_log_after(
         &self,
         position: u64,
@@ -448,8 +486,8 @@ impl Store {
         })
     }
 
-    /// Calls `visit` with the open registers in which this peer has published, also removed transactions, until it breaks. A name may come
-    /// several times.
+    /// Calls `visit` with the name of each open register in which this peer has published, until `visit`
+    /// breaks. Transactions that retention has removed count too. A name may be visited several times.
     pub fn visit_own_open_registers(
         &self,
         mut visit: impl FnMut(&str) -> ControlFlow<()>,
@@ -462,7 +500,8 @@ impl Store {
         self.shared.contents.lock().state.erasures.find(register, id).map(|stored| Arc::clone(&stored.signed))
     }
 
-    /// Whether an erasure names the transaction, also one that the disk has refused. Does not block.
+    /// Whether an erasure names the transaction. An erasure that could not be written to disk yet counts too.
+    /// Does not block.
     pub fn is_erased(&self, register: RegisterId, id: &TxId) -> bool {
         self.shared.contents.lock().state.erasures.covers(register, id)
     }
@@ -477,13 +516,15 @@ impl Store {
         self.read_contents(|contents| contents.state.registers.updates_after(name).take(limit).collect())
     }
 
-    /// Whether this store has assigned a position, and not another store of this peer. Does not block.
+    /// Whether this store has assigned a position. False for a position that comes from another store of this
+    /// peer, such as the store on a replaced disk. Does not block.
     pub fn has_assigned(&self, position: u64) -> bool {
         let positions = &self.shared.contents.lock().state.positions;
         position <= positions.head && !positions.is_foreign(position + 1)
     }
 
-    /// The positions of the transactions, also of damaged ones, as a Roaring treemap in its portable format.
+    /// The positions of the transactions, including those that the disk has lost, as a Roaring treemap in its
+    /// portable format.
     pub fn held_positions(&self) -> Result<Vec<u8>, StoreFault> {
         let held =
             self.read_contents(|contents| &contents.state.positions.held | &contents.state.positions.lost)?;
@@ -502,8 +543,9 @@ impl Store {
         &self.shared.private_names
     }
 
-    /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because retention has removed it, or because
-    /// another store has assigned that position. May be a false positive, never a false negative.
+    /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because
+    /// retention has removed it, or because another store has assigned that position. May be a false
+    /// positive, never a false negative.
     pub fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> Result<bool, StoreFault> {
         self.read_contents(|contents| contents.state.may_have_removed(from, filter))
     }
@@ -513,19 +555,21 @@ impl Store {
         Arc::clone(&self.shared.contents.lock().state.removed.ranges)
     }
 
-    /// When the latest removed transaction of each origin in each open register was published. Does not block.
+    /// When the latest removed transaction of each origin in each open register was published. Does not
+    /// block.
     pub fn last_removed_open(&self) -> Vec<(PeerId, RegisterId, WallTime)> {
         self.shared.contents.lock().state.removed.last_open()
     }
 
-    /// The last position whose transaction may be gone without being in [`Self::removed_ranges`], or 0. Does not block.
+    /// The last position whose transaction may have been removed or lost without being listed in
+    /// [`Self::removed_ranges`]; 0 if there is none. Does not block.
     pub fn last_unnumbered(&self) -> u64 {
         let state = &self.shared.contents.lock().state;
         state.removed.last_unnumbered().max(state.positions.lost.max().unwrap_or(0))
     }
 
-    /// For the open registers (`None`) and each private one: the store keeps nothing that was published earlier, except in its outbox.
-    /// Does not block.
+    /// The time from which the store keeps transactions, for the open registers (key `None`) and for each
+    /// private register. Only transactions in the outbox may have been published earlier. Does not block.
     pub fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
         summaries::read_kept_from(&self.shared)
     }
@@ -545,13 +589,16 @@ impl Store {
         self.read_contents(|contents| contents.state.cursors.get(name).map(|cursor| cursor.state.clone()))
     }
 
-    /// Whether a lost transaction has returned to this position, and a cursor has acknowledged it. Does not block.
+    /// Whether the cursor has already acknowledged this position, which happens when a lost transaction is
+    /// stored again. Always false if no lost transaction has returned since the store was opened. Does not
+    /// block.
     pub fn is_repeat_for(&self, cursor: &str, position: u64) -> bool {
         self.shared.damage.returned() > 0
-            && self.shared.contents.lock().state.cursors.get(cursor).is_some_and(|it| it.state.has(position))
+            && self.shared.contents.lock().state.cursors.get(cursor).is_some_and(|stored| stored.state.has(position))
     }
 
-    /// The replica of a cursor, also of a deleted one. Does not block.
+    /// The replica of a cursor. A deleted cursor may still have one, which records the deletion. Does not
+    /// block.
     pub fn replica(&self, name: &str) -> Option<Arc<CursorReplica>> {
         self.shared.contents.lock().state.cursors.replica(name).cloned()
     }
@@ -569,7 +616,9 @@ impl Store {
         Some(ReplicatedCursor { replica, state, exported_to: cursors.exported_to(name) })
     }
 
-    /// The numbers of the first `limit` transactions in these ascending runs. For `is_by_register` see [`Numbered::new`].
+    /// The sequence numbers of the first `limit` transactions in `runs`, which are ascending ranges of
+    /// positions. With `is_by_register`, open transactions are numbered within their register; see
+    /// [`Numbered::new`].
     pub fn numbers_in(
         &self,
         runs: &[Run],
@@ -579,13 +628,15 @@ impl Store {
         self.shared.read(|| numbers::read_numbers(&self.shared, runs, limit, is_by_register))
     }
 
-    /// The numbers and publication times of the first `limit` transactions in a run of positions. Reads only the index.
+    /// The numbers and publication times of the first `limit` transactions in a run of positions. Reads only
+    /// the index.
     pub fn dated_numbers_in(&self, run: Run, limit: usize) -> Result<Vec<(Numbered, WallTime)>, StoreFault> {
         self.shared.read(|| numbers::read_dated(&self.shared, run, limit))
     }
 
-    /// The highest number that has arrived up to `position` in each of the `limit` newest streams, also if retention has removed it. Its
-    /// date may be that of another transaction of the stream in the same segment. Reads only the index.
+    /// For each of the `limit` newest streams, the highest number that has arrived up to `position`, even if
+    /// retention has removed that transaction. The returned time may be that of another transaction of the
+    /// stream in the same segment. Reads only the index.
     pub fn highest_numbers_until(
         &self,
         position: u64,
@@ -594,8 +645,9 @@ impl Store {
         self.shared.read(|| numbers::read_highest(&self.shared, position, self.last_unnumbered(), limit))
     }
 
-    /// The numbers that the store keeps of each of these streams, up to the given one. Reads only the index, and leaves a stream at the
-    /// first segment that has only higher numbers.
+    /// For each stream in `last_numbers`, the numbers that the store keeps, up to the number given there.
+    /// Reads only the index. The search for a stream stops at the first segment in which the stream has only
+    /// higher numbers.
     pub fn held_numbers_up_to(
         &self,
         last_numbers: &BTreeMap<Stream, u64>,
@@ -609,14 +661,15 @@ impl Store {
         update.last_valid.iter().find(|(peer, _)| *peer == origin).map(|(_, number)| *number)
     }
 
-    /// The position before the earliest transaction. 0 if retention has removed none, so that each origin is expected to start with its
-    /// first sequence number.
+    /// The position at which a subscriber starts to read from the earliest transaction. It is 0 unless
+    /// retention has removed the beginning of the log. A subscriber that starts at 0 expects each origin to
+    /// begin with its first sequence number.
     pub fn position_before_first(&self) -> Result<u64, StoreFault> {
         let is_gone = |item: &LogItem| matches!(item, LogItem::Removed { .. });
         if self.log_after(0, 1)?.iter().any(is_gone) { self.position_before_oldest() } else { Ok(0) }
     }
 
-    /// How long an idempotency key stands for its first transaction. Does not block.
+    /// How long a retry with the same idempotency key gets the key's first transaction. Does not block.
     pub fn key_lifetime_ms(&self) -> u64 {
         self.shared.contents.lock().state.key_age_ms
     }
@@ -631,7 +684,8 @@ impl Store {
         self.shared.contents.lock().state.cursors.get(name)?.filter.clone()
     }
 
-    /// The filter of each cursor's last subscriber, by the name of the cursor. Cursors of release 780105f have none.
+    /// The filter of each cursor's last subscriber, by the name of the cursor. Cursors of release 780105f
+    /// have none.
     pub fn cursor_filters(&self) -> Result<Vec<(String, CursorFilter)>, StoreFault> {
         self.read_contents(|contents| {
             contents
@@ -643,7 +697,7 @@ impl Store {
         })
     }
 
-    /// The lag of all cursors by name, or of the one with this name.
+    /// How far the cursor with this name is behind. With `None`, the same for all cursors, sorted by name.
     pub fn cursor_lags(&self, name: Option<&str>) -> Result<Vec<CursorLag>, StoreFault> {
         let names: Vec<String> = match name {
             Some(name) => vec![name.to_owned()],
@@ -659,21 +713,25 @@ impl Store {
             .collect()
     }
 
+    /// Runs `read` under the lock of the store's contents. Fails if the store is closed.
     fn read_contents<T>(&self, read: impl Fn(&Contents) -> T) -> Result<T, StoreFault> {
         self.shared.read(|| Ok(read(&self.shared.contents.lock())))
     }
 
-    /// The last durable position; changes with every group of new transactions.
+    /// Watches the last durable position. The receiver is notified after each group that has new transactions
+    /// or an erasure.
     pub fn head(&self) -> watch::Receiver<u64> {
         self.shared.head.subscribe()
     }
 
-    /// As [`Self::log_after`], without blocking; `None` unless the next transaction is among the last ones, which are in memory.
+    /// Like [`Self::log_after`], but reads only memory and does not block. Returns `None` unless the next
+    /// transaction is among the most recent ones, which the store keeps in memory.
     pub fn recent_log_after(&self, position: u64, limit: usize) -> Option<Vec<LogItem>> {
         self.shared.recent.lock().after(position, limit)
     }
 
-    /// What is wrong with the store's files without having cost a transaction, and what to do; empty: nothing.
+    /// Describes a problem with the store's files that has lost no transaction, and what to do about it.
+    /// Empty if there is none.
     pub fn disk_warning(&self) -> String {
         self.shared.damage.warning()
     }
@@ -688,17 +746,19 @@ impl Store {
         self.shared.folder.room.space()
     }
 
-    /// The room for transactions at the last write or [`Self::measure_room`]; `None` where the system does not say. Does not block.
+    /// The bytes that were left for new transactions at the last write or [`Self::measure_room`]; `None` if
+    /// the system does not report its space. Does not block.
     pub fn room_bytes(&self) -> Option<u64> {
         self.shared.folder.room.last_transaction_bytes()
     }
 
-    /// Measures the room for transactions. If that is less than `wanted_bytes`, the store frees what it can.
+    /// Measures the space that is left for new transactions. If that is less than `wanted_bytes`, the store
+    /// frees what it can in the background.
     pub fn measure_room(&self, wanted_bytes: u64) {
         self.shared.measure_room(wanted_bytes);
     }
 
-    /// Why removed bytes cannot be freed, and what to do. Does not block.
+    /// If compaction cannot free the space of removed transactions, says why and what to do. Does not block.
     pub fn compaction_obstacle(&self) -> Option<String> {
         self.shared.counters.compaction_obstacle.lock().clone()
     }

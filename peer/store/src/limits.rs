@@ -1,26 +1,34 @@
-//! The sizes at which the store begins a segment, merges an index or compacts. Tests make them small.
+//! The sizes and times that decide when the store begins a segment (a file of the log), merges an index,
+//! compacts or stops waiting. They are fields instead of constants so that tests can make them small.
 
 use std::time::Duration;
 
-/// A segment takes at most this part of a small disk, so that retention soon frees a whole one (guess).
+/// A segment takes at most 1/64 of a small disk, so that retention soon frees a whole segment (guess).
 const SEGMENTS_PER_DISK_MIN: u64 = 64;
+/// Even on a very small disk, a segment may grow to this size.
 const SEGMENT_BYTES_MIN: u64 = 256 * 1024;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
-    /// A segment of this size is sealed. A start reads the open segment, at about 300 MB a second (measured).
+    /// A segment of this size is sealed (closed for writing). This bounds the time of a start, which reads
+    /// the open segment at about 300 MB a second (measured).
     pub(crate) segment_bytes: u64,
-    /// A segment with this many transactions or idempotency keys is sealed. Those of the open one take 100 bytes of memory each.
+    /// A segment with this many transactions or idempotency keys is sealed. Each entry of the open segment
+    /// takes 100 bytes of memory.
     pub(crate) segment_entries: usize,
-    /// Transactions in one part of the open segment's index. A query sorts the last part, and a write may copy it.
+    /// Most transactions in one part of the open segment's index. Parts are small because a query sorts the
+    /// last part, and a write may copy it.
     pub(crate) part_entries: usize,
     /// Ids and idempotency keys that are collected in memory before they are written as one sorted run.
     pub(crate) run_entries: usize,
-    /// Shortest time for which a segment keeps removed transactions, so that it is rewritten once for many.
+    /// Shortest time for which a segment keeps removed transactions, so that one rewrite covers many
+    /// removals.
     pub(crate) compaction_wait_min: Duration,
-    /// How long the disk must fail to read a page before that is given up (guess: longer than the path failover of a network volume).
+    /// How long the disk must fail to read a page before the page counts as lost (guess: longer than the path
+    /// failover of a network volume).
     pub(crate) read_patience: Duration,
-    /// How long readers wait for the next transaction that is fetched again (guess: other peers answer within some round trips).
+    /// How long readers wait for another peer to send the next lost transaction (guess: other peers answer
+    /// within some round trips).
     pub(crate) refetch_wait: Duration,
 }
 
@@ -39,12 +47,13 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Whether a transaction of this size gets a segment of its own. The reserve has no room for its copy, and that way none is needed.
+    /// Whether a transaction of this size gets a segment of its own. The disk reserve is too small for a
+    /// compaction to copy such a transaction. If the transaction is alone in its segment, no copy is needed.
     pub(crate) fn needs_own_segment(&self, bytes: u64) -> bool {
         bytes > self.segment_bytes.max(2 * SEGMENT_BYTES_MIN)
     }
 
-    /// These limits on a disk of this size.
+    /// Returns these limits, with smaller segments if a disk of `size_bytes` is small.
     pub(crate) fn on_disk_of(self, size_bytes: u64) -> Self {
         let share = (size_bytes / SEGMENTS_PER_DISK_MIN).max(SEGMENT_BYTES_MIN);
         Self { segment_bytes: self.segment_bytes.min(share), ..self }

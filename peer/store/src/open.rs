@@ -1,4 +1,8 @@
-//! Opens the folder of a store: reads it, tidies up after a crash, and starts the writer and the maintenance thread.
+//! Opens the folder of a store: reads it, cleans up after a crash, and starts the writer thread and the
+//! maintenance thread. Both a starting peer and the commands `store repair` and `store import` use this.
+//!
+//! The log consists of *segments*. Each sealed segment has an index *table*, and the *lookup* is the index of
+//! ids and idempotency keys across all segments. A *snapshot* saves the state at the beginning of a segment.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -39,14 +43,14 @@ const CACHE_BYTES: u64 = 32 * 1024 * 1024;
 /// How a store is opened.
 #[derive(Clone)]
 pub(crate) struct Settings {
-    /// Half of it is for the tables of the segments, and half for the lookup.
+    /// Memory for caches. Half of it is for the tables of the segments, and half for the lookup.
     pub(crate) cache_bytes: u64,
     pub(crate) limits: Limits,
     /// The wall clock, for the age of idempotency keys.
     pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
-    /// Every segment is read, and the lookup is made anew.
+    /// Scan every segment instead of trusting its table, and rebuild the lookup. `store repair` sets this.
     pub(crate) distrusts_indices: bool,
-    /// See `StoreOptions::is_partial`.
+    /// The peer holds only some open registers; see `StoreOptions::is_partial`.
     pub(crate) is_partial: bool,
 }
 
@@ -62,7 +66,8 @@ impl Default for Settings {
     }
 }
 
-/// Opens a store, which holds `lock` until it is closed. Logs and returns the damage that it has found.
+/// Opens a store, which holds `lock`, the lock of the state directory, until it is closed. Logs and returns
+/// the damage that was found.
 pub(crate) fn open_folder(
     folder: Folder,
     settings: &Settings,
@@ -75,7 +80,7 @@ pub(crate) fn open_folder(
         folder.room.space().map_or(settings.limits, |space| settings.limits.on_disk_of(space.size_bytes));
     folder.retries.set_patience(limits.read_patience);
     let listing = Listing::read(&folder, directory)?;
-    // First, because they may be what has filled the disk.
+    // Remove unfinished files first, because they may be what has filled the disk.
     listing.unfinished.iter().try_for_each(|file| folder.remove(file)).map_err(failed)?;
     let loaded =
         retry_with_rescan(Rescan { all: settings.distrusts_indices, ..Rescan::default() }, |rescan| {
@@ -87,12 +92,14 @@ pub(crate) fn open_folder(
         loaded.map_err(failed)?;
     findings.keep_damaged_segments(&folder);
     findings.log(folder.path());
+    // From here on, a failed read is no longer retried: a running store must not block for that.
     folder.retries.set_patience(Duration::ZERO);
     keep_returned_segments(&folder, &contents);
 
     let open_segment = contents.open_segment.name;
     if !listing.segments.contains_key(&open_segment) && (open_segment.number > 1 || findings.needs_snapshot) {
-        // Before the new segment, which would make an incomplete end of the last one look like damage.
+        // The open segment has no file yet. Write the snapshot before that file is created: otherwise the
+        // next start would take an incomplete end of the previous segment for damage.
         Snapshot::new(open_segment, &contents.state).write(&folder).map_err(failed)?;
         snapshot_segment = open_segment.number;
         findings.needs_snapshot = false;
@@ -109,13 +116,14 @@ pub(crate) fn open_folder(
         OpenError::failed(folder.path(), &format_args!("its thread could not be started: {error}"))
     })?;
     if findings.needs_snapshot {
-        // Without a snapshot the next start finds the same again.
+        // Sealing writes a snapshot. Without one, the next start would find the same damage again.
         let _sealed = shared.write(WriteOperation::Seal);
     }
     Ok((shared, findings))
 }
 
-/// Opens the last lookup and adds the segments that it lacks. Makes it anew if it is damaged, or may not be of this log.
+/// Opens the newest lookup, deletes older ones, and adds the segments that the lookup lacks. Rebuilds the
+/// lookup if it is damaged, or may not match this log.
 fn open_lookup(
     folder: &Folder,
     listing: &Listing,
@@ -139,6 +147,7 @@ fn open_lookup(
     };
     let is_trusted = !settings.distrusts_indices && !loaded.findings.more_may_be_lost;
     let lookup = match is_trusted.then(open) {
+        // A lookup covers only sealed segments. One that claims the open segment does not match this log.
         Some(Ok(lookup)) if lookup.covered() < open_segment.name.number => lookup,
         Some(Err(error)) if !matches!(error, StoreError::Damaged { suspect: Suspect::Lookup, .. }) => {
             return Err(error);
@@ -159,6 +168,7 @@ fn open_lookup(
     catch_up(&lookup, view, (u64::MAX, open_segment.name.number), limits, needed).map(|()| lookup)
 }
 
+/// Builds the state that the store's handles and threads share.
 fn share(
     folder: Arc<Folder>,
     contents: Contents,
@@ -187,6 +197,8 @@ fn share(
     })
 }
 
+/// Starts the maintenance thread and the writer thread. `snapshot_segment` is the number of the segment that
+/// follows the last snapshot.
 fn start_threads(
     shared: &Arc<Shared>,
     appender: Appender,

@@ -1,7 +1,8 @@
 //! The write operations that `Store` queues for the writer thread, and their results.
 //!
-//! The outbox lists the transactions submitted here that no other peer is known to hold. Declarations are the signed lists of a private
-//! register's members and writers; a transaction that they do not allow is set aside (hidden from reads).
+//! The outbox lists the transactions submitted here that no other peer is known to hold. Declarations are the
+//! signed lists of a private register's members and writers; a transaction that they do not allow is set
+//! aside (hidden from reads).
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ use crate::log::change::LossRecord;
 use crate::log::record::{Record, Transaction};
 use crate::types::{CursorChange, Source};
 
-/// Takes the result of an operation on the writer's thread, once it is durable. Must not block.
+/// A callback that receives the result of an operation, once the operation is durable or refused. It usually
+/// runs on the writer thread, and must not block.
 pub type Reply<T> = Box<dyn FnOnce(Result<T, StoreFault>) + Send>;
 
 /// A write to the store.
@@ -42,50 +44,59 @@ pub(crate) enum WriteOperation {
         erasure: Arc<SignedErasure>,
         received: WallTime,
     },
-    /// Stores a lost transaction that a file in `damaged/` has at this position.
+    /// Stores a lost transaction that was recovered from a copy of a damaged segment in `damaged/`. The
+    /// transaction carries the position that it had.
     TakeBack(Box<Transaction>),
-    /// Lists the outbox, at most this number of transactions.
+    /// Lists at most this many transactions of the outbox, the oldest first.
     ListOutbox(usize),
+    /// Takes transactions out of the outbox, because other peers hold them.
     RemoveFromOutbox(Vec<SyncKey>),
-    /// Runs one step of retention. `private`: registers, each with the time before which its transactions are removed.
+    /// Runs one step of retention. `limits` apply to the open registers. `private` lists private registers,
+    /// each with the time before which its transactions are removed.
     ApplyRetention {
         limits: RetentionLimits,
         private: Vec<(RegisterId, WallTime)>,
     },
-    /// Stores the declarations of a private register, and sets aside or restores its transactions. `own` is the peer of the store.
+    /// Stores the declarations of a private register, and sets aside or restores its transactions. `own` is
+    /// the id of this peer, whose transactions return to the outbox if they are set aside.
     SaveRegister {
         update: Arc<RegisterUpdate>,
         own: Option<PeerId>,
     },
-    /// Acknowledges positions of a cursor. `filter` is set where a subscription starts.
+    /// Acknowledges positions of a cursor, and creates the cursor if needed. `filter` is set when a
+    /// subscription starts.
     Acknowledge {
         name: String,
         state: CursorState,
         filter: Option<CursorFilter>,
     },
+    /// Changes the cursor with this name together with its replica, the part that other peers can keep too.
     ChangeCursor(String, Box<CursorChange>),
     DeleteCursor(String),
     /// Stores the record of another peer.
     SaveRecord(Arc<SignedRecord>),
+    /// Deletes the record of another peer.
     DeleteRecord(PeerId),
-    /// Appends records that need no planning, such as those of a start, a repair or an import.
+    /// Appends ready-made records without checking them, such as those of a start, a repair or an import.
     Append(Vec<Record>),
-    /// Seals the open segment, and begins the next.
+    /// Closes the current segment of the log for writing, and begins the next.
     Seal,
 }
 
 impl WriteOperation {
-    /// Changes the state's losses.
+    /// The operation that updates the list of transactions that the disk has lost.
     pub(crate) fn record_losses(losses: LossRecord) -> Self {
         Self::Append(vec![Record::Change(losses.into())])
     }
 
-    /// Whether a crash may undo it: the other peers send their records again.
+    /// Whether this saves or deletes the record of another peer. A crash may undo such an operation without
+    /// harm, because the other peers send their records again.
     pub(crate) fn is_peer_record(&self) -> bool {
         matches!(self, Self::SaveRecord(_) | Self::DeleteRecord(_))
     }
 
-    /// Bytes that the operation takes in the queue, and about as many as it writes.
+    /// Estimates the bytes that the operation takes in the queue, which is also about what it writes. The
+    /// added constants stand for fixed overhead.
     pub(crate) fn bytes(&self) -> usize {
         let bytes_of = |envelope: &Envelope| envelope.signed().len() + envelope.certificate().len() + 256;
         match self {
@@ -106,22 +117,27 @@ impl WriteOperation {
             Self::ApplyRetention { private, .. } => 24 * private.len() + 64,
             Self::SaveRegister { update, .. } => {
                 let declarations =
-                    update.declarations.iter().map(|one| one.signed.len() + one.certificate.len() + 256);
+                    update.declarations.iter().map(|declaration| declaration.signed.len() + declaration.certificate.len() + 256);
                 declarations.sum::<usize>() + 64 * update.last_valid.len() + 256
             }
-            // Their callers wait for each before they send the next, or send few.
+            // The size of these need not be exact: their callers send few, or wait for each before they send
+            // the next.
             Self::Append(_) | Self::Seal | Self::ListOutbox(_) | Self::DeleteRecord(_) => 64,
         }
     }
 }
 
-/// What an operation did, durable once its group is. An operation sets only the fields that concern it.
+/// The result of an operation. An operation sets only the fields that concern it.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// Position of the transaction in the log, which an earlier operation may have stored; for `SaveRegister`, the last assigned position.
+    /// Position of the transaction in the log, which an earlier operation may have stored; for
+    /// `SaveRegister`, the last assigned position.
     pub(crate) position: u64,
-    /// Whether there was a cursor or a body to delete, the cursor to change, or a loss to make up for.
+    /// For `DeleteCursor`, whether the cursor existed. For `Erase`, whether the store had any of the bodies.
+    /// For `ChangeCursor`, whether the change applies. For `TakeBack`, whether the transaction was stored.
     pub(crate) existed: bool,
+    /// The result of `ListOutbox`.
     pub(crate) outbox: OutboxList,
+    /// The result of `ApplyRetention`.
     pub(crate) retention: RetentionStep,
 }

@@ -1,4 +1,8 @@
-//! The names of the private registers in the store, kept in memory, because the local API asks for them with every delivery.
+//! The names of the private registers in the store. They are kept in memory, because the local API asks for
+//! them with every delivery.
+//!
+//! A register's *full name* is a trust domain, a slash and a *short name*. Registers of different trust
+//! domains may have the same short name. *Declarations* are the signed lists of a register's members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,16 +16,16 @@ use sorcha_peer_core::types::WallTime;
 struct NamedRegister {
     id: RegisterId,
     full_name: String,
-    /// By the clock of its founder.
+    /// The time of the register's earliest change, by the clock of its founder.
     founded: WallTime,
 }
 
-/// The private registers by their name without the trust domain. As many as the core admits.
+/// The private registers by short name. The core limits their number.
 #[derive(Debug, Default)]
 pub struct PrivateNames(RwLock<BTreeMap<String, Vec<NamedRegister>>>);
 
 impl PrivateNames {
-    /// Notes a change of a register. Without declarations the register is forgotten.
+    /// Applies a change of a register. An update without declarations removes the register.
     pub(crate) fn update(&self, update: &RegisterUpdate) {
         if update.declarations.is_empty() {
             self.0.write().retain(|_, registers| {
@@ -32,7 +36,7 @@ impl PrivateNames {
         self.insert(&update.declarations);
     }
 
-    /// Notes the declarations of a register.
+    /// Adds or replaces the register that these declarations describe. Does nothing if there are none.
     pub(crate) fn insert(&self, declarations: &[Arc<SignedDeclaration>]) {
         let Some(first) = declarations.first() else { return };
         let full_name = first.declaration.name.clone();
@@ -55,7 +59,7 @@ impl PrivateNames {
             .map(|register| register.founded)
     }
 
-    /// The full names of the registers that have this name after their trust domain.
+    /// The full names of the registers with this short name.
     pub fn with_short_name(&self, name: &str) -> Vec<String> {
         self.0.read().get(name).into_iter().flatten().map(|register| register.full_name.clone()).collect()
     }

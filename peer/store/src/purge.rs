@@ -1,4 +1,8 @@
-//! Removes every byte of erased bodies from the state directory, and the reasons of parked transactions that may quote them.
+//! Erases transaction bodies, in two steps. `erase` stores the erasure, after which no read finds the bodies.
+//! `purge` then removes every byte of them from the state directory.
+//!
+//! A subscriber that fails to process a transaction may *park* it with a *reason*, a text that may quote the
+//! body. A purge therefore also removes the reasons of erased transactions from the log.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -18,10 +22,10 @@ use crate::operation::{Reply, WriteOperation};
 use crate::salvage::{Salvager, salvage};
 use crate::shared::Shared;
 
-/// In the names of the files that an import has kept of a damaged store.
+/// Part of the name of each file that an import has kept of a damaged old store.
 const DAMAGED_STORE_MARK: &str = ".damaged-";
 
-/// Queues an erasure. If the disk refuses it, its transactions count as erased all the same while the core tries again.
+/// Queues an erasure. If the write fails, the transactions still count as erased while the core retries.
 pub(crate) fn erase(
     shared: &Arc<Shared>,
     erasure: Arc<SignedErasure>,
@@ -39,11 +43,13 @@ pub(crate) fn erase(
     shared.push(WriteOperation::Erase { erasure, received }, reply, |outcome| outcome.existed);
 }
 
-/// Compacts the log, and deletes the copies of damaged segments, which cannot be searched. Fails if bytes may be left.
+/// Compacts the log, and deletes the copies of damaged segments, which cannot be searched. Fails if bytes may
+/// be left.
 pub(crate) fn purge(shared: &Shared) -> Result<(), StoreFault> {
-    // The copies may have the last of other transactions.
+    // Recover lost transactions first: the files that are deleted below may be their last copies.
     salvage(shared, Salvager::Peer);
-    // The compaction runs in any case, because it may make the room that this step has lacked.
+    // Compact even if this step fails, because the compaction may free the disk space that the step has
+    // lacked.
     let marked = mark_segments_with_reasons(shared);
     shared.compact()?;
     marked.map_err(|error| error.to_fault())?;
@@ -58,17 +64,18 @@ pub(crate) fn purge(shared: &Shared) -> Result<(), StoreFault> {
     check_no_old_store(copies.parent().unwrap_or(Path::new(".")))
 }
 
-/// Has the next compaction rewrite every segment with the reason of a parked private transaction. A new snapshot keeps those that are not
-/// erased.
+/// Makes the next compaction rewrite every segment that may contain the reason of a parked private
+/// transaction. Reasons that are not erased survive in a new snapshot.
 fn mark_segments_with_reasons(shared: &Shared) -> Result<(), StoreError> {
     if shared.contents.lock().state.reasons.has_any {
+        // Sealing writes that snapshot, and lets the segment that was open be rewritten too.
         shared.write(WriteOperation::Seal)?;
     }
     let (view, open) = shared.view_and_open_segment();
     let lengths = shared.folder.list()?;
     let mut segments: BTreeSet<FileName> = view.parts().iter().map(|part| part.segment.name).collect();
     drop(view);
-    // A rewritten segment has no records of cursors.
+    // Only segments of revision 0 need a search, because a rewritten segment has no records of cursors.
     let clean = shared.contents.lock().state.reasons.clean.clone();
     segments.retain(|name| *name != open && name.revision == 0 && !clean.contains(name.number));
     let mut to_rewrite = BTreeSet::new();
@@ -89,7 +96,8 @@ fn mark_segments_with_reasons(shared: &Shared) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// What cannot be read counts as a reason.
+/// Scans a segment of `bytes` bytes for the reason of a parked private transaction. Also returns true if a
+/// part of the segment cannot be read.
 fn may_have_reason(shared: &Shared, segment: FileName, bytes: u64) -> bool {
     let mut is_found = false;
     let result = scan(&shared.folder, segment, bytes, |scanned| {
@@ -105,8 +113,9 @@ fn may_have_reason(shared: &Shared, segment: FileName, bytes: u64) -> bool {
     is_found || result.is_err()
 }
 
-/// Takes back what the peer `own` has confirmed in the registers whose erased reasons the start has found on the disk, where version 0.2.0
-/// leaves them. The core then purges again.
+/// Resets this peer's (`own`) confirmations of erasures in each register for which the start has found an
+/// erased reason on the disk. Version 0.2.0 leaves such reasons behind. Without its confirmation, the core
+/// purges again.
 pub(crate) fn retract_confirmations(shared: &Shared, own: PeerId, erasures: &mut StoredErasures) {
     let registers = &shared.contents.lock().state.reasons.erased_in;
     for saved in erasures.confirmations.iter_mut().filter(|saved| registers.contains(&saved.register)) {
@@ -117,7 +126,8 @@ pub(crate) fn retract_confirmations(shared: &Shared, own: PeerId, erasures: &mut
     }
 }
 
-/// A damaged store of 0.1.0 may be the last copy of other transactions, so only the administrator deletes it.
+/// Fails if an import has kept files of a damaged store of version 0.1.0, which may contain erased bodies.
+/// They may also be the last copy of other transactions, so only the administrator deletes them.
 fn check_no_old_store(directory: &Path) -> Result<(), StoreFault> {
     let mut files =
         std::fs::read_dir(directory).map_err(|error| StoreFault::Failed(error.to_string()))?.flatten();

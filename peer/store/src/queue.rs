@@ -1,7 +1,9 @@
-//! The bounded queue of the store's writer thread. The writer takes operations in groups (batches) that share one sync.
+//! The bounded queue of the store's writer thread. The writer takes operations in groups (batches) that share
+//! one sync.
 //!
-//! A group is whatever has arrived while the writer was busy with the one before. An operation whose caller waits for a reply is never held
-//! back. The others wait for the next group, so that they cost no sync of their own.
+//! A group is whatever has arrived while the writer was busy with the previous group. An *awaited* operation,
+//! whose caller waits for a reply, makes the next group due immediately. An *unawaited* operation waits a
+//! limited time for such a group, so that it usually costs no sync of its own.
 
 use std::collections::VecDeque;
 use std::sync::OnceLock;
@@ -15,33 +17,38 @@ use crate::operation::{Outcome, Reply, WriteOperation};
 
 /// Operations that wait for the writer; further ones are refused (guess: a second's work on a slow machine).
 pub(crate) const QUEUE_OPS_MAX: usize = 16_384;
-/// Bytes that wait for the writer; while they do, further operations are refused (guess). The size of the new operation does not count:
-/// a large body that is refused has to be fetched from other peers again.
+/// While this many bytes wait for the writer, further operations are refused (guess). The size of the new
+/// operation is not counted, because refusing a large body would mean fetching it from other peers again.
 pub(crate) const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Operations in one group (guess: the first one is answered within some milliseconds).
+/// Most operations in one group (guess: few enough that the first is answered within some milliseconds).
 const GROUP_OPS_MAX: usize = 2048;
-/// Bytes in one group, not counting one larger body (guess: as long as those operations take).
+/// Most bytes in one group; a larger operation gets a group of its own (guess: takes as long to write as
+/// `GROUP_OPS_MAX` operations).
 pub(crate) const GROUP_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// How long an operation without a waiting caller stays in the queue (guess).
+/// Longest time for which an unawaited operation waits for a group (guess).
 const UNAWAITED_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The same for the records of other peers, which change all the time in a large network and are sent again after a crash (guess).
+/// Longest time for which the record of another peer waits for a group (guess). These records change all the
+/// time in a large network, and are sent again after a crash.
 const PEER_RECORD_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// An operation with the reply to its caller, if that waits for one.
+/// An operation, and the callback for its result if the caller waits for one.
 pub(crate) type Request = (WriteOperation, Option<Reply<Outcome>>);
 
 #[derive(Default)]
 struct State {
     requests: VecDeque<Request>,
+    /// The estimated size of all queued operations.
     bytes: usize,
-    /// Operations whose callers wait for a reply.
+    /// The number of queued operations whose callers wait for a reply.
     awaited: usize,
-    /// When the others are due.
+    /// The earliest deadline of the unawaited operations.
     unawaited_until: Option<Instant>,
-    /// Callers that are adding several operations for one group.
+    /// The number of callers that are adding several operations for one group. While there is one, new
+    /// operations do not wake the writer.
     gathering: usize,
-    /// The writer waits for work, at most until `wakes_at`.
+    /// The writer is waiting for work.
     is_asleep: bool,
+    /// When the waiting writer wakes by itself. `None`: only when it is notified.
     wakes_at: Option<Instant>,
     is_closed: bool,
 }
@@ -49,6 +56,7 @@ struct State {
 #[derive(Default)]
 pub(crate) struct WriteQueue {
     state: Mutex<State>,
+    /// Wakes the writer when a group is due earlier than it expects, or the queue is closed.
     filled: Condvar,
     /// Called when the writer has answered a group.
     pub(crate) after_replies: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -66,6 +74,8 @@ impl WriteQueue {
         self.wake_if_due_sooner(&state);
     }
 
+    /// Wakes the writer if it would sleep past the time at which the next group is due, unless a caller is
+    /// still gathering operations.
     fn wake_if_due_sooner(&self, state: &State) {
         if state.gathering == 0
             && state.is_asleep
@@ -159,19 +169,20 @@ impl State {
         if is_due { Some(Instant::now()) } else { self.unawaited_until }
     }
 
+    /// Removes the next group from the front of the queue. The first operation is taken whatever its size.
     fn take(&mut self) -> Vec<Request> {
         let mut requests = Vec::with_capacity(self.requests.len().min(GROUP_OPS_MAX));
-        let mut taken = 0;
+        let mut taken_bytes = 0;
         while let Some((operation, _)) = self.requests.front() {
             let bytes = operation.bytes();
-            let is_full = requests.len() >= GROUP_OPS_MAX || taken + bytes > GROUP_BYTES_MAX;
+            let is_full = requests.len() >= GROUP_OPS_MAX || taken_bytes + bytes > GROUP_BYTES_MAX;
             if is_full && !requests.is_empty() {
                 break;
             }
-            taken += bytes;
+            taken_bytes += bytes;
             requests.extend(self.requests.pop_front());
         }
-        self.bytes -= taken;
+        self.bytes -= taken_bytes;
         self.awaited -= requests.iter().filter(|(_, reply)| reply.is_some()).count();
         if self.requests.is_empty() {
             self.unawaited_until = None;

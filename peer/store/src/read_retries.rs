@@ -1,5 +1,5 @@
-//! Repeats the reads of a start that the disk answers with an error, which may pass. A running store does not block for that: it postpones
-//! its repair instead.
+//! Retries the reads that fail with a disk error while the store starts, because the fault may be temporary.
+//! A running store does not block for retries: it postpones its repair instead.
 
 use std::time::{Duration, Instant};
 
@@ -7,13 +7,15 @@ use parking_lot::Mutex;
 
 use crate::error::{StoreError, is_unreadable};
 
-/// The pause between two attempts doubles up to this (guess: a short fault delays a start little, and a failing disk gets a rest).
+/// The pause between two attempts doubles up to this (guess: a short fault delays a start little, and a
+/// failing disk gets a rest).
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Default)]
 pub(crate) struct ReadRetries {
-    /// For how long a read is repeated. Zero once a read has failed for that long, so that many bad sectors delay a start only once.
+    /// For how long a failing read is retried. Becomes zero once one read has failed for that long, so that
+    /// many bad sectors delay a start only once.
     patience: Mutex<Duration>,
 }
 
@@ -22,6 +24,8 @@ impl ReadRetries {
         *self.patience.lock() = patience;
     }
 
+    /// Calls `read`, and retries it with backoff while the disk reports an unreadable sector. Other errors
+    /// are returned immediately.
     pub(crate) fn run<T>(&self, read: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
         let began = Instant::now();
         let patience = *self.patience.lock();

@@ -6,9 +6,11 @@ use std::collections::VecDeque;
 
 use crate::types::{LogItem, StoredTransaction};
 
-/// Transactions in memory, 4 MiB with bodies of 1 KiB (guess: as far as a subscriber falls behind on a busy machine).
+/// Most transactions in memory, which is 4 MiB with bodies of 1 KiB (guess: as far as a subscriber falls
+/// behind on a busy machine).
 const TRANSACTIONS_MAX: usize = 2048;
-/// Transactions that arrived this many ms before the newest one are dropped, so that few stay in memory at low rates (guess).
+/// Transactions that arrived this many ms before the newest one are dropped, so that few stay in memory at
+/// low rates (guess).
 const AGE_MS_MAX: u64 = 1000;
 
 /// The last transactions, at consecutive positions.
@@ -16,7 +18,8 @@ const AGE_MS_MAX: u64 = 1000;
 pub(crate) struct RecentLog(VecDeque<StoredTransaction>);
 
 impl RecentLog {
-    /// Adds the transaction with the highest position.
+    /// Appends the newest transaction, and drops those that are too old or too many. If its position does not
+    /// follow the previous one, all earlier transactions are dropped.
     pub(crate) fn push(&mut self, stored: StoredTransaction) {
         if self.0.back().is_some_and(|last| last.position + 1 != stored.position) {
             self.clear();

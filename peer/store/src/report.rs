@@ -20,7 +20,7 @@ pub struct CheckReport {
     pub bytes: u64,
     /// Transactions in the store.
     pub transactions: u64,
-    /// Those of private registers.
+    /// How many of these transactions are in private registers.
     pub private_transactions: u64,
     /// Further private transactions that are set aside, because their origin may not write to their register.
     pub set_aside_transactions: u64,
@@ -28,7 +28,8 @@ pub struct CheckReport {
     pub registers: u64,
     /// Bytes that all transactions take in the log, with an estimate for the indices.
     pub live_bytes: u64,
-    /// Retention has removed all open transactions published before this time, milliseconds since the Unix epoch; 0: none.
+    /// Retention has removed all open transactions published before this time, milliseconds since the Unix
+    /// epoch; 0: none.
     pub floor_unix_ms: u64,
     /// SHA-256 of the sorted transaction ids, hexadecimal: equal for two stores with the same transactions.
     pub ids_digest: String,
@@ -73,7 +74,7 @@ impl From<&StatsReport> for CheckReport {
 pub struct Fault {
     /// Which part of the store it affects.
     pub kind: FaultKind,
-    /// As a sentence.
+    /// Describes the fault in a sentence.
     pub message: String,
 }
 
@@ -83,7 +84,7 @@ pub struct Fault {
 pub enum FaultKind {
     /// A snapshot, or the database of a store that is not imported yet.
     Database,
-    /// The end of the log, or the journal of such a store.
+    /// The end of the log, or the journal of a store that is not imported yet.
     Journal,
     /// The records of transactions.
     Envelope,
@@ -99,9 +100,9 @@ pub enum FaultKind {
 pub struct RepairReport {
     /// The folder of the store, or the database of a store that is not imported yet.
     pub file: PathBuf,
-    /// Bytes of its files before.
+    /// Bytes of the store's files before the repair.
     pub bytes_before: u64,
-    /// Bytes of its files after.
+    /// Bytes of the store's files after the repair.
     pub bytes: u64,
     /// Transactions in the repaired store.
     pub transactions: u64,
@@ -109,15 +110,15 @@ pub struct RepairReport {
     pub lost: Vec<LostTransaction>,
     /// Lost transactions beyond those listed.
     pub lost_unlisted: u64,
-    /// All transactions that count as missing, with those that were lost earlier.
+    /// The number of transactions that count as missing, including those that were lost earlier.
     pub missing: u64,
-    /// Whether more may be lost, because the number of transactions is lost too.
+    /// Whether further transactions may be lost: the damage has made it impossible to count them.
     pub more_may_be_lost: bool,
-    /// Other data that could not be kept in full.
+    /// Sentences about the faults that were found, and about other data that could not be kept in full.
     pub notes: Vec<String>,
-    /// The damaged file, which is kept; none where nothing was lost.
+    /// Where the damaged file is kept; `None` if nothing was lost.
     pub set_aside: Option<PathBuf>,
-    /// The journal of a damaged store that was imported.
+    /// Where the journal of a damaged store is kept after its import.
     pub journal_set_aside: Option<PathBuf>,
 }
 
@@ -133,6 +134,7 @@ impl RepairReport {
     }
 }
 
+/// Words a number of lost transactions, such as "at least 3 transactions".
 pub(crate) fn describe_lost(count: u64, more_may_be_lost: bool) -> String {
     match count {
         0 if more_may_be_lost => "an unknown number of transactions".to_owned(),
@@ -150,7 +152,7 @@ pub struct LostTransaction {
     pub position: u64,
     /// Its id, where it could be read.
     pub id: Option<String>,
-    /// The damage.
+    /// Describes the damage.
     pub message: String,
 }
 
@@ -167,11 +169,11 @@ pub struct StatsReport {
     pub bytes: u64,
     /// Bytes that the transactions take in the log, with an estimate for the indices.
     pub live_bytes: u64,
-    /// The part of them that private transactions take; `retention.bytes` limits the rest.
+    /// The part of `live_bytes` that private transactions take; `retention.bytes` limits the rest.
     pub private_bytes: u64,
     /// Transactions in the store.
     pub transactions: u64,
-    /// Those of private registers.
+    /// How many of these transactions are in private registers.
     pub private_transactions: u64,
     /// Further private transactions that are set aside, because their origin may not write to their register.
     pub set_aside_transactions: u64,
@@ -183,7 +185,8 @@ pub struct StatsReport {
     pub position: u64,
     /// Number of the last start; later starts have higher ones.
     pub incarnation: u64,
-    /// Retention has removed all open transactions published before this time, milliseconds since the Unix epoch; 0: none.
+    /// Retention has removed all open transactions published before this time, milliseconds since the Unix
+    /// epoch; 0: none.
     pub floor_unix_ms: u64,
     /// Publication time of the oldest open transaction; 0: there is none.
     pub oldest_unix_ms: u64,
@@ -202,8 +205,8 @@ pub struct StatsReport {
 #[serde(rename_all = "camelCase")]
 pub struct CursorStats {
     pub name: String,
-    /// The last position acknowledged.
+    /// The position up to which the cursor has acknowledged everything.
     pub position: u64,
-    /// Positions that it has not acknowledged.
+    /// The number of later positions that have or had a transaction.
     pub behind: u64,
 }

@@ -1,5 +1,9 @@
-//! Takes lost transactions back from the segments in `damaged/`. A page that the disk could not read may be readable again, and an
-//! administrator may have put an intact copy of a segment there.
+//! Recovers lost transactions from the copies of damaged segments (log files) in the folder `damaged/`. A
+//! page that the disk could not read may be readable again, and an administrator may have put an intact copy
+//! of a segment there.
+//!
+//! This runs at each start of the peer, before a purge deletes the copies, and in `store repair` and
+//! `store import`. To *take back* a transaction is to append it to the log again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,31 +25,32 @@ use crate::operation::WriteOperation;
 use crate::recovery::segment_scan::scan_segment;
 use crate::shared::Shared;
 
-/// For the certificates of one segment.
+/// The size of the read cache, which is for the certificates of one segment.
 const CACHE_BYTES: u64 = 1024 * 1024;
-/// Transactions that wait for the writer at a time.
+/// Most transactions that are queued for the writer thread at a time.
 const BATCH_TRANSACTIONS: usize = 256;
 
-/// Who takes transactions back.
+/// The caller of `salvage`, which decides what to look for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Salvager {
-    /// A peer looks for what counts as missing.
+    /// A running peer looks only for the transactions that count as missing.
     Peer,
-    /// `store repair` also looks for losses that were accepted, or that version 0.2.0 has recorded.
+    /// `store repair` also looks for transactions whose loss was accepted, or was recorded by version 0.2.0.
     Repair,
 }
 
-/// What was taken back.
+/// The result of `salvage`.
 #[derive(Default)]
 pub(crate) struct Salvaged {
-    /// The positions that the transactions had.
+    /// The positions that the recovered transactions had before their loss.
     pub(crate) positions: RoaringTreemap,
     /// A sentence for each file that has yielded transactions, or has failed.
     pub(crate) notes: Vec<String>,
 }
 
-/// Links the segments into `damaged/` that have missing transactions, because they were put back into the store. Compaction would delete
-/// them otherwise.
+/// Links each sealed segment that contains missing transactions into `damaged/`, where `salvage` finds them.
+/// This happens when an intact copy of a segment was put back into the store's folder. Without the link,
+/// compaction would delete those transactions.
 pub(crate) fn keep_returned_segments(folder: &Folder, contents: &Contents) {
     let directory = folder.path().with_file_name(DAMAGED_DIRECTORY);
     let sealed = contents.view.parts().iter().filter(|part| part.entries().is_none());
@@ -62,6 +67,7 @@ pub(crate) fn keep_returned_segments(folder: &Folder, contents: &Contents) {
     }
 }
 
+/// Takes back all wanted transactions that the files in `damaged/` contain. Blocks until they are durable.
 pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
     let contents = shared.contents.lock();
     let mut salvaged = Salvaged::default();
@@ -76,7 +82,7 @@ pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
     }
     let folder = Arc::new(shared.folder.beside(DAMAGED_DIRECTORY, CACHE_BYTES));
     let mut reader = KeptSegments { shared, folder, wanted, needs_jump: salvager == Salvager::Repair };
-    // The last record of a position counts.
+    // Read the newest segment first, because the last record of a position is the valid one.
     for (file, length) in reader.folder.list().unwrap_or_default().into_iter().rev() {
         let Some(name) = FileName::parse(&file, SEGMENT).filter(|name| name.store == store) else { continue };
         let path = reader.folder.path().join(&file);
@@ -101,17 +107,21 @@ pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
     salvaged
 }
 
-/// The segments in `damaged/`.
+/// Reads the segments in `damaged/`.
 struct KeptSegments<'a> {
     shared: &'a Shared,
     folder: Arc<Folder>,
+    /// The positions of the lost transactions.
     wanted: RoaringTreemap,
-    /// No run has begun, so the next positions may be ones that the original of a restored store has assigned.
+    /// The head (the last assigned position) must jump before anything is stored. `store repair` begins no
+    /// run of the peer, so it has not jumped yet. If this store was restored from a copy, the original may
+    /// already have assigned the next positions.
     needs_jump: bool,
 }
 
 impl KeptSegments<'_> {
-    /// Stores the wanted transactions that are whole in a segment, and adds their positions to `taken`.
+    /// Stores the wanted transactions that are intact in a segment, and adds their positions to `taken`.
+    /// Deletes the segment if it has no damage and all of its wanted transactions were stored.
     fn take_back(
         &mut self,
         name: FileName,
@@ -152,7 +162,7 @@ impl KeptSegments<'_> {
         if is_used_up { self.folder.remove(&name.with_extension(SEGMENT)) } else { Ok(()) }
     }
 
-    /// Moves the head as a start does.
+    /// Moves the head forward to the current time, as a start of the peer does, if that is still needed.
     fn jump_once(&mut self) -> Result<(), StoreError> {
         if self.needs_jump {
             let last = *self.shared.head.borrow();

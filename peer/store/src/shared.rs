@@ -1,4 +1,8 @@
-//! What the `Store` handles share with the writer and the maintenance thread, and the retry loop that reads run in.
+//! The state that the `Store` handles share with the writer thread and the maintenance thread. Its methods
+//! queue writes, and retry reads that have met damage.
+//!
+//! A *view* is a copy of the index that a reader uses without a lock. The *lookup* is the index of ids and
+//! idempotency keys. *Room* is the disk space that the store may use.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,50 +36,58 @@ use crate::types::StoreStats;
 
 /// How long a read waits for the repair of a damaged file (guess: many times what one segment takes).
 const REPAIR_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Repairs that one read waits for (guess: more segments than a read touches).
+/// Most repairs that one read waits for (guess: more segments than a read touches).
 const REPAIRS_MAX: usize = 32;
 
-/// Numbers for [`StoreStats`].
+/// Numbers for [`StoreStats`], which describes them.
 #[derive(Default)]
 pub(crate) struct Counters {
     pub(crate) commits: AtomicU64,
     pub(crate) commits_us: AtomicU64,
     pub(crate) removed: AtomicU64,
     pub(crate) overtaken_keys: AtomicU64,
-    /// What waits for a compaction.
+    /// The bytes that compaction can free.
     pub(crate) reclaimable_bytes: AtomicU64,
     /// Why a segment with removed bytes could not be rewritten or deleted.
     pub(crate) compaction_obstacle: Mutex<Option<String>>,
-    /// Measured by the maintenance thread, and raised by the writer in between.
+    /// The size of the store's files. The maintenance thread measures it, and the writer adds what it writes
+    /// in between.
     pub(crate) disk_bytes: AtomicU64,
 }
 
 pub(crate) struct Shared {
     pub(crate) folder: Arc<Folder>,
     pub(crate) limits: Limits,
-    /// See `StoreOptions::is_partial`.
+    /// The peer holds only some open registers; see `StoreOptions::is_partial`.
     pub(crate) is_partial: bool,
     /// The wall clock, for the age of idempotency keys.
     pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
     pub(crate) contents: Mutex<Contents>,
-    /// Replaced only by a repair. Lock `contents` first: the writer adds to both under that lock.
+    /// Only a repair replaces the lookup. A thread that needs both locks must lock `contents` first, because
+    /// the writer adds to the lookup while it holds `contents`.
     pub(crate) lookup: Mutex<Arc<Lookup>>,
+    /// The positions of the ids that reconciliation has recently listed to other peers, which may request
+    /// them next.
     pub(crate) listed: ListedPositions,
-    /// Held by the one reader that may count the open registers. Lock it before `contents`.
+    /// Ensures that only one reader at a time computes the totals of the open registers. Lock it before
+    /// `contents`.
     pub(crate) open_count: Mutex<()>,
     pub(crate) private_names: PrivateNames,
     pub(crate) queue: WriteQueue,
+    /// The requests to the maintenance thread.
     pub(crate) tasks: Tasks,
     pub(crate) damage: DamageTracker,
     /// The last durable position.
     pub(crate) head: watch::Sender<u64>,
     pub(crate) counters: Counters,
-    /// Filled only while a subscriber watches `head`.
+    /// The most recent transactions. Filled only while a subscriber watches `head`.
     pub(crate) recent: Mutex<RecentLog>,
+    /// The writer thread, until `close` joins it.
     pub(crate) writer: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// Keeps new operations together for one group until it is dropped.
+/// A guard that keeps new operations from waking the writer thread, so that they can share one sync. Dropping
+/// it ends that.
 #[derive(Debug)]
 pub struct Gathering(Arc<Shared>);
 
@@ -113,7 +125,7 @@ impl Shared {
         }
     }
 
-    /// Adds an operation to the queue. `read` takes the result for the caller from the outcome.
+    /// Adds an operation to the queue. `read` extracts the value for `reply` from the operation's outcome.
     pub(crate) fn push<T: 'static>(
         &self,
         operation: WriteOperation,
@@ -130,7 +142,8 @@ impl Shared {
         answer.await.unwrap_or_else(|_| Err(StoreError::Closed.to_fault()))
     }
 
-    /// Adds an operation to the queue. The result blocks until the outcome is there.
+    /// Adds an operation to the queue. Calling the returned function blocks the thread until the outcome is
+    /// known.
     pub(crate) fn push_for_thread(
         &self,
         operation: WriteOperation,
@@ -140,7 +153,7 @@ impl Shared {
         move || answer.recv().unwrap_or_else(|_| Err(StoreError::Closed.to_fault()))
     }
 
-    /// Has an operation done, and blocks until it is.
+    /// Adds an operation to the queue, and blocks until it is durable or refused.
     pub(crate) fn write(&self, operation: WriteOperation) -> Result<Outcome, StoreError> {
         self.push_for_thread(operation)().map_err(StoreError::Refused)
     }
@@ -154,7 +167,8 @@ impl Shared {
         (contents.view.clone(), contents.open_segment.name)
     }
 
-    /// What a merge of the lookup has to keep.
+    /// Describes which entries a merge of the lookup must keep: those of stored and of missing transactions,
+    /// and unexpired idempotency keys.
     pub(crate) fn needed_in_lookup(&self) -> Needed {
         let contents = self.contents.lock();
         let positions = contents.state.positions.kept() | &contents.state.losses.missing;
@@ -171,18 +185,22 @@ impl Shared {
         self.contents.lock().state.keys_from((self.clock)())
     }
 
-    /// The entry of a transaction, and whether it is set aside. For `in_tree` see [`Lookup::position_of`].
+    /// Finds a transaction by id. Returns a view that contains it, its index entry, and whether it is set
+    /// aside (hidden from readers). If `in_tree` is false, only the recent ids in the lookup's memory are
+    /// searched; see [`Lookup::position_of`].
     pub(crate) fn find(&self, id: &TxId, in_tree: bool) -> Result<Option<(View, Entry, bool)>, StoreError> {
-        // The view is taken afterwards, so that it has every position that the lookup knew.
+        // Take the view after asking the lookup, so that the view has every position that the lookup knew.
         let Some(position) = self.lookup().position_of(id, in_tree)? else { return Ok(None) };
         let view = self.view();
         let Some(part) = view.part_at(position) else { return Ok(None) };
         let entry = part.entry(position)?;
         let is_set_aside = !part.held.contains(position);
+        // The lookup gives only a hint, so the id must be compared.
         Ok((entry.row.key.id == *id).then_some((view, entry, is_set_aside)))
     }
 
-    /// Runs a read. Repeats it after damage that it has met is repaired, and after a damaged transaction has been fetched again.
+    /// Runs the read `work`. If the read finds a damaged file, waits for the repair and retries. If it needs
+    /// a lost transaction that is being fetched again, waits for that and retries.
     pub(crate) fn read<T>(&self, mut work: impl FnMut() -> Result<T, StoreError>) -> Result<T, StoreFault> {
         let deadline = Instant::now() + REPAIR_WAIT_MAX;
         let mut repairs = 0;
@@ -190,6 +208,7 @@ impl Shared {
             let generation = self.tasks.generation();
             let returned = self.damage.returned();
             match work() {
+                // A lost transaction has returned during the read, so the result may be outdated: retry.
                 Ok(_) | Err(StoreError::Missing(_)) if self.damage.returned() != returned => {}
                 Ok(found) => return Ok(found),
                 Err(StoreError::Refetching) => self.damage.wait(returned),
@@ -204,7 +223,8 @@ impl Shared {
         Err(StoreError::Closed.to_fault())
     }
 
-    /// Compacts every segment that has something to free, and waits for that. Fails if removed bytes are left.
+    /// Compacts every segment that has something to free, and waits for that. Fails if removed bytes are
+    /// left.
     pub(crate) fn compact(&self) -> Result<(), StoreFault> {
         self.tasks.run(|requests| requests.compacts_all = true)?;
         self.counters
@@ -214,14 +234,15 @@ impl Shared {
             .map_or(Ok(()), |reason| Err(StoreFault::Full(reason)))
     }
 
-    /// Measures the store's files, and fits the reserve to them.
+    /// Measures the store's files, and adjusts the disk reserve to their size.
     pub(crate) fn measure_size(&self) {
         let bytes = self.folder.disk_bytes();
         self.counters.disk_bytes.store(bytes, Ordering::Relaxed);
         self.folder.room.note_store_size(bytes, self.limits.segment_bytes);
     }
 
-    /// Measures the room for transactions. If that is less than `wanted_bytes`, what waits for a compaction is freed now.
+    /// Measures the room for transactions. If that is less than `wanted_bytes` and a compaction can free
+    /// space, wakes the maintenance thread.
     pub(crate) fn measure_room(&self, wanted_bytes: u64) {
         let lacks_room = self.folder.room.check(Purpose::Transactions, wanted_bytes.max(1)).is_err();
         if lacks_room && self.counters.reclaimable_bytes.load(Ordering::Relaxed) > 0 {

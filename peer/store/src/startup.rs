@@ -1,6 +1,9 @@
-//! Starts the store of a peer: locks its state directory, imports an earlier store, opens the folder, and begins a new run.
+//! Starts the store of a peer: locks its state directory, imports an earlier store, opens the folder, and
+//! begins a new run.
 //!
-//! A run lasts from one start of the peer to its end, and has a number, the incarnation, that is higher than all earlier ones.
+//! A *run* lasts from one start of the peer to its end, and has a number, the *incarnation*, that is higher
+//! than all earlier ones. The *head* is the last assigned position in the log. The *outbox* lists the
+//! transactions that were submitted here and that no other peer is known to hold.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,12 +32,13 @@ use crate::types::{RecoveredState, StoreOptions};
 
 /// Time between two lines about the progress of an import.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// Greatest age of the transactions that a lost outbox gets back, relative to the newest one, ms. Older ones have reached other peers, unless
-/// this peer was alone for a day. Where retention has removed them from other peers, they would be delivered a second time.
+/// When a lost outbox is rebuilt, it gets this peer's transactions that are at most this many ms older than
+/// the newest stored transaction. Older ones have reached other peers, unless this peer was alone for a day.
+/// Sending them again would deliver them twice at peers whose retention has removed them.
 const OUTBOX_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
-/// Opens the store of a state directory. `begin` is the time from which the first position of this run is computed; with `None` positions
-/// continue without a jump.
+/// Opens the store of a state directory. `begin` is the time from which the first position of this run is
+/// computed; with `None` positions continue without a jump.
 pub(crate) fn open_directory(
     options: &StoreOptions,
     settings: &Settings,
@@ -49,23 +53,24 @@ pub(crate) fn open_directory(
         import::prepare(directory, settings, &mut |progress| log_progress(progress, &mut logged_at))?;
     let folder = Folder::new(directory.join(STORE_FOLDER), settings.cache_bytes / 2, interceptor);
     findings.log(folder.path());
-    let (shared, later) = open_folder(folder, settings, Some(lock))?;
+    let (shared, open_findings) = open_folder(folder, settings, Some(lock))?;
     let recorded = record_import_losses(&shared, &findings);
-    findings.extend(later);
+    findings.extend(open_findings);
     shared.damage.note_lost(std::iter::empty(), findings.lost_count());
     if let Err(error) = recorded.and_then(|()| begin_run(&shared, options, begin)) {
         shared.close();
         return Err(error.to_open_error(directory));
     }
     salvage(&shared, Salvager::Peer);
-    // A peer that is restarted often would otherwise never wait long enough for a compaction.
+    // Compact now, because a peer that is restarted often would never run long enough for a scheduled
+    // compaction.
     shared.tasks.request(|requests| requests.compacts_all = true);
     let mut recovered = read_recovered(&shared);
     purge::retract_confirmations(&shared, options.own, &mut recovered.erasures);
     Ok((shared, recovered))
 }
 
-/// Makes the store remember what was found lost before its folder was opened.
+/// Records the losses that an import has found, so that they count as missing across restarts.
 pub(crate) fn record_import_losses(shared: &Shared, findings: &Findings) -> Result<(), StoreError> {
     if findings.lost_count() > 0 {
         shared.write(WriteOperation::record_losses(findings.to_loss_record()))?;
@@ -73,6 +78,8 @@ pub(crate) fn record_import_losses(shared: &Shared, findings: &Findings) -> Resu
     Ok(())
 }
 
+/// Logs the progress of an import. `logged_at` is the time of the last line, and limits how often the copying
+/// is logged.
 fn log_progress(progress: ImportProgress, logged_at: &mut Option<Instant>) {
     match progress {
         ImportProgress::Copied(..) if logged_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL) => return,
@@ -84,7 +91,8 @@ fn log_progress(progress: ImportProgress, logged_at: &mut Option<Instant>) {
     *logged_at = Some(Instant::now());
 }
 
-/// Makes the incarnation of this run durable, and moves the head above all positions that any store has assigned before.
+/// Makes the incarnation of this run durable, and moves the head above all positions that any store has
+/// assigned before.
 fn begin_run(shared: &Shared, options: &StoreOptions, begin: Option<WallTime>) -> Result<(), StoreError> {
     let contents = shared.contents.lock();
     let last_position = contents.state.positions.head;
@@ -109,11 +117,13 @@ fn begin_run(shared: &Shared, options: &StoreOptions, begin: Option<WallTime>) -
         key_age_ms: options.idempotency_key_age.as_millis() as u64,
         outbox: (&outbox).into(),
     }));
-    // Twice, so that one changed bit does not turn the skipped positions into a gap.
+    // The record is written twice. If it were lost to one flipped bit, readers would take the skipped
+    // positions for removed transactions.
     shared.write(WriteOperation::Append(vec![record.clone(), record])).map(drop)
 }
 
-/// What a lost outbox may have had: the recent transactions of this peer, and all of its own that are set aside.
+/// Finds the positions that a lost outbox may have had: the recent transactions of this peer, and all of its
+/// transactions that are set aside (not allowed by their private register).
 fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, StoreError> {
     let view = shared.view();
     let mut found = RoaringTreemap::new();
@@ -134,6 +144,7 @@ fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, Store
     Ok(found)
 }
 
+/// Collects what the core needs from the store to start. Also fills `Shared::private_names`.
 fn read_recovered(shared: &Shared) -> RecoveredState {
     let contents = shared.contents.lock();
     let state = &contents.state;

@@ -1,4 +1,9 @@
-//! What the writer and the readers ask of the maintenance thread, and how they wait for it.
+//! The requests that the writer and the readers send to the maintenance thread, and how they wait for the
+//! answers.
+//!
+//! The maintenance thread works in *passes*. Requests that arrive before a pass are merged into one
+//! `Requests`, which the pass takes as a whole. Each request has a number, by which its sender recognises
+//! that it has been answered.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,24 +19,26 @@ use crate::state::snapshot::Snapshot;
 /// The requests for one pass of the maintenance thread.
 #[derive(Default)]
 pub(crate) struct Requests {
-    /// Only the latest one matters.
+    /// The snapshot to write. A newer snapshot replaces one that still waits.
     pub(crate) snapshot: Option<Snapshot>,
+    /// The files in which reads have found damage.
     pub(crate) suspects: BTreeSet<Suspect>,
     /// Every segment with removed transactions is to be rewritten now.
     pub(crate) compacts_all: bool,
-    /// Another program has deleted or cut a segment.
+    /// Another program has deleted or truncated a segment, so the store's files must be checked.
     pub(crate) checks_files: bool,
-    /// Counts the requests; a pass answers all up to its number.
+    /// The number of the latest request. A pass answers all requests up to this number.
     pub(crate) number: u64,
 }
 
 #[derive(Default)]
 struct State {
     requests: Requests,
-    /// The last number that a pass has taken, and the last that one has answered.
+    /// The number of the last request that a pass has taken.
     taken: u64,
+    /// The number of the last request that a pass has answered.
     answered: u64,
-    /// Of the last pass.
+    /// The error of the last answered pass, if it has failed.
     fault: Option<StoreFault>,
 }
 
@@ -39,13 +46,15 @@ struct State {
 pub(crate) struct Tasks {
     state: Mutex<State>,
     changed: Condvar,
-    /// Rises whenever files have been replaced or repaired. A read that has failed in an earlier generation is simply repeated.
+    /// Rises whenever files have been replaced or repaired. A read that has failed in an earlier generation
+    /// is retried without a further repair.
     generation: AtomicU64,
     is_closed: Arc<AtomicBool>,
 }
 
 impl Tasks {
-    /// Asks for a pass. Returns the number of the request.
+    /// Asks for a pass, and returns the number of the request. `add` says what the pass should do; if it adds
+    /// nothing, the maintenance thread just does what is due.
     pub(crate) fn request(&self, add: impl FnOnce(&mut Requests)) -> u64 {
         let mut state = self.state.lock();
         add(&mut state.requests);
@@ -73,18 +82,21 @@ impl Tasks {
         self.generation.load(Ordering::SeqCst)
     }
 
+    /// Announces that files have been replaced or repaired, and wakes the readers that wait for that.
     pub(crate) fn next_generation(&self) {
+        // The lock keeps a reader from missing the notification between its check and its wait.
         let _state = self.state.lock();
         self.generation.fetch_add(1, Ordering::SeqCst);
         self.changed.notify_all();
     }
 
-    /// Has files repaired in which a read of this generation has met damage, and waits at most until `deadline`. Returns whether the
-    /// read is worth repeating.
+    /// Asks for the repair of the files in which a read has found damage, and waits for it at most until
+    /// `deadline`. `generation` is the generation in which the read began. Returns whether files have changed
+    /// since then, so that the read is worth retrying.
     pub(crate) fn repair(&self, suspect: Suspect, generation: u64, deadline: Instant) -> bool {
         if self.generation() == generation {
             let number = self.request(|requests| requests.suspects.extend([suspect]));
-            // A pass that answers without a new generation has failed.
+            // If the pass answers without starting a new generation, the repair has failed.
             let is_waiting = |state: &mut State| {
                 self.generation() == generation && state.answered < number && !self.is_closed()
             };
@@ -103,7 +115,8 @@ impl Tasks {
         std::mem::replace(&mut state.requests, Requests { number, ..Requests::default() })
     }
 
-    /// Ends the wait of all requests up to a number.
+    /// Reports that all requests up to `number` are done, or have failed with `fault`, and wakes their
+    /// senders.
     pub(crate) fn answer(&self, number: u64, fault: Option<StoreFault>) {
         let mut state = self.state.lock();
         state.answered = number;

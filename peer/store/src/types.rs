@@ -1,7 +1,8 @@
 //! The data types of the store's interface.
 //!
-//! A register is a named series of transactions; open ones are for every peer, private ones for their members. A private transaction is
-//! "set aside" (hidden) while its register does not allow it. A group is a batch of writes that is made durable together.
+//! A register is a named series of transactions; open ones are for every peer, private ones for their
+//! members. A private transaction is "set aside" (hidden) while its register does not allow it. A group is a
+//! batch of writes that is made durable together.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,13 +22,13 @@ use sorcha_peer_core::types::{Hash, PeerId, WallTime};
 pub struct StoreOptions {
     /// The state directory. It is created where it is missing, and locked while the store is open.
     pub directory: PathBuf,
-    /// The peer of the store.
+    /// The id of the peer that owns the store.
     pub own: PeerId,
     /// Memory for cached parts of the indices.
     pub cache_bytes_max: u64,
     /// The peer holds only some open registers, so its cursors use the numbers within each register.
     pub is_partial: bool,
-    /// How long an idempotency key stands for its first transaction.
+    /// How long a retry with the same idempotency key gets the key's first transaction.
     pub idempotency_key_age: Duration,
 }
 
@@ -38,7 +39,7 @@ pub struct RecoveredState {
     pub incarnation: u64,
     /// Records of other peers.
     pub records: Vec<Arc<SignedRecord>>,
-    /// Private registers, by id. Transactions that are set aside count for `has_transactions`.
+    /// The private registers, sorted by id. Transactions that are set aside count for `has_transactions`.
     pub registers: Vec<StoredRegister>,
     /// Number of transactions.
     pub transactions: u64,
@@ -48,18 +49,20 @@ pub struct RecoveredState {
     pub floor: WallTime,
     /// The erasures of private registers.
     pub erasures: StoredErasures,
-    /// When [`Store::accept_expired`](crate::Store::accept_expired) was last called.
+    /// When [`Store::accept_expired`](crate::Store::accept_expired) was last called. The core ignores what
+    /// declarations say has expired before this time.
     pub accepts_expired_before: WallTime,
 }
 
 /// The sender of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
-    /// A client with this idempotency key; empty: without one.
+    /// A client of this peer. The string is its idempotency key, and is empty if the client gave none.
     Client(String),
-    /// Another peer. No client waits, so the transaction may wait longer for its group.
+    /// Another peer.
     Peer,
-    /// As `Peer`, for a transaction whose idempotency key counts here too.
+    /// Another peer that serves the same applications as this one. The string is the transaction's
+    /// idempotency key, which counts at this peer too.
     ServingPeer(String),
 }
 
@@ -68,6 +71,7 @@ impl Source {
         matches!(self, Self::Client(_))
     }
 
+    /// The idempotency key to store with the transaction; empty if there is none.
     pub(crate) fn idempotency_key(&self) -> &str {
         match self {
             Self::Client(key) | Self::ServingPeer(key) => key,
@@ -85,13 +89,13 @@ pub struct CursorLag {
     pub state: CursorState,
     /// Unacknowledged transactions that match the filter of its subscriber.
     pub behind: u64,
-    /// Whether retention has removed such transactions.
+    /// Whether retention has removed unacknowledged transactions that may match the filter.
     pub has_gap: bool,
     /// Acknowledged transactions after the first unacknowledged position.
     pub ahead: u64,
     /// Transactions that are parked or being retried.
     pub parked: u32,
-    /// The peer that has claimed it last, if other peers keep it too.
+    /// The peer that last claimed the right to serve the cursor, if other peers keep the cursor too.
     pub server: Option<PeerId>,
 }
 
@@ -103,15 +107,16 @@ pub type StoredChunk = (Bytes, Vec<Hash>, Option<RegisterId>);
 pub struct StoreStats {
     /// Number of transactions.
     pub transactions: u64,
-    /// Those of open registers.
+    /// How many of these transactions are in open registers.
     pub open_transactions: u64,
-    /// Size of its files on the disk.
+    /// Size of the store's files on the disk.
     pub bytes: u64,
     /// Groups committed since the start.
     pub commits: u64,
     /// Total duration of all commits, microseconds.
     pub commits_us: u64,
-    /// Bytes that the transactions take in the log, with an estimate for the indices; `retention.bytes` limits those of open ones.
+    /// Bytes that the transactions take in the log, with an estimate for the indices; `retention.bytes`
+    /// limits those of open ones.
     pub live_bytes: u64,
     /// Bytes that the idempotency keys take at most. They are not part of `live_bytes`.
     pub key_bytes: u64,
@@ -125,12 +130,15 @@ pub struct StoreStats {
     pub oldest: Option<WallTime>,
     /// Transactions that retention has removed since the start.
     pub removed: u64,
-    /// Transactions since the start whose idempotency key stood for another one: a retry at another peer overtook the first attempt.
+    /// Transactions since the start whose idempotency key already belonged to another transaction. This
+    /// happens when a client's retry at another peer overtakes its first attempt.
     pub overtaken_keys: u64,
     /// Transactions that were found damaged since the start.
     pub damaged: u64,
-    /// Damaged transactions that other peers have not sent again, also of earlier runs, until the loss is accepted.
+    /// Damaged transactions that other peers have not sent again, including those of earlier runs. They count
+    /// until the loss is accepted.
     pub damaged_missing: u64,
-    /// More may be lost than `damaged_missing` counts: a start could not tell how much, and the loss is not accepted yet.
+    /// More may be lost than `damaged_missing` counts: a start could not tell how much, and the loss is not
+    /// accepted yet.
     pub is_damage_uncounted: bool,
 }

@@ -1,5 +1,5 @@
-//! Reads the folder of a store that no peer uses, without changing it: for `store stats` its snapshot and tables, and for `store check`
-//! every byte of the log.
+//! Reads the folder of a store that no peer uses, without changing it. `store stats` reads only the snapshot
+//! and the index tables, and `store check` reads every byte of the log.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,7 +28,7 @@ const CACHE_BYTES: u64 = 8 * 1024 * 1024;
 const BATCH_TRANSACTIONS: usize = 1024;
 /// Bytes of a body that are read at a time.
 const BODY_PART_BYTES: u64 = 64 * CHUNK_BYTES as u64;
-/// Ids that are sorted in memory at a time, 64 MB. A larger store is gone through several times.
+/// Ids that are sorted in memory at a time, which take 64 MB. A larger store needs several passes.
 const SORTED_IDS_MAX: u64 = 2_000_000;
 
 fn open_read_only(path: &Path, directory: &Path) -> Result<(Arc<Folder>, Listing), OpenError> {
@@ -45,7 +45,8 @@ pub(crate) fn read_folder_stats(path: &Path, directory: &Path) -> Result<StatsRe
     stats.map_err(|error| error.to_open_error(directory))
 }
 
-/// Scans every segment, compares its table with that, and reads every transaction through the tables.
+/// Checks the store in a folder: scans every segment, compares the segment's index table with the scan, and
+/// reads every transaction through the tables. `directory` is the state directory, for messages.
 pub(crate) fn verify_folder(path: &Path, directory: &Path) -> Result<CheckReport, OpenError> {
     let (folder, listing) = open_read_only(path, directory)?;
     let verify = || {
@@ -75,6 +76,8 @@ pub(crate) fn verify_folder(path: &Path, directory: &Path) -> Result<CheckReport
     verify().map_err(|error: StoreError| error.to_open_error(directory))
 }
 
+/// Whether a transaction's body has the Merkle root that its header states. An erased body counts as
+/// matching.
 fn matches_root(transaction: &Transaction) -> Result<bool, StoreError> {
     let header = transaction.envelope.header();
     let mut leaves = Vec::new();
@@ -96,6 +99,7 @@ fn matches_root(transaction: &Transaction) -> Result<bool, StoreError> {
     Ok(tree::root(&leaves) == header.body_root)
 }
 
+/// Computes the statistics from the state and the index.
 fn count(folder: &Folder, Contents { state, view, .. }: &Contents) -> Result<StatsReport, StoreError> {
     let mut certificates = BTreeSet::new();
     let mut keys = 0;
@@ -106,6 +110,7 @@ fn count(folder: &Folder, Contents { state, view, .. }: &Contents) -> Result<Sta
             certificates.extend(part.table().certificates()?);
         }
     }
+    // In each part of the index, the newest open transaction is the last one that is not removed.
     for part in view.open_parts() {
         for rank in part.open_ranks()?.rev() {
             let (row, _) = part.table().row_at(Order::Time, rank)?;
@@ -140,6 +145,8 @@ fn count(folder: &Folder, Contents { state, view, .. }: &Contents) -> Result<Sta
     })
 }
 
+/// Describes each cursor for the report. `behind` ignores the cursor's filter, and what it has acknowledged
+/// out of order.
 pub(crate) fn list_cursors(state: &State) -> Vec<CursorStats> {
     let describe = |(name, position): (&String, u64)| {
         let behind = state
@@ -150,7 +157,8 @@ pub(crate) fn list_cursors(state: &State) -> Vec<CursorStats> {
     state.cursors.iter().map(|(name, cursor)| (name, cursor.state.position)).map(describe).collect()
 }
 
-/// Lists the faults that were found, and then the transactions that they have cost.
+/// Adds the faults that were found to a report, followed by one fault for each lost transaction. Faults
+/// beyond `LISTED_MAX` are only counted.
 pub(crate) fn add_findings(report: &mut CheckReport, mut findings: Findings) {
     let lost = findings.list_lost();
     report.faults_unlisted = findings.faults_unlisted + findings.lost.len() - lost.len() as u64;
@@ -171,7 +179,7 @@ pub(crate) fn add_findings(report: &mut CheckReport, mut findings: Findings) {
 pub(crate) struct IdsDigest(Sha256);
 
 impl IdsDigest {
-    /// Adds ids in any order. All must be above those that were added before.
+    /// Adds a batch of ids, in any order. Each id must be greater than all ids of earlier batches.
     pub(crate) fn add_next(&mut self, mut ids: Vec<TxId>) {
         ids.sort_unstable();
         for id in ids {
@@ -184,6 +192,8 @@ impl IdsDigest {
     }
 }
 
+/// Computes the digest of the ids of all `count` transactions. To bound the memory, each pass sorts only the
+/// ids whose first byte lies in one range.
 fn digest_ids(view: &View, count: u64) -> Result<String, StoreError> {
     let passes = count.div_ceil(SORTED_IDS_MAX).clamp(1, 256);
     let mut digest = IdsDigest::default();
