@@ -1,4 +1,8 @@
-//! Reads transactions by their ids, and idempotency keys.
+//! Reads transactions by id, and finds idempotency keys.
+//!
+//! The *lookup*, the index of ids and keys, gives only a *hint*: the position at which a transaction probably
+//! is. Each hint is checked against the id at that position. A transaction is *held* if readers may get it,
+//! and *set aside* while its private register does not allow it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,19 +18,23 @@ use crate::log::record::{Transaction, digest_key};
 use crate::shared::Shared;
 use crate::types::{StoredChunk, StoredTransaction};
 
-/// A transaction that readers get.
+/// Reads a transaction, unless it is set aside.
 fn read_held(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreError> {
     let Some((view, entry, false)) = shared.find(id, true)? else { return Ok(None) };
     Ok(view.read(&[entry.row.position])?.pop())
 }
 
-/// As [`read_held`], but fails while a damaged transaction is being fetched again.
+/// Like [`read_held`], but fails instead of returning `None` if the disk has lost the transaction and it is
+/// still missing.
 pub(crate) fn read_transaction(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreError> {
     let found = read_held(shared, id)?;
     let lost_at = found.is_none().then(|| shared.contents.lock().state.losses.position_of(id)).flatten();
     lost_at.map_or(Ok(found), |position| Err(shared.damage.describe_missing(id, position)))
 }
 
+/// Reads the transactions that another peer has requested, in the order of `ids`, with the bodies of at most
+/// `body_bytes_max`. First tries the positions that were remembered when reconciliation listed the ids, and
+/// asks the lookup only for the rest.
 pub(crate) fn read_for_peer(
     shared: &Shared,
     ids: &[TxId],
@@ -45,22 +53,24 @@ pub(crate) fn read_for_peer(
     Ok(found)
 }
 
-/// Reads each transaction that is held at its probable position.
+/// Reads the transaction for each id at the position that its hint gives. The result is `None` for an id
+/// without a hint, or with a wrong one.
 fn read_at_hints(
     shared: &Shared,
     ids: &[TxId],
     hints: Vec<Option<u64>>,
     body_bytes_max: u64,
 ) -> Result<Vec<Option<StoredTransaction>>, StoreError> {
-    // Other peers ask for neighbours, which are then read with one call.
+    // Other peers usually ask for adjacent transactions. Reading them in the order of position needs fewer
+    // calls to the disk.
     let view = shared.view();
     let sorted = hints.iter().flatten().copied().collect::<BTreeSet<u64>>();
     let is_held = |position: &u64| view.part_at(*position).is_some_and(|part| part.held.contains(*position));
     let found = view.read(&sorted.into_iter().filter(is_held).collect::<Vec<_>>())?;
     let select = |(id, hint): (&TxId, Option<u64>)| {
-        let at = hint.and_then(|position| found.binary_search_by_key(&position, |found| found.position).ok());
+        let index = hint.and_then(|position| found.binary_search_by_key(&position, |found| found.position).ok());
         let is_usable = |found: &&Transaction| found.envelope.id() == *id;
-        let Some(transaction) = at.map(|at| &found[at]).filter(is_usable) else { return Ok(None) };
+        let Some(transaction) = index.map(|index| &found[index]).filter(is_usable) else { return Ok(None) };
         let length = transaction.envelope.header().body_bytes;
         let body = if length <= body_bytes_max { transaction.read_body(0, length)? } else { None };
         Ok(Some(StoredTransaction { body, ..transaction.clone().into() }))
@@ -68,6 +78,8 @@ fn read_at_hints(
     ids.iter().zip(hints).map(select).collect()
 }
 
+/// Reads chunk number `index` of a body, with its Merkle proof. `None`: the transaction is not held, has no
+/// such chunk, or is erased.
 pub(crate) fn read_chunk(shared: &Shared, id: &TxId, index: u32) -> Result<Option<StoredChunk>, StoreError> {
     let Some(transaction) =
         read_held(shared, id)?.filter(|found| index < found.envelope.header().chunk_count())
@@ -80,11 +92,14 @@ pub(crate) fn read_chunk(shared: &Shared, id: &TxId, index: u32) -> Result<Optio
     Ok(Some((data, transaction.read_proof(index)?, transaction.envelope.header().private)))
 }
 
+/// Whether a transaction is held, and in which private register. Reads only the indices.
 pub(crate) fn read_presence(shared: &Shared, id: &TxId) -> Result<StoredAs, StoreError> {
     let held = shared.find(id, true)?.filter(|(_, _, is_set_aside)| !is_set_aside);
     Ok(held.map_or(StoredAs::Absent, |(_, entry, _)| StoredAs::of(entry.private_register())))
 }
 
+/// Reads a transaction of this peer that was set aside and so has returned to the outbox, with its whole
+/// body.
 pub(crate) fn read_returned(
     shared: &Shared,
     id: &TxId,
@@ -97,6 +112,8 @@ pub(crate) fn read_returned(
     Ok(transaction.read_body(0, u64::MAX)?.map(|body| (transaction.envelope, body)))
 }
 
+/// Finds at most two held transactions whose ids begin with `prefix`. Two are enough to show that the prefix
+/// is ambiguous.
 pub(crate) fn find_ids_with_prefix(shared: &Shared, prefix: &[u8]) -> Result<Vec<TxId>, StoreError> {
     let view = shared.view();
     let mut found = BTreeSet::new();
@@ -109,6 +126,7 @@ pub(crate) fn find_ids_with_prefix(shared: &Shared, prefix: &[u8]) -> Result<Vec
     Ok(found.into_iter().collect())
 }
 
+/// The transaction that was accepted under an idempotency key, unless the key has expired.
 pub(crate) fn find_idempotency_key(shared: &Shared, key: &str) -> Result<Option<TxId>, StoreError> {
     let found = shared.lookup().find_key(&digest_key(key), true)?;
     let Some(key) = found.filter(|key| key.accepted >= shared.keys_from()) else { return Ok(None) };

@@ -1,5 +1,8 @@
-//! Reads the log in the order of arrival. A gap is a range of empty positions; `Positions` says whether a subscriber has missed
-//! transactions there. A read fails while a damaged transaction in a gap is still awaited from other peers.
+//! Reads the log by position, which is the order of arrival. A *gap* is a range of positions without
+//! transactions; `Positions` says whether a subscriber has missed transactions there.
+//!
+//! A gap may contain a damaged transaction that is being fetched from other peers. `check_gap` then fails the
+//! read with `Refetching`, and `Shared::read` waits and retries.
 
 use sorcha_peer_core::delivery::SkippedNumbers;
 
@@ -11,7 +14,8 @@ use crate::shared::Shared;
 use crate::state::positions::{after, up_to};
 use crate::types::{FilteredLog, LogItem, StoredTransaction};
 
-/// Segments that one filtered read covers, so that the numbers that it returns stay few and its caller hears from it soon.
+/// One filtered read ends after about this many sealed segments, so that it returns soon and its list of
+/// skipped numbers stays small.
 const FILTERED_SEGMENTS_MAX: usize = 32;
 
 fn read(view: &View, positions: &[u64]) -> Result<Vec<StoredTransaction>, StoreError> {
@@ -35,12 +39,14 @@ pub(crate) fn read_around(
     read(&view, &positions)
 }
 
-/// A reader that starts at this position passes those of lost transactions before it.
+/// The position before the oldest transaction. A reader that starts there passes the positions of all older
+/// lost transactions, so they are checked as a gap.
 pub(crate) fn read_before_oldest(shared: &Shared) -> Result<u64, StoreError> {
     let position = shared.contents.lock().state.positions.before_oldest();
     shared.damage.check_gap((0, position)).map(|()| position)
 }
 
+/// At most `limit` transactions after `position`, without descriptions of the gaps.
 pub(crate) fn read_after(
     shared: &Shared,
     position: u64,
@@ -80,7 +86,9 @@ pub(crate) fn read_items(shared: &Shared, position: u64, limit: usize) -> Result
     Ok(items)
 }
 
-/// See `Store::filtered_log_after`.
+/// Reads at most `limit` transactions that may match `filter`, after `position` and up to `end_max`. With
+/// `with_numbers`, also returns the sequence numbers of the skipped transactions. Returns `None` if fewer
+/// than `limit` positions can be covered; the caller then reads without a filter.
 pub(crate) fn read_filtered(
     shared: &Shared,
     (position, end_max): (u64, u64),
@@ -91,6 +99,7 @@ pub(crate) fn read_filtered(
     let from = position + 1;
     let view = contents.view.clone();
     let state = &contents.state;
+    // The read ends before the next positions that a start of the peer has skipped.
     let next_start =
         state.positions.unassigned((from, u64::MAX)).next().map_or(u64::MAX, |(first, _)| first - 1);
     let last_part = view
@@ -99,6 +108,7 @@ pub(crate) fn read_filtered(
         .filter(|part| part.last >= from && part.entries().is_none())
         .nth(FILTERED_SEGMENTS_MAX);
     let mut to = end_max.min(next_start).min(last_part.map_or(u64::MAX, |part| part.last));
+    // If a matching transaction may be gone, the read also ends before the first empty position.
     if to > position && state.may_have_removed(from, filter) {
         to = state.positions.held_until(position, to);
     }

@@ -1,5 +1,7 @@
-//! The reads of a running store. The methods of `Store` say what each returns. Each takes the lock of the contents for a moment, to clone
-//! the view and to consult the state, and reads the disk without it.
+//! The reads of a running store, which the methods of `Store` call and document.
+//!
+//! Each read locks the store's contents for a moment, to consult the state and to clone the index (the
+//! *view*). It then reads the disk without the lock.
 
 pub(crate) mod by_id;
 pub(crate) mod by_position;

@@ -1,4 +1,10 @@
-//! Finds the sequence numbers of stored transactions, for cursors that other peers keep too and to detect missed transactions.
+//! Finds the sequence numbers of stored transactions. Positions are valid only at this peer, so cursors that
+//! fail over to other peers record their progress in sequence numbers. The numbers also reveal missed
+//! transactions.
+//!
+//! A *stream* is one series of sequence numbers from one start of one origin (publishing peer). A `Run` is an
+//! inclusive range of positions. In the index, a *label* has what several transactions share: origin,
+//! incarnation and register.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +28,8 @@ pub struct DatedNumber {
     pub published: WallTime,
 }
 
-/// See `Store::numbers_in`.
+/// The numbers of the first `limit` transactions in these ascending runs. With `is_by_register`, open
+/// transactions are numbered within their register.
 pub(crate) fn read_numbers(
     shared: &Shared,
     runs: &[Run],
@@ -31,14 +38,14 @@ pub(crate) fn read_numbers(
 ) -> Result<Vec<Numbered>, StoreError> {
     let (view, positions) = find_positions(shared, runs, limit)?;
     if is_by_register {
-        // The index lacks the numbers within open registers.
-        let stored = view.read(&positions)?;
-        return Ok(stored.iter().map(|it| Numbered::new(it.position, it.envelope.header(), true)).collect());
+        // The index lacks the numbers within open registers, so the headers must be read from the log.
+        let transactions = view.read(&positions)?;
+        return Ok(transactions.iter().map(|stored| Numbered::new(stored.position, stored.envelope.header(), true)).collect());
     }
     Ok(read_entries(&view, &positions)?.iter().map(Entry::to_numbered).collect())
 }
 
-/// See `Store::dated_numbers_in`.
+/// The numbers and publication times of the first `limit` transactions in a run. Reads only the index.
 pub(crate) fn read_dated(
     shared: &Shared,
     run: Run,
@@ -49,7 +56,9 @@ pub(crate) fn read_dated(
     Ok(entries.iter().map(|entry| (entry.to_numbered(), entry.row.key.published)).collect())
 }
 
-/// See `Store::highest_numbers_until`.
+/// For each of the `limit` newest streams, the highest number that has arrived up to `position`, even if
+/// retention has removed that transaction. Up to the position `last_unnumbered`, transactions may be gone
+/// without a record of their numbers.
 pub(crate) fn read_highest(
     shared: &Shared,
     position: u64,
@@ -64,12 +73,14 @@ pub(crate) fn read_highest(
     let mut raise = |stream: Stream, sequence: u64, published: WallTime| {
         let number = DatedNumber { sequence, published };
         highest.entry(stream).and_modify(|known| *known = number.max(*known)).or_insert(number);
+        // Streams sort by incarnation, so this drops the oldest stream.
         if highest.len() > limit {
             highest.pop_first();
         }
     };
-    // A range that ends before `last_unnumbered` may not be the last of its stream.
-    for range in removed.iter().filter(|it| it.positions.0 <= position && it.positions.1 > last_unnumbered) {
+    // Skip a range that ends at or before `last_unnumbered`: a higher number of its stream may be gone
+    // without a record.
+    for range in removed.iter().filter(|range| range.positions.0 <= position && range.positions.1 > last_unnumbered) {
         raise(range.stream, range.numbers.1, range.published);
     }
     for part in view.parts().iter().filter(|part| part.first <= position) {
@@ -87,7 +98,8 @@ pub(crate) fn read_highest(
     Ok(highest)
 }
 
-/// See `Store::held_numbers_up_to`.
+/// For each stream in `last_numbers`, the numbers that the store keeps, up to the number given there.
+/// `CursorState` serves as a set of numbers.
 pub(crate) fn read_held(
     shared: &Shared,
     mut last_numbers: BTreeMap<Stream, u64>,
@@ -111,6 +123,7 @@ pub(crate) fn read_held(
                 held.entry(stream).or_default().add((row.sequence, row.sequence));
             }
         })?;
+        // Stop searching for a stream once a part of the index has only higher numbers of it.
         last_numbers.retain(|stream, _| has_match.get(stream) != Some(&false));
     }
     Ok(held)
@@ -130,7 +143,8 @@ fn find_positions(shared: &Shared, runs: &[Run], limit: usize) -> Result<(View, 
         |&(from, to): &Run| after(held, from.saturating_sub(1)).take_while(move |position| *position <= to);
     let positions: Vec<u64> = runs.iter().flat_map(within).take(limit).collect();
     drop(contents);
-    // A damaged transaction returns to its position, which must not count as empty meanwhile.
+    // A damaged transaction may return to its position, so that position must not be reported as empty
+    // meanwhile.
     let end = positions.last().filter(|_| positions.len() == limit).map_or(u64::MAX, |last| *last);
     runs.iter().try_for_each(|(from, to)| shared.damage.check_gap((*from, end.min(*to))))?;
     Ok((view, positions))

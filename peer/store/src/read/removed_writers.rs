@@ -1,4 +1,8 @@
-//! Lists what the removal of a writer from a private register has done to its transactions in this store.
+//! Lists the transactions of writers that were removed from a private register.
+//!
+//! Two kinds are listed. A *void* transaction is not allowed by the register's member list, so the store has
+//! set it aside (hidden it). A *late* transaction is valid, but this peer stored it after its writer's
+//! removal.
 
 use std::collections::BTreeMap;
 
@@ -17,11 +21,12 @@ pub struct RemovedWriterTransaction {
     pub origin: PeerId,
     /// When this peer stored it.
     pub received: WallTime,
-    /// It is set aside, and so neither served nor delivered.
+    /// The transaction is set aside, and so neither served nor delivered.
     pub is_void: bool,
 }
 
-/// See `Store::transactions_of_removed_writers`.
+/// Lists the newest `limit` void transactions of a register, and then the newest `limit` late ones.
+/// `removed_at` says when each writer was removed.
 pub(crate) fn read_transactions(
     shared: &Shared,
     register: RegisterId,
@@ -31,21 +36,22 @@ pub(crate) fn read_transactions(
     let view = shared.view();
     let mut void = Vec::new();
     let mut late = Vec::new();
-    // The writers that may have further transactions from after their removal.
-    let mut open_writers = removed_at.clone();
+    // The writers that may have further late transactions. The search goes back in time, so a writer is done
+    // at its first transaction from before its removal.
+    let mut pending_writers = removed_at.clone();
     let mut parts: Vec<_> = view.parts().iter().collect();
     parts.sort_by_key(|part| std::cmp::Reverse(part.last));
     for part in parts {
-        let wants_late = late.len() < limit && !open_writers.is_empty();
+        let wants_late = late.len() < limit && !pending_writers.is_empty();
         if !wants_late && (void.len() >= limit || part.set_aside.is_empty()) {
             continue;
         }
-        for entry in read_newest_first(part, register, |origin| open_writers.contains_key(origin))? {
+        for entry in read_newest_first(part, register, |origin| pending_writers.contains_key(origin))? {
             let position = entry.row.position;
             let origin = entry.label.origin;
             let is_void = part.set_aside.contains(position);
             let list = if is_void { &mut void } else { &mut late };
-            if list.len() >= limit || !is_void && !open_writers.contains_key(&origin) {
+            if list.len() >= limit || !is_void && !pending_writers.contains_key(&origin) {
                 continue;
             }
             let Some(received) = view.read(&[position])?.pop().map(|stored| stored.received) else {
@@ -54,7 +60,7 @@ pub(crate) fn read_transactions(
             if is_void || received > removed_at[&origin] {
                 list.push(RemovedWriterTransaction { id: entry.row.key.id, origin, received, is_void });
             } else {
-                open_writers.remove(&origin);
+                pending_writers.remove(&origin);
             }
         }
     }

@@ -1,4 +1,8 @@
-//! The reads that count or sum up transactions, from the index alone.
+//! The reads that count or summarise transactions. They use only the state and the index, and never read the
+//! log.
+//!
+//! A transaction's *origin* is the peer that published it, and its *number* is the origin's sequence number.
+//! The *floor* is the time before which retention has removed the transactions of open registers.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -16,6 +20,8 @@ use crate::index::table_format::Times;
 use crate::shared::Shared;
 use crate::types::CursorLag;
 
+/// Answers the range queries of a reconciliation with another peer. They cover the registers in `selection`,
+/// or else all open transactions.
 pub(crate) fn inspect_ranges(
     shared: &Shared,
     queries: &[RangeQuery],
@@ -38,13 +44,15 @@ pub(crate) fn inspect_ranges(
     queries.iter().map(|query| inspect(&view, query, selected.as_deref(), &shared.listed)).collect()
 }
 
-/// See `Store::open_registers`.
+/// Lists the open registers with their totals. The first call counts them from the index; the writer then
+/// keeps the cached totals up to date.
 pub(crate) fn list_open_registers(shared: &Shared) -> Result<OpenRegisterList, StoreError> {
     let _turn = shared.open_count.lock();
     let mut contents = shared.contents.lock();
     if let Some(list) = contents.open_totals.list() {
         return Ok(list);
     }
+    // The count runs without the lock. The cache collects the writer's changes meanwhile.
     contents.open_totals = OpenTotalsCache::Counting(Vec::new());
     let view = contents.view.clone();
     drop(contents);
@@ -55,7 +63,8 @@ pub(crate) fn list_open_registers(shared: &Shared) -> Result<OpenRegisterList, S
     Ok(list)
 }
 
-/// See `Store::kept_from`.
+/// The time from which the store keeps transactions, for the open registers (key `None`) and for each private
+/// register that this peer has not left.
 pub(crate) fn read_kept_from(shared: &Shared) -> BTreeMap<Option<RegisterId>, WallTime> {
     let contents = shared.contents.lock();
     let open = contents.view.oldest_open().unwrap_or(Times::NEVER).max(contents.state.floor);
@@ -63,7 +72,8 @@ pub(crate) fn read_kept_from(shared: &Shared) -> BTreeMap<Option<RegisterId>, Wa
     private.chain([(None, open)]).collect()
 }
 
-/// The highest valid number of each origin in a private register, by origin.
+/// The highest valid number of each origin in a private register, sorted by origin. Transactions that
+/// retention has removed count too.
 pub(crate) fn read_last_numbers(
     shared: &Shared,
     register: RegisterId,
@@ -79,7 +89,8 @@ pub(crate) fn read_last_numbers(
         *known = number.max(*known);
     }
     let Some(update) = update else { return Ok(highest.into_iter().collect()) };
-    // Retention may have removed a transaction before it became invalid.
+    // Cap each number at the origin's last valid one, because retention may have removed a transaction before
+    // it became invalid.
     let valid = highest.into_iter().filter_map(|(origin, number)| {
         let (_, last) = update.last_valid.iter().find(|(peer, _)| *peer == origin)?;
         Some((origin, number.min(*last)))
@@ -87,12 +98,13 @@ pub(crate) fn read_last_numbers(
     Ok(valid.collect())
 }
 
-/// The lag of a cursor, if it exists.
+/// Counts what a cursor has not acknowledged yet. `None`: there is no such cursor.
 pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<CursorLag>, StoreError> {
     let contents = shared.contents.lock();
     let state = &contents.state;
     let positions = &contents.state.positions;
     let Some(cursor) = state.cursors.get(name).cloned() else { return Ok(None) };
+    // Whether the cursor has left positions before the oldest stored transaction unacknowledged.
     let has_lost = positions.count_unacknowledged(&cursor.state, positions.before_oldest()) > 0;
     let ahead =
         cursor.state.ahead.iter().map(|(from, to)| positions.held.range_cardinality(*from..=*to)).sum();
@@ -113,7 +125,8 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     Ok(Some(CursorLag { name: name.to_owned(), state: cursor.state, behind, has_gap, ahead, parked, server }))
 }
 
-/// See `Store::visit_own_open_registers`.
+/// Calls `visit` with the name of each open register in which `origin` has published, until `visit` breaks.
+/// Transactions that retention has removed count too. A name may be visited several times.
 pub(crate) fn visit_open_registers_of(
     shared: &Shared,
     origin: PeerId,

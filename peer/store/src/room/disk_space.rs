@@ -1,11 +1,13 @@
-//! Measures the space on a file system.
+//! Measures the size and the free space of a file system, and caches the result while the disk is far from
+//! full.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// A measurement is cached if it finds this much free space (guess: more than a disk writes in [`CACHE_AGE_MAX`]).
+/// A measurement is cached if it finds this much free space (guess: more than a disk writes in
+/// [`CACHE_AGE_MAX`]).
 const AMPLE_BYTES: u64 = 1 << 30;
 /// How long a measurement is cached (guess: some dozen groups of a busy store).
 const CACHE_AGE_MAX: Duration = Duration::from_millis(50);
@@ -15,12 +17,13 @@ const CACHE_AGE_MAX: Duration = Duration::from_millis(50);
 pub struct DiskSpace {
     /// Size of the file system.
     pub size_bytes: u64,
-    /// Free for this user.
+    /// The bytes that an unprivileged user can still write.
     pub free_bytes: u64,
 }
 
 impl DiskSpace {
-    /// The space on the file system of an existing path; `None` where the system does not say, as for ramfs. Blocks the thread.
+    /// The space on the file system of an existing path; `None` where the system does not say, as for ramfs.
+    /// Blocks the thread.
     pub fn at(path: &Path) -> Option<Self> {
         let stat = rustix::fs::statvfs(path).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
@@ -29,7 +32,8 @@ impl DiskSpace {
     }
 }
 
-/// The last measurement of a disk that is far from full. The writer asks for the space several times for each group.
+/// Caches the last measurement, with its time, while the disk is far from full. The writer asks for the space
+/// several times for each group of writes.
 #[derive(Default)]
 pub(crate) struct SpaceCache(Mutex<Option<(Instant, DiskSpace)>>);
 

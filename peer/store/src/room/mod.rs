@@ -1,8 +1,13 @@
-//! The store's account of the room on its disk. Everything that writes asks here first, so that a full disk can always be freed.
+//! Accounts for the *room* of the store: the disk space that it may use. Every writer asks here first, so
+//! that enough space always remains to free a full disk.
 //!
-//! As a disk fills up, the writes of one [`Purpose`] after another are refused. What is left at the end is the *reserve*: room for a start,
-//! a snapshot, the records of retention, and one compaction. The `reserve_file` holds it against other programs, and gives it up for as long
-//! as the store has a [`Loan`].
+//! As a disk fills up, the writes of one [`Purpose`] after another are refused. New transactions stop first,
+//! and leave a *headroom* for indices and cursors. What is left at the end is the *reserve*: room for a
+//! start, a snapshot, the records of retention, and one compaction.
+//!
+//! A placeholder file (see `reserve_file`) occupies the reserve, so that other programs cannot take it. Each
+//! write holds a [`Loan`] while it runs. If the free space does not cover the loans, the placeholder is
+//! deleted. It is created again when the last loan ends.
 
 mod disk_space;
 mod reserve_file;
@@ -20,21 +25,25 @@ use self::reserve_file::ReserveFile;
 use crate::error::StoreError;
 
 pub(crate) const MIB: u64 = 1024 * 1024;
-/// The part of the reserve for starts and for the records of retention (guess: a step of retention writes some kilobytes).
+/// The part of the reserve for starts and for the records of retention (guess: a step of retention writes
+/// some kilobytes).
 const START_BYTES: u64 = MIB;
-/// What transactions leave free beside the reserve: for indices, cursors and the peer's other files (guess).
+/// The space that transactions leave free in addition to the reserve, for indices, cursors and the peer's
+/// other files (guess).
 const HEADROOM_BYTES: u64 = 7 * MIB;
-/// The part of the headroom that neither indices nor a growing reserve take from the cursors (guess: 50,000 acknowledgements).
+/// The part of the headroom that neither indices nor a growing reserve take from the cursors (guess: 50,000
+/// acknowledgements).
 const CURSOR_BYTES: u64 = 3 * MIB;
 /// What a write may take beyond its own bytes: partly used blocks, and the file system's records (guess).
 const SLACK_BYTES: u64 = 128 * 1024;
 
-/// What a write is for, in the order in which a disk that fills up refuses them. Starts, snapshots and removals are never refused.
+/// What a write is for, in the order in which a disk that fills up refuses them. Starts, snapshots and
+/// removals are never refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// New transactions, of clients and of other peers.
     Transactions,
-    /// Tables and the lookup. They stay in memory while there is no room.
+    /// The index tables of segments, and the lookup of ids. They stay in memory while there is no room.
     Index,
     /// Cursors, the records of peers, new registers, and further records of stored transactions.
     Records,
@@ -45,44 +54,56 @@ pub(crate) enum Purpose {
 /// Measures the file system.
 pub(crate) type Gauge = Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>;
 
-/// A compaction that is under way. It gives back what it takes, so other writes are judged as if it had not begun.
+/// A compaction that is under way. It will free at least the space that it takes, so other writes are
+/// admitted as if it had not begun.
 #[derive(Clone, Copy)]
 struct RunningCompaction {
+    /// The estimated size of what the compaction writes.
     bytes: u64,
-    /// The bytes that were available at its beginning, less those of other writes since.
+    /// The bytes that were available when the compaction began, less what other writes have taken since.
     available_bytes: u64,
 }
 
+/// The sizes from which the room for each purpose is computed.
 struct Account {
     file: ReserveFile,
-    /// Less than [`Self::wanted_reserve_bytes`] only if the disk was too full for that from the beginning.
+    /// The size of the reserve. It is less than [`Self::wanted_reserve_bytes`] only if the disk has been too
+    /// full for the reserve to grow that far.
     reserve_bytes: u64,
-    /// A compaction copies a segment at most, and no more than the store has.
+    /// The size limit of a segment, which is the most that a compaction copies. 0 until the store's size is
+    /// first noted.
     segment_bytes: u64,
+    /// The size of the store at its last measurement, plus the writes since.
     store_bytes: u64,
-    /// Of both copies.
+    /// The size of both copies of the last snapshot together.
     snapshot_bytes: u64,
     /// The sum of all loans.
     lent_bytes: u64,
     compaction: Option<RunningCompaction>,
-    /// During an import, what indices must leave for the rest of its log. An import keeps no reserve, because it ends by deleting the old store.
+    /// Set during an import: the bytes that indices must leave free for the rest of the imported log. An
+    /// import keeps no reserve, because it ends by deleting the old store.
     import_bytes: Option<u64>,
-    /// The size of the transactions that were refused last, until there is room for them.
+    /// The size of the transactions that were refused last. Returns to 0 once there is room for them.
     refused_bytes: u64,
 }
 
 impl Account {
+    /// Room for a start, a snapshot and one compaction. A compaction copies at most a segment, and no more
+    /// than the store has.
     fn wanted_reserve_bytes(&self) -> u64 {
         START_BYTES + self.snapshot_bytes + self.segment_bytes.min(self.store_bytes.next_multiple_of(MIB))
     }
 
-    /// The free bytes with those of the reserve.
+    /// The free bytes plus those of the placeholder file. What a running compaction has written counts as
+    /// free.
     fn available_bytes(&self, space: DiskSpace) -> u64 {
         let bytes = space.free_bytes.saturating_add(self.file.bytes());
         self.compaction
             .map_or(bytes, |running| running.available_bytes.min(bytes.saturating_add(running.bytes)))
     }
 
+    /// How many bytes may be written for a purpose: the available bytes, less what that purpose must leave
+    /// free.
     fn bytes_for(&self, purpose: Purpose, space: DiskSpace) -> u64 {
         let beyond = |kept_bytes| self.available_bytes(space).saturating_sub(kept_bytes);
         match (purpose, self.import_bytes) {
@@ -90,7 +111,8 @@ impl Account {
             (_, Some(_)) => beyond(0),
             (Purpose::Transactions, None) => {
                 let spare = beyond(HEADROOM_BYTES + START_BYTES + self.snapshot_bytes);
-                // While the store is smaller than a segment, each byte of a transaction adds one to the reserve.
+                // While the store is smaller than a segment, each byte of a transaction adds one byte to the
+                // reserve, so only half of the spare bytes can be used.
                 spare.saturating_sub(self.segment_bytes).max(spare.saturating_sub(self.store_bytes) / 2)
             }
             (Purpose::Index, None) => beyond(self.reserve_bytes.max(START_BYTES) + CURSOR_BYTES),
@@ -105,13 +127,16 @@ pub(crate) struct Room {
     folder: PathBuf,
     gauge: Gauge,
     account: Mutex<Account>,
-    /// Copies for callers that must not wait for the disk.
+    /// The room for transactions at the last measurement, for callers that must not wait for the disk.
+    /// `u64::MAX`: unknown.
     last_transaction_bytes: AtomicU64,
+    /// The size of the reserve at its last adjustment, for the same callers.
     last_reserve_bytes: AtomicU64,
 }
 
 impl Room {
-    /// The room of the store in a folder. It changes no file before [`Self::note_store_size`].
+    /// Creates the account for the store in `folder`. It does not create the placeholder file before
+    /// [`Self::note_store_size`] is called.
     pub(crate) fn new(folder: &Path, gauge: Gauge) -> Self {
         let file = ReserveFile::find(folder);
         let account = Account {
@@ -138,8 +163,10 @@ impl Room {
         (self.gauge)()
     }
 
+    /// Measures the file system, and updates the values that depend on the room for transactions.
     fn measure(&self, account: &mut Account) -> Option<DiskSpace> {
         let space = self.space();
+        // Near the limit, the placeholder's real size matters, and an administrator may have deleted it.
         if space.is_some_and(|space| space.free_bytes < HEADROOM_BYTES + account.reserve_bytes) {
             account.file.measure();
         }
@@ -157,7 +184,7 @@ impl Room {
         self.measure(&mut account).map_or(u64::MAX, |space| account.bytes_for(purpose, space))
     }
 
-    /// Fails unless so many bytes may be written for a purpose.
+    /// Fails with `StoreFault::Full` unless `bytes` may be written for this purpose.
     pub(crate) fn check(&self, purpose: Purpose, bytes: u64) -> Result<(), StoreError> {
         if bytes == 0 || bytes <= self.bytes_for(purpose) {
             return Ok(());
@@ -177,7 +204,8 @@ impl Room {
         ))))
     }
 
-    /// The room for transactions at the last measurement; `None`: the file system does not say. Does not block.
+    /// The room for transactions at the last measurement; `None`: the file system does not say. Does not
+    /// block.
     pub(crate) fn last_transaction_bytes(&self) -> Option<u64> {
         Some(self.last_transaction_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes < u64::MAX)
     }
@@ -193,13 +221,13 @@ impl Room {
             || self.last_transaction_bytes().is_some_and(|bytes| bytes < MIB)
     }
 
-    /// Whether transactions lack room, or soon will.
+    /// Whether transactions lack room, or have less room than a segment plus the headroom.
     pub(crate) fn is_nearly_full(&self) -> bool {
         let near_bytes = HEADROOM_BYTES + self.account.lock().segment_bytes;
         self.is_full() || self.last_transaction_bytes().is_some_and(|bytes| bytes < near_bytes)
     }
 
-    /// Fits the reserve to a store of this size.
+    /// Notes the size of the store and the size limit of a segment, and adjusts the reserve to them.
     pub(crate) fn note_store_size(&self, store_bytes: u64, segment_bytes: u64) {
         let mut account = self.account.lock();
         account.store_bytes = store_bytes;
@@ -208,22 +236,26 @@ impl Room {
         self.refill_reserve(&mut account);
     }
 
-    /// Notes what all copies of the last snapshot take. The next one is written before they are deleted.
+    /// Notes the size of all copies of the last snapshot. The reserve needs as much, because the next
+    /// snapshot is written before the last one is deleted.
     pub(crate) fn note_snapshot_size(&self, bytes: u64) {
         self.account.lock().snapshot_bytes = bytes;
     }
 
-    /// Notes that the store is being imported, and how much its indices must leave free for the rest of that.
+    /// Notes that the store is being imported, and that its indices must leave `bytes` free for the rest of
+    /// the import.
     pub(crate) fn keep_for_import(&self, bytes: u64) {
         self.account.lock().import_bytes = Some(bytes);
     }
 
-    /// Makes room for a write that is allowed: out of the reserve, if the disk has no other.
+    /// Makes room for a write of `bytes`, and releases the reserve if the free space is too small. This never
+    /// refuses: the caller must have decided that the write is allowed.
     pub(crate) fn lend(&self, bytes: u64) -> Loan<'_> {
         self.begin_loan(bytes, false)
     }
 
-    /// As [`Self::lend`], for one compaction at a time. The caller keeps the loan until it has deleted the old files.
+    /// As [`Self::lend`], for one compaction at a time. The caller keeps the loan until it has deleted the
+    /// old files.
     pub(crate) fn lend_to_compaction(&self, bytes: u64) -> Loan<'_> {
         self.begin_loan(bytes, true)
     }
@@ -236,7 +268,7 @@ impl Room {
                 let available_bytes = account.available_bytes(space);
                 account.compaction = Some(RunningCompaction { bytes, available_bytes });
             }
-            // The size of a compaction is an estimate.
+            // The size of a compaction is only an estimate, so it counts twice here.
             if space.free_bytes < account.lent_bytes + if is_compaction { bytes } else { 0 } {
                 account.file.resize(0);
             }
@@ -244,12 +276,15 @@ impl Room {
         Loan { room: self, bytes, is_compaction }
     }
 
+    /// Resizes the placeholder file to the wanted reserve, as far as the disk allows. Does nothing during a
+    /// loan or an import, or before the store's size is known.
     fn refill_reserve(&self, account: &mut Account) {
         let Some(space) = self.measure(account) else { return };
         if account.lent_bytes > 0 || account.import_bytes.is_some() || account.segment_bytes == 0 {
             return;
         }
         let available_bytes = account.available_bytes(space);
+        // The reserve grows only into space that the cursors do not need.
         let possible_bytes = account.reserve_bytes.max(available_bytes.saturating_sub(CURSOR_BYTES));
         account.reserve_bytes = account.wanted_reserve_bytes().min(possible_bytes);
         let bytes = account.reserve_bytes.min(available_bytes);

@@ -1,6 +1,7 @@
 //! The file `reserve`, which keeps other programs from taking the room that the store needs to free space.
 //!
-//! Its blocks are allocated beyond its end. So it is empty for every program that reads or copies it, and nothing is ever written to it.
+//! The file's blocks are allocated beyond its end, and nothing is ever written to it. It therefore takes disk
+//! space, but looks empty to every program that reads or copies it.
 
 use std::fs::File;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -17,8 +18,10 @@ const STEP_BYTES: u64 = 64 * 1024;
 
 pub(super) struct ReserveFile {
     path: PathBuf,
+    /// The disk space that the file took at the last measurement.
     bytes: u64,
-    /// The process's limit of a file's size, or 0 if the file system cannot allocate blocks in advance.
+    /// The most that the file can take: the process's limit on file sizes, or 0 if the file system cannot
+    /// allocate blocks in advance.
     bytes_max: u64,
 }
 
@@ -31,25 +34,27 @@ impl ReserveFile {
         file
     }
 
-    /// What it has taken on the disk at the last measurement.
+    /// The disk space that the file took at the last measurement.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Reads its size again, because an administrator may have deleted it.
+    /// Reads the file's size again, because an administrator may have deleted the file.
     pub(super) fn measure(&mut self) {
         let bytes = self.path.symlink_metadata().map_or(0, |file| file.blocks() * 512);
         self.bytes = bytes - bytes % STEP_BYTES;
     }
 
-    /// Makes it take so many bytes, as far as the disk allows.
+    /// Makes the file take `bytes` of disk space, as far as the disk allows. Errors are ignored; `bytes()`
+    /// shows the result.
     pub(super) fn resize(&mut self, bytes: u64) {
         let bytes = bytes.min(self.bytes_max) / STEP_BYTES * STEP_BYTES;
         if bytes == self.bytes {
             return;
         }
         if bytes < self.bytes {
-            // Not every file system frees blocks beyond the end of a file in another way.
+            // Shrink the file by creating it again. On some file systems, nothing else frees blocks beyond
+            // the end of a file.
             let _measured_below = std::fs::remove_file(&self.path);
         }
         if bytes > 0

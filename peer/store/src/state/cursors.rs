@@ -1,8 +1,9 @@
 //! Named cursors: what a subscriber has acknowledged, and which transactions it wants.
 //!
-//! A cursor is a position up to which everything is acknowledged, and runs (inclusive ranges) of further positions that were acknowledged
-//! out of order. Its replica has what does not depend on positions: the parked transactions and, if other peers keep the cursor too, its
-//! progress in sequence numbers.
+//! A cursor is a position up to which everything is acknowledged, and *runs* (inclusive ranges) of further
+//! positions that were acknowledged out of order. Its *replica* has what does not depend on positions: the
+//! *parked* transactions, which the subscriber kept failing to process, and, if other peers keep the cursor
+//! too, its progress in sequence numbers.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,20 +19,23 @@ use crate::log::change::{Change, CursorRecord, ReplicaRecord};
 
 /// Most cursors in a store; a further one is refused (guess: an application has a handful).
 pub const CURSORS_MAX: usize = 8192;
-/// Beyond this, replicas of deleted cursors are forgotten. A peer that was away may then bring such a cursor back.
+/// Beyond this many replicas, those of deleted cursors are forgotten. A peer that has missed the deletion may
+/// then bring such a cursor back.
 const REPLICAS_MAX: usize = 2 * CURSORS_MAX;
-/// A cursor with this many runs gets further returned transactions again, so that its subscriber's acknowledgements still fit.
+/// `Cursors::skip` adds no run to a cursor that has this many, so that the subscriber's own acknowledgements
+/// still fit. The cursor then delivers the returned transaction again.
 const SKIPPED_RUNS_MAX: usize = 2048;
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Cursor {
     pub(crate) state: CursorState,
-    /// Of its last subscriber. Cursors of release 780105f have none.
+    /// The filter of the cursor's last subscriber. Cursors of release 780105f have none.
     pub(crate) filter: Option<CursorFilter>,
 }
 
 impl Cursor {
-    /// The record that saves this cursor. It has the filter only `with_filter`, because that may be long and seldom changes.
+    /// The record that saves this cursor. It includes the filter only if `with_filter` is set, because a
+    /// filter may be long and seldom changes.
     pub(crate) fn to_record(&self, name: &str, with_filter: bool) -> CursorRecord {
         CursorRecord {
             name: name.to_owned(),
@@ -54,7 +58,8 @@ pub(crate) fn read_state(record: &CursorRecord) -> CursorState {
 pub(crate) struct Cursors {
     by_name: BTreeMap<String, Cursor>,
     replicas: Replicas,
-    /// See [`ReplicaRecord::exported_to`].
+    /// For each cursor, the position up to which its replica has the sequence numbers of the acknowledged
+    /// transactions. See [`ReplicaRecord::exported_to`].
     exported_to: BTreeMap<String, u64>,
 }
 
@@ -84,6 +89,7 @@ impl Cursors {
         self.exported_to.get(name).copied().unwrap_or(0)
     }
 
+    /// Adds the acknowledged positions of a record to its cursor, and creates the cursor if needed.
     pub(super) fn save(&mut self, record: &CursorRecord) {
         let cursor = self.by_name.entry(record.name.clone()).or_default();
         cursor.state.merge(&read_state(record));
@@ -92,14 +98,17 @@ impl Cursors {
         }
     }
 
-    /// Acknowledges the new position of a transaction that a cursor had acknowledged before the disk lost it.
+    /// Acknowledges the new position of a lost transaction that has returned. The cursor had acknowledged the
+    /// transaction at its old position, and should not deliver it again.
     pub(super) fn skip(&mut self, name: &str, position: u64) {
-        if let Some(cursor) = self.by_name.get_mut(name).filter(|it| it.state.ahead.len() < SKIPPED_RUNS_MAX)
+        if let Some(cursor) = self.by_name.get_mut(name).filter(|cursor| cursor.state.ahead.len() < SKIPPED_RUNS_MAX)
         {
             cursor.state.add((position, position));
         }
     }
 
+    /// Merges an update into a cursor's replica. The identity tells cursors of the same name apart: an update
+    /// with a smaller identity is ignored, and one with a greater identity replaces the cursor.
     pub(super) fn merge_replica(&mut self, name: String, update: &CursorReplica, exported_to: u64) {
         match self.replica(&name).map(|present| present.identity.cmp(&update.identity)) {
             Some(Ordering::Greater) => return,
@@ -109,7 +118,7 @@ impl Cursors {
         self.exported_to.insert(name.clone(), self.exported_to(&name).max(exported_to));
         let replica =
             self.replicas.entry(name).or_insert_with(|| Arc::new(CursorReplica::empty(update.identity)));
-        // Always a new allocation, by which readers notice the change.
+        // Always allocate a new `Arc`, because readers detect a change by comparing pointers.
         let mut merged = CursorReplica::clone(replica);
         merged.merge(update);
         *replica = Arc::new(merged);
@@ -120,7 +129,8 @@ impl Cursors {
         }
     }
 
-    /// Removes the reasons of the parked transactions that are erased. Returns the registers that had any.
+    /// Removes the reason (the text that says why a transaction was parked) from each parked transaction that
+    /// is erased, because it may quote the body. Returns the registers that had such a reason.
     pub(super) fn erase_reasons(
         &mut self,
         is_erased: impl Fn(RegisterId, &TxId) -> bool,
@@ -146,7 +156,7 @@ impl Cursors {
         self.exported_to.remove(name);
     }
 
-    /// The changes that lead from no cursors to these.
+    /// The changes that rebuild these cursors from an empty state, for a snapshot.
     pub(super) fn to_changes(&self) -> impl Iterator<Item = Change> {
         let replicas = self.replicas.iter().map(|(name, replica)| ReplicaRecord {
             update: sorcha_peer_wire::encode_replica(name, replica),

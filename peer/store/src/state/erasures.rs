@@ -1,4 +1,6 @@
-//! The erasures of private registers in their order of arrival, and the members' confirmations of them.
+//! The erasures of private registers in their order of arrival, and the members' confirmations of them. An
+//! *erasure* is a signed order to delete the bodies of some transactions. A member *confirms* it once the
+//! bodies are gone from its disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,15 +14,17 @@ use sorcha_proto::{erasure, v1};
 use crate::log::change::{Change, ErasureRecord};
 use crate::types::StoredErasure;
 
-/// As many as the core admits.
+/// All stored erasures. The core limits their number.
 #[derive(Default)]
 pub(crate) struct Erasures {
     all: Vec<StoredErasure>,
+    /// The register and the mark (a number that identifies an erasure) of each entry in `all`, to detect
+    /// duplicates.
     marks: BTreeSet<(RegisterId, u64)>,
-    /// For each erased transaction, the index of the first erasure that names it.
+    /// For each erased transaction, the index in `all` of the first erasure that names it.
     by_id: BTreeMap<RegisterId, BTreeMap<TxId, u32>>,
     confirmations: BTreeMap<RegisterId, Confirmations>,
-    /// The transactions of the erasures that the disk has refused so far. No snapshot has them.
+    /// The transactions of the erasures whose write has failed so far. This set is not part of a snapshot.
     unsaved: BTreeSet<(RegisterId, TxId)>,
 }
 
@@ -34,9 +38,10 @@ pub(crate) fn confirmations_to_change(confirmations: &Confirmations) -> Change {
 }
 
 impl Erasures {
+    /// Applies the record of an erasure. Ignores a duplicate, and a record that cannot be decoded.
     pub(super) fn save(&mut self, record: &ErasureRecord) {
         let decoded =
-            v1::SignedErasure::decode(&record.erasure[..]).ok().and_then(|it| erasure::from_proto(&it).ok());
+            v1::SignedErasure::decode(&record.erasure[..]).ok().and_then(|proto| erasure::from_proto(&proto).ok());
         let Some(signed) =
             decoded.filter(|signed| self.marks.insert((signed.erasure.register, signed.mark())))
         else {
@@ -53,22 +58,25 @@ impl Erasures {
         });
     }
 
+    /// Replaces the confirmations of one register. Ignores a record that cannot be decoded.
     pub(super) fn save_confirmations(&mut self, encoded: &[u8]) {
         let decoded = v1::ErasureConfirmations::decode(encoded).ok();
-        if let Some(saved) = decoded.and_then(|it| sorcha_peer_wire::confirmations_from_proto(&it).ok()) {
+        if let Some(saved) = decoded.and_then(|proto| sorcha_peer_wire::confirmations_from_proto(&proto).ok()) {
             self.confirmations.insert(saved.register, saved);
         }
     }
 
+    /// Notes an erasure whose write has failed, so that `covers` reports its transactions all the same.
     pub(crate) fn note_unsaved(&mut self, signed: &SignedErasure) {
         self.unsaved.extend(erased_ids(signed).map(|id| (signed.erasure.register, id)));
     }
 
-    /// Whether an erasure names a transaction of this register, also one that could not be saved.
+    /// Whether an erasure names this transaction. An erasure that could not be saved counts too.
     pub(crate) fn covers(&self, register: RegisterId, id: &TxId) -> bool {
         self.find(register, id).is_some() || self.unsaved.contains(&(register, *id))
     }
 
+    /// Whether this erasure is already stored.
     pub(crate) fn has(&self, signed: &SignedErasure) -> bool {
         self.marks.contains(&(signed.erasure.register, signed.mark()))
     }
@@ -89,7 +97,7 @@ impl Erasures {
         }
     }
 
-    /// The changes that lead from no erasures to these.
+    /// The changes that rebuild these erasures and confirmations from an empty state, for a snapshot.
     pub(super) fn to_changes(&self) -> impl Iterator<Item = Change> {
         let erasures = self.all.iter().map(|stored| to_change(&stored.signed, stored.received));
         erasures.chain(self.confirmations.values().map(confirmations_to_change))

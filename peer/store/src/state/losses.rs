@@ -1,5 +1,6 @@
-//! The transactions that the disk has lost and that have not returned. They count as missing, across restarts, until another peer sends
-//! them, a kept file yields them, or an administrator accepts the loss.
+//! The transactions that the disk has lost and that have not *returned* (been stored again). They count as
+//! *missing*, across restarts, until another peer sends them, they are recovered from a copy of a damaged
+//! segment, or an administrator accepts the loss. Each of these *settles* the loss.
 
 use std::collections::BTreeMap;
 
@@ -9,27 +10,32 @@ use sorcha_peer_core::types::TxId;
 use super::cursors::Cursors;
 use crate::log::change::{LossRecord, LostId};
 
-/// Missing transactions whose ids are remembered: those of two full segments, 6 MB in a snapshot. The lookup may know further ones.
+/// Most missing transactions whose ids are remembered: those of two full segments, which take 6 MB in a
+/// snapshot. The lookup (the index of ids) may know further ones.
 pub(crate) const LOST_IDS_MAX: usize = 1 << 17;
 
 #[derive(Default)]
 pub(crate) struct Losses {
-    /// The positions that the transactions had.
+    /// The positions that the missing transactions had.
     pub(crate) missing: RoaringTreemap,
     /// Further transactions may be lost, and their number is not known.
     pub(crate) is_uncounted: bool,
-    /// Those that were found missing after the last run had ended, so that no reader has passed their empty positions.
+    /// The missing positions that were found after the last run of the peer had ended. No reader has been
+    /// told of a gap there, so the transactions can return to these positions.
     pub(crate) unseen: RoaringTreemap,
-    /// Those that no other peer was known to hold.
+    /// The missing positions whose transactions were in the outbox: no other peer was known to hold them.
     pub(crate) from_outbox: RoaringTreemap,
-    /// An entry counts only while its position is missing.
+    /// The position of each missing transaction whose id is known. Entries of settled losses may linger, and
+    /// count only while their position is in `missing`.
     positions: BTreeMap<TxId, u64>,
-    /// What each cursor had acknowledged before the loss. What a cursor acknowledges afterwards is only the gap.
+    /// For each cursor, the missing positions that it had acknowledged before the loss. A later
+    /// acknowledgement does not count, because it acknowledges only the gap and not the transaction.
     acknowledged: BTreeMap<String, RoaringTreemap>,
 }
 
 impl Losses {
-    /// Notes which of these transactions, which were delivered to readers until now, each cursor has acknowledged.
+    /// Notes which of the `lost` positions each cursor has acknowledged. Readers could get these transactions
+    /// until now.
     pub(super) fn note_acknowledged(&mut self, lost: &RoaringTreemap, cursors: &Cursors) {
         let (Some(first), Some(last)) = (lost.min(), lost.max()) else { return };
         for (name, cursor) in cursors.iter() {
@@ -43,11 +49,12 @@ impl Losses {
         }
     }
 
-    /// A new cursor of this name has acknowledged nothing.
+    /// Forgets what a cursor had acknowledged, because a new cursor takes its name.
     pub(super) fn forget_cursor(&mut self, name: &str) {
         self.acknowledged.remove(name);
     }
 
+    /// Remembers the ids of missing transactions with their positions, up to `LOST_IDS_MAX` in all.
     pub(crate) fn add_ids(&mut self, ids: impl Iterator<Item = (TxId, u64)>) {
         self.positions.retain(|_, position| self.missing.contains(*position));
         self.positions.extend(ids.take(LOST_IDS_MAX - self.positions.len()));
@@ -73,6 +80,7 @@ impl Losses {
         names
     }
 
+    /// Adds the losses in a record, and then removes those that the record settles.
     pub(super) fn apply(&mut self, record: &LossRecord) {
         self.missing |= record.missing.decode_positions();
         self.unseen |= record.unseen.decode_positions();
@@ -88,7 +96,8 @@ impl Losses {
         self.is_uncounted = record.is_uncounted.unwrap_or(self.is_uncounted);
     }
 
-    /// The record that leads from no losses to these; `None`: there are none.
+    /// The record that rebuilds these losses from an empty state, for a snapshot. `None`: there are no
+    /// losses.
     pub(super) fn to_record(&self) -> Option<LossRecord> {
         let ids = self.positions.iter().filter(|(_, position)| self.missing.contains(**position));
         (self.is_uncounted || !self.missing.is_empty()).then(|| LossRecord {

@@ -1,5 +1,10 @@
-//! The state of a store: everything that the log says beside the transactions themselves. It is in memory, changes only when a durable
-//! record is applied, and is written to a [`snapshot`] with each new segment.
+//! The state of a store: everything that the log records apart from the transactions themselves. It is kept
+//! in memory, changes when a durable record is applied, and is written to a [`snapshot`] with each new
+//! segment.
+//!
+//! A *position* is a transaction's place in the order of arrival. A private transaction is *set aside*
+//! (hidden from readers) while its register does not allow it. A *reason* is the text that says why a
+//! subscriber has parked a transaction. It may quote the body, so it is erased together with the body.
 
 pub(crate) mod cursors;
 pub(crate) mod erasures;
@@ -34,15 +39,17 @@ use crate::log::record::Placement;
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) positions: Positions,
-    /// Transactions that clients submitted here and that no other peer is known to hold, and this peer's own that are set aside.
+    /// The positions of the transactions that clients submitted here and that no other peer is known to hold.
+    /// This peer's own transactions also return here when they are set aside.
     pub(crate) outbox: RoaringTreemap,
-    /// An import could not read the outbox. The next start, which knows the peer of the store, fills it again.
+    /// An import could not read the old store's outbox. The next start of the peer rebuilds it, because only
+    /// then does the store know which transactions are the peer's own.
     pub(crate) is_outbox_lost: bool,
     /// Retention has removed all open transactions published before this time, except those in the outbox.
     pub(crate) floor: WallTime,
-    /// The floor has risen since the last record that has it.
+    /// The floor has risen in memory since it was last written to the log.
     pub(crate) is_floor_unrecorded: bool,
-    /// When the floor was last lowered on request.
+    /// When the floor was last lowered on request, by `Store::accept_expired`.
     pub(crate) accepts_expired_before: WallTime,
     /// The number of the last start.
     pub(crate) incarnation: u64,
@@ -54,12 +61,14 @@ pub(crate) struct State {
     pub(crate) reasons: ReasonFiles,
     pub(crate) removed: Removed,
     pub(crate) losses: Losses,
-    /// Encoded records of other peers. With them a peer finds its network after a restart without its bootstrap addresses.
+    /// The encoded records of other peers. After a restart, they let the peer find its network without its
+    /// bootstrap addresses.
     peers: BTreeMap<PeerId, Bytes>,
 }
 
 impl State {
-    /// Applies the record of a transaction.
+    /// Applies the record of a transaction. If the transaction has moved from an earlier position, it keeps
+    /// its place in the outbox. If it was lost there, cursors that had acknowledged it skip the new position.
     pub(crate) fn add_transaction(&mut self, position: u64, placement: Placement) {
         let mut enters_outbox = placement.enters_outbox;
         if let Some(earlier) = placement.moved_from {
@@ -76,6 +85,8 @@ impl State {
         }
     }
 
+    /// Applies a durable record that is not a transaction. The writer, the replay at a start and the loading
+    /// of a snapshot all use this.
     pub(crate) fn apply(&mut self, change: &Change) {
         match change {
             Change::BeginSegment(begin) => self.positions.raise_head(begin.head),
@@ -148,12 +159,13 @@ impl State {
         if update.parked.with_private_reason().next().is_some() {
             self.reasons.note_reason();
         }
-        // Version 0.2.0 has kept the reasons of erased transactions.
+        // Records of version 0.2.0 may still have the reasons of erased transactions.
         if update.parked.with_private_reason().any(|(register, id)| self.forbids_body(register, id)) {
             self.erase_reasons();
         }
     }
 
+    /// Removes the reasons of all parked transactions whose bodies must not be kept.
     fn erase_reasons(&mut self) {
         let mut cursors = std::mem::take(&mut self.cursors);
         let registers = cursors.erase_reasons(|register, id| self.forbids_body(register, id));
@@ -168,7 +180,7 @@ impl State {
         self.outbox -= positions;
     }
 
-    /// Takes transactions out of the store whose records are damaged or missing.
+    /// Takes transactions whose records are damaged or missing out of the store, and counts them as missing.
     pub(crate) fn lose(&mut self, positions: &RoaringTreemap) {
         self.losses.note_acknowledged(&(positions & &self.positions.held), &self.cursors);
         self.losses.missing |= positions;
@@ -178,6 +190,7 @@ impl State {
         self.positions.raise_head(positions.max().unwrap_or(0));
     }
 
+    /// Adds a summary, such as that of a snapshot or an imported store, to the state.
     fn restore(&mut self, summary: &Summary) {
         self.positions.restore(summary);
         if let Some(losses) = &summary.losses {
@@ -215,27 +228,29 @@ impl State {
             let returned = PositionSet::default();
             Change::SaveRegister(Box::new(RegisterChange { register, set_aside, returned }))
         };
-        // The summary raises the floor again.
+        // `AcceptExpired` resets the floor, so it must precede the summary, which raises the floor again.
         let accepted = Change::AcceptExpired(self.accepts_expired_before.as_unix_ms());
         let mut changes = vec![accepted, Change::Restore(Box::new(summary))];
         changes.extend(self.erasures.to_changes());
         changes.extend(self.cursors.to_changes());
-        // After the cursors, because a new cursor has acknowledged nothing of the losses.
+        // The losses must follow the cursors, because creating a cursor clears what the losses say it has
+        // acknowledged.
         changes.extend(self.losses.to_record().map(Change::from));
         changes.extend(self.peers.iter().map(peer));
         changes.extend(self.registers.records().cloned().map(register));
         changes
     }
 
-    /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because retention has removed it, the
-    /// disk has lost it, or another store has assigned that position.
+    /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because
+    /// retention has removed it, the disk has lost it, or another store has assigned that position.
     pub(crate) fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> bool {
         self.positions.is_foreign(from)
             || self.positions.lost.max() >= Some(from)
             || self.removed.has_match(from, filter, |name| self.registers.id_of(name).is_some())
     }
 
-    /// Idempotency keys that were accepted before this time have expired. One that was accepted after `now` has not.
+    /// Idempotency keys that were accepted before the returned time have expired. A key that was accepted
+    /// after `now` has never expired.
     pub(crate) fn keys_from(&self, now: WallTime) -> WallTime {
         WallTime::from_unix_ms((now.as_unix_ms() + 1).saturating_sub(self.key_age_ms))
     }

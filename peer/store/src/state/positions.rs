@@ -1,9 +1,14 @@
-//! Positions: the numbers of transactions in their order of arrival. After each start of the peer they continue far above the last assigned
-//! one (the head), so that no position is assigned twice, even by a store that was restored from a copy.
+//! Positions: the numbers of transactions in their order of arrival. After each start of the peer they
+//! continue far above the last assigned one (the head), so that no position is assigned twice, even by a
+//! store that was restored from a copy.
 //!
-//! This module knows which positions have a transaction, and tells a reader why others are empty: they were never assigned (skipped at a
-//! start), they were vacated, or their transactions were removed. Only in the last case has the reader missed anything, unless it got
-//! its position from another store. A `Run` is an inclusive range of positions.
+//! This module knows which positions have a transaction, and tells a reader why the others are empty. An
+//! *unassigned* position was skipped at a start. A *vacated* position had a transaction that was hidden or
+//! has moved elsewhere. Any other empty position had a transaction that was *removed* or lost. Only in that
+//! last case has the reader missed anything, unless the reader got its position from another store.
+//!
+//! A `Run` is an inclusive range of positions. In `begin_run` and `run_head`, however, a run is the time from
+//! one start of the peer to its end.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +18,8 @@ use sorcha_peer_core::delivery::{CursorState, Run};
 use crate::log::change::Summary;
 use crate::types::LogItem;
 
-/// Starts that are remembered. The oldest are dropped, and the positions before them count as removed (guess: years).
+/// Most starts that are remembered (guess: enough for years). When the oldest is dropped, the positions that
+/// it skipped count as removed.
 const STARTS_MAX: usize = 16_384;
 
 #[derive(Default)]
@@ -22,13 +28,16 @@ pub(crate) struct Positions {
     pub(crate) head: u64,
     /// Positions with a transaction that readers get.
     pub(crate) held: RoaringTreemap,
-    /// Positions with a private transaction that its register does not allow. No reader gets it, but it may become valid again.
+    /// Positions with a private transaction that its register does not allow. No reader gets it, but it may
+    /// become valid again.
     pub(crate) set_aside: RoaringTreemap,
-    /// Positions whose transactions were set aside, have returned elsewhere after a loss, or were never acknowledged before a crash.
+    /// Positions whose transactions were set aside, have returned elsewhere after a loss, or were never
+    /// acknowledged before a crash.
     pub(crate) vacated: RoaringTreemap,
     /// Positions whose transactions the disk has lost.
     pub(crate) lost: RoaringTreemap,
-    /// For each start: the position before its first one, and the last position before that.
+    /// The jump of each start, from the last position assigned before it (the value) to the position before
+    /// its first one (the key). The positions `value + 1..=key` are unassigned.
     starts: BTreeMap<u64, u64>,
 }
 
@@ -46,7 +55,7 @@ pub(crate) fn up_to(set: &RoaringTreemap, position: u64) -> impl Iterator<Item =
     positions.rev()
 }
 
-/// The runs of consecutive positions among ascending ones.
+/// Groups ascending positions into runs of consecutive ones.
 pub(crate) fn to_runs(positions: impl Iterator<Item = u64>) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     for position in positions {
@@ -74,6 +83,8 @@ impl Positions {
         }
     }
 
+    /// Empties a position whose transaction has moved or is hidden, so that readers do not report it as
+    /// missed.
     pub(super) fn vacate(&mut self, position: u64) {
         self.held.remove(position);
         self.set_aside.remove(position);
@@ -81,6 +92,7 @@ impl Positions {
         self.vacated.insert(position);
     }
 
+    /// Sets aside (hides) the held transactions among these positions.
     pub(super) fn move_aside(&mut self, positions: &RoaringTreemap) {
         let moved = positions & &self.held;
         self.held -= &moved;
@@ -88,7 +100,7 @@ impl Positions {
         self.set_aside |= moved;
     }
 
-    /// Notes a start that continues after `head`, where `last` was assigned last.
+    /// Notes a start of the peer, at which the head jumps from `last` to `head`.
     pub(crate) fn begin_run(&mut self, last: u64, head: u64) {
         self.raise_head(head);
         if last < head {
@@ -99,7 +111,7 @@ impl Positions {
         }
     }
 
-    /// The position before the first one of the last run.
+    /// The position before the first one of the peer's last run; 0 if no start has jumped.
     pub(crate) fn run_head(&self) -> u64 {
         self.starts.last_key_value().map_or(0, |(head, _)| *head)
     }
@@ -135,7 +147,8 @@ impl Positions {
         self.held.min().map_or(self.head, |first| first.saturating_sub(1))
     }
 
-    /// The end of the consecutive transactions after `position`, at most `limit`; `position` if the next one is empty.
+    /// The last position of the unbroken sequence of held transactions after `position`, but at most `limit`.
+    /// Returns `position` if the next position is empty. Uses a binary search.
     pub(crate) fn held_until(&self, position: u64, limit: u64) -> u64 {
         let mut low = position;
         let mut high = limit;
@@ -150,13 +163,15 @@ impl Positions {
         low
     }
 
-    /// The runs within `from..=to` that were never assigned. The first one may begin before `from`, the last one end after `to`.
+    /// The runs within `from..=to` that were never assigned. The first one may begin before `from`, the last
+    /// one end after `to`.
     pub(crate) fn unassigned(&self, (from, to): Run) -> impl Iterator<Item = Run> {
         let starts = self.starts.range(from..).take_while(move |(_, last)| **last < to);
         starts.map(|(head, last)| (last + 1, *head))
     }
 
-    /// Whether a reader that continues at `position` got its place from another store: the position before it was never assigned here.
+    /// Whether a reader that continues at `position` got its place from another store: the position before it
+    /// was never assigned here.
     pub(crate) fn is_foreign(&self, position: u64) -> bool {
         let first = self.unassigned((position, u64::MAX)).next();
         first.is_some_and(|(first, last)| (first + 1..=last).contains(&position))
@@ -164,7 +179,8 @@ impl Positions {
 
     /// Describes positions without transactions to a reader that has read everything before `from`.
     pub(crate) fn describe_gap(&self, (from, to): Run) -> Vec<LogItem> {
-        // A reader within an unassigned run has its position from another store, and misses what that store held.
+        // A reader within an unassigned run has its position from another store, and misses what that store
+        // held.
         let mut harmless: Vec<Run> =
             self.unassigned((from, to)).filter(|(first, _)| *first >= from).collect();
         harmless.extend(to_runs(after(&self.vacated, from - 1).take_while(|position| *position <= to)));
@@ -186,7 +202,8 @@ impl Positions {
         items
     }
 
-    /// How many positions up to `to` a cursor has not acknowledged, without unassigned and vacated ones.
+    /// Counts the positions up to `to` that a cursor has not acknowledged. Unassigned and vacated positions
+    /// do not count; removed ones do.
     pub(crate) fn count_unacknowledged(&self, state: &CursorState, to: u64) -> u64 {
         let run = (state.position.saturating_add(1), to);
         let mut state = state.clone();

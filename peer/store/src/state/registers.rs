@@ -1,4 +1,5 @@
-//! The declarations of the private registers that this peer is or was a member of, in their stored form.
+//! The *declarations* (signed member lists) of the private registers that this peer is or was a member of, in
+//! their stored form.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,19 +9,20 @@ use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
 
 use crate::log::register_record::RegisterRecord;
 
-/// As many registers as the core admits.
+/// All stored registers. The core limits their number.
 #[derive(Default)]
 pub(crate) struct Registers {
     records: BTreeMap<RegisterId, RegisterRecord>,
-    /// By full name.
+    /// The id of each register, by its full name.
     ids: BTreeMap<String, RegisterId>,
 }
 
 impl Registers {
-    /// Replaces the declarations of a register, or forgets it.
+    /// Replaces the declarations of a register. A record with an empty name removes the register.
     pub(super) fn save(&mut self, record: &RegisterRecord) {
         let Ok(id) = record.id[..].try_into().map(RegisterId) else { return };
-        // The register that replaces a forgotten one may have taken the name already.
+        // Free the old name only if it still belongs to this register. A register that replaces this one may
+        // have taken the name already.
         if let Some(old) = self.records.remove(&id).filter(|old| self.id_of(&old.name) == Some(id)) {
             self.ids.remove(&old.name);
         }
@@ -49,6 +51,7 @@ impl Registers {
         self.records.keys().copied().filter(|id| !self.is_left(*id))
     }
 
+    /// Decodes the stored declarations of a register.
     pub(crate) fn last_update(&self, id: RegisterId) -> Option<RegisterUpdate> {
         self.records.get(&id)?.to_update()
     }

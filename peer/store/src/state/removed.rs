@@ -1,10 +1,13 @@
-//! What the store remembers of transactions that retention has removed.
+//! What the store remembers of transactions that retention has removed. It keeps three things.
 //!
-//! For each pair of origin (publishing peer) and register it keeps the last removed position. That tells whether a subscriber of some
-//! registers may have missed a transaction. Pairs that are not known, because there were too many, match every subscriber. For private
-//! registers it also keeps the highest number of each origin, which the removal of a writer needs.
+//! For each *label*, a pair of origin (publishing peer) and register, it keeps the last removed position.
+//! That tells whether a subscriber with a filter may have missed a transaction. If there are too many labels,
+//! the older ones are dropped and become *unknown*: their removals then match every filter.
 //!
-//! For cursors that fail over it keeps all removed numbers, as ranges.
+//! For each private register, it keeps the highest removed sequence number of each origin, which the removal
+//! of a writer needs.
+//!
+//! For cursors that fail over to other peers, it keeps all removed sequence numbers, as *ranges*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +21,11 @@ use crate::filter::CursorFilter;
 use crate::log::change::{RemovedLabel, RemovedNumber};
 use crate::log::range_record::RangesRecord;
 
-/// Pairs that are told apart, 1 MB; beyond it the older half is merged (guess: a network has fewer).
+/// Most labels that are kept, which take 1 MB. Beyond that, the older half becomes unknown (guess: a network
+/// has fewer).
 const LABELS_MAX: usize = 8192;
 
+/// The highest position and the latest publication time among the removed transactions of one label.
 #[derive(Default)]
 struct LastRemoved {
     position: u64,
@@ -29,17 +34,19 @@ struct LastRemoved {
 
 #[derive(Default)]
 pub(crate) struct Removed {
-    /// By origin, register, and whether that is private.
+    /// The key is the origin, the register's name, and whether the register is private.
     last_positions: BTreeMap<(PeerId, String, bool), LastRemoved>,
-    /// The last removed position of the pairs that are not known.
+    /// The last removed position whose label is unknown; 0 if there is none.
     last_unknown: u64,
+    /// The highest removed number of each origin in each private register.
     numbers: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
     pub(crate) ranges: Arc<RemovedRanges>,
-    /// The last removed position that has a label and no range.
+    /// The last removed position whose sequence number is not in `ranges`, although its label is known.
     last_unnumbered: u64,
 }
 
 impl Removed {
+    /// Notes the removal of a transaction under its label.
     pub(crate) fn add_label(
         &mut self,
         origin: PeerId,
@@ -69,6 +76,8 @@ impl Removed {
         *highest = number.max(*highest);
     }
 
+    /// Applies a record of removals. `record` has their ranges; version 0.2.0 writes none, so its removals
+    /// count as unnumbered.
     pub(super) fn add(
         &mut self,
         labels: &[RemovedLabel],
@@ -81,7 +90,7 @@ impl Removed {
             ranges.add_evicted(record.evicted());
             self.last_unnumbered = self.last_unnumbered.max(record.last_unnumbered);
         } else {
-            self.last_unnumbered = labels.iter().map(|it| it.position).fold(self.last_unnumbered, u64::max);
+            self.last_unnumbered = labels.iter().map(|label| label.position).fold(self.last_unnumbered, u64::max);
         }
         for label in labels {
             let RemovedLabel { is_private, position, published_unix_ms, .. } = *label;
@@ -107,7 +116,7 @@ impl Removed {
         self.last_unnumbered = self.last_unnumbered.max(last);
     }
 
-    /// The last position that may have been removed without a range.
+    /// The last position whose transaction may have been removed without its number being in `ranges`.
     pub(crate) fn last_unnumbered(&self) -> u64 {
         self.last_unnumbered.max(self.last_unknown)
     }
@@ -117,6 +126,7 @@ impl Removed {
         RangesRecord::new(&ranges, self.ranges.evicted(), self.last_unnumbered)
     }
 
+    /// The labels in their stored form. The last entry has no origin, and stands for the unknown labels.
     pub(crate) fn labels(&self) -> Vec<RemovedLabel> {
         let known = self.last_positions.iter().map(|((origin, register, is_private), last)| RemovedLabel {
             origin: origin.as_bytes().to_vec(),
@@ -147,7 +157,7 @@ impl Removed {
             .collect()
     }
 
-    /// See `Store::last_removed_open`.
+    /// For each origin and open register, when the latest removed transaction was published.
     pub(crate) fn last_open(&self) -> Vec<(PeerId, RegisterId, WallTime)> {
         let open = self.last_positions.iter().filter(|((_, _, is_private), _)| !is_private);
         open.map(|((origin, register, _), last)| {
@@ -156,14 +166,17 @@ impl Removed {
         .collect()
     }
 
-    /// The open registers in which a removed transaction of this origin was.
+    /// The names of the open registers from which a transaction of this origin was removed.
     pub(crate) fn open_registers_of(&self, origin: PeerId) -> Vec<String> {
         let own = self.last_positions.keys().filter(|(peer, _, is_private)| *peer == origin && !is_private);
         own.map(|(_, register, _)| register.clone()).collect()
     }
 
-    /// Whether a transaction that matches a filter may have been removed at or after `from`. A name in the filter means the private
-    /// register where `is_private_name` says so: a peer of an earlier version may publish an open transaction under the same name.
+    /// Whether a transaction that matches a filter may have been removed at or after `from`.
+    ///
+    /// A name in the filter means the private register if `is_private_name` says so, and otherwise the open
+    /// one. Both can exist, because a peer of an earlier version may publish an open transaction under the
+    /// name of a private register.
     pub(super) fn has_match(
         &self,
         from: u64,

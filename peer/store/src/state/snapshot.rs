@@ -1,8 +1,9 @@
-//! Snapshots: the state before the first record of a segment. A start reads the last snapshot and the segments from there on. Earlier
-//! segments are then needed for their transactions alone, and may be rewritten or deleted.
+//! A *snapshot* saves the store's state as it is before the first record of a segment (a file of the log). A
+//! start reads the last snapshot, and replays the segments from there on. Earlier segments are then needed
+//! only for their transactions, and may be rewritten or deleted.
 //!
-//! A snapshot has two files with the same content, because the records that it replaces may be gone. Each has a checksum of 8 bytes, and
-//! then the changes that lead from an empty state to this one.
+//! A snapshot has two files with the same content, because the records that it replaces may be gone. Each has
+//! a checksum of 8 bytes, and then the changes that lead from an empty state to this one.
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use crate::folder::Folder;
 use crate::log::change::ChangeRecord;
 use crate::log::name::{FileName, SNAPSHOT};
 
+/// The number of files in which each snapshot is stored. Their names differ in the revision.
 pub(crate) const COPIES: u32 = 2;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -69,6 +71,8 @@ pub(crate) fn decode(name: FileName, bytes: &[u8]) -> Option<State> {
     Some(state)
 }
 
+/// The checksum is seeded with the snapshot's name, without the revision, so that both copies have the same
+/// bytes.
 fn checksum(name: FileName, content: &[u8]) -> [u8; 8] {
     XxHash3_64::oneshot_with_seed(FileName { revision: 0, ..name }.seed(), content).to_le_bytes()
 }

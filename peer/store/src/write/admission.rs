@@ -1,4 +1,6 @@
-//! Decides which operations the disk has room for. Those that lead to free space are always tried.
+//! Decides which write operations the disk has room for. Each operation has a *purpose*, and a disk that
+//! fills up refuses one purpose after another (see `room`). Operations that help to free space, such as
+//! retention, are always tried.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -10,11 +12,13 @@ use crate::queue::Request;
 use crate::room::Purpose;
 use crate::shared::Shared;
 
-/// On a full disk the writer asks for a compaction after this time, or after it has written so many bytes (guesses).
+/// On a full disk the writer asks for a compaction after this time, or after it has written so many bytes
+/// (guesses).
 const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 const REMINDER_BYTES: u64 = 256 * 1024;
 
-/// `None`: the operation may use the reserve.
+/// The purpose for which an operation needs room. `None`: the operation is always tried, and may use the disk
+/// reserve.
 fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> {
     match operation {
         WriteOperation::Persist { .. }
@@ -26,7 +30,8 @@ fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> 
         WriteOperation::ChangeCursor(_, change) => {
             (!change.update.identity.is_deleted()).then_some(Purpose::Records)
         }
-        // The declaration of a register with transactions may shorten their retention.
+        // If the register has transactions, its new declaration may shorten their retention and so free
+        // space.
         WriteOperation::SaveRegister { update, .. } => {
             shared.contents.lock().private.get(update.id).is_empty().then_some(Purpose::Records)
         }
@@ -41,7 +46,8 @@ fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> 
     }
 }
 
-/// Why each of these requests is refused, if it is. Those of one purpose are refused together, so that none overtakes an earlier one.
+/// Returns one entry for each request: the reason for its refusal, or `None` if it is admitted. All requests
+/// of one purpose are refused together, so that a small one cannot overtake an earlier large one.
 pub(super) fn find_refusals(shared: &Shared, requests: &[Request]) -> Vec<Option<StoreFault>> {
     let purposes: Vec<_> = requests.iter().map(|(operation, _)| find_purpose(shared, operation)).collect();
     let mut refusals = vec![None; requests.len()];
@@ -55,18 +61,19 @@ pub(super) fn find_refusals(shared: &Shared, requests: &[Request]) -> Vec<Option
     refusals
 }
 
-/// Wakes the maintenance thread while the disk is full, so that it frees what the cursors write.
+/// Wakes the maintenance thread regularly while the disk is full. Cursors keep writing records then, and
+/// compaction must free that space again.
 #[derive(Default)]
 pub(super) struct CompactionReminder {
-    /// When it last did, and the size of the store then.
+    /// When the thread was last woken, and the size of the store at that time.
     last: Option<(Instant, u64)>,
 }
 
 impl CompactionReminder {
     pub(super) fn remind_if_due(&mut self, shared: &Shared) {
         let bytes = shared.counters.disk_bytes.load(Ordering::Relaxed);
-        let is_due = |(at, before): (Instant, u64)| {
-            at.elapsed() >= REMINDER_INTERVAL || bytes.abs_diff(before) >= REMINDER_BYTES
+        let is_due = |(reminded_at, bytes_before): (Instant, u64)| {
+            reminded_at.elapsed() >= REMINDER_INTERVAL || bytes.abs_diff(bytes_before) >= REMINDER_BYTES
         };
         if shared.folder.room.is_full() && self.last.is_none_or(is_due) {
             self.last = Some((Instant::now(), bytes));

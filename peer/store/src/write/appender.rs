@@ -1,4 +1,9 @@
-//! The end of the log: appends groups to the open segment, and begins the next segment when that is full.
+//! Writes the end of the log: appends each group of records to the open segment, and begins the next segment
+//! when the open one is full.
+//!
+//! A *segment* is one file of the log, and is *sealed* once it is closed for writing. *Padding* is filler at
+//! the end of the open segment, which later groups overwrite so that their syncs need not grow the file. The
+//! file `tail` records where the log ends, so that a start can tell damage from an interrupted write.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,31 +27,37 @@ use crate::log::writer::SegmentWriter;
 use crate::shared::Shared;
 use crate::state::snapshot::Snapshot;
 
-/// Offsets in a segment have 32 bits. A segment gets this long only while no new one can be begun.
+/// No group is appended to a segment beyond this size, because offsets in a segment have 32 bits. A segment
+/// gets this long only if beginning the next one keeps failing.
 const SEGMENT_BYTES_MAX: u64 = 1 << 31;
 
-/// Where the records of a durable group lie.
+/// Describes what a durable group has added to the open segment.
 #[derive(Default)]
 pub(super) struct Written {
-    /// One for each transaction, in order.
+    /// The index entry of each transaction, in the order of the records.
     pub(super) entries: Vec<Entry>,
+    /// The size of the records that change the state, as opposed to transactions and idempotency keys.
     pub(super) change_bytes: u64,
     /// By how much the segment has grown.
     pub(super) bytes: u64,
 }
 
+/// Owns the open segment, for the writer thread.
 pub(crate) struct Appender {
+    /// The name of the open segment.
     name: FileName,
     writer: SegmentWriter,
     outline: OutlineWriter,
+    /// Builds the index entries of the written transactions.
     maker: EntryMaker,
-    /// Transactions or idempotency keys in the open segment.
+    /// The number of transactions and separately written idempotency keys in the open segment.
     entries: usize,
-    /// The last publication time of the transactions in the log, and of those in its sealed segments.
+    /// The latest publication time of the transactions in the log.
     newest: WallTime,
+    /// The latest publication time of the transactions in the sealed segments.
     newest_sealed: WallTime,
     tail: FileWriter,
-    /// The last group has failed, and that was logged.
+    /// The last group has failed. Further failures are not logged until a group succeeds.
     is_failing: bool,
 }
 
@@ -57,7 +68,8 @@ impl Appender {
         let file = folder.open_writer(&name.with_extension(SEGMENT))?;
         let tail = folder.open_writer(TAIL_FILE)?;
         file.truncate(length)?;
-        // What a killed peer has written is about to be acknowledged, and may be in the system's cache alone.
+        // A killed peer may have written records without syncing them. They are about to be acknowledged, so
+        // sync them now.
         file.sync()?;
         folder.sync()?;
         let mut entries = 0;
@@ -85,7 +97,8 @@ impl Appender {
         })
     }
 
-    /// A transaction that was published later is in no sealed segment.
+    /// The latest publication time in the sealed segments. A transaction that was published later cannot be
+    /// in any of them.
     pub(super) fn newest_sealed(&self) -> WallTime {
         self.newest_sealed
     }
@@ -99,21 +112,23 @@ impl Appender {
         self.writer.len() >= limits.segment_bytes || self.entries >= limits.segment_entries
     }
 
-    /// Makes records durable. After an error of the disk it tries once more, because that writes every page anew.
+    /// Appends records and syncs them. After an error it tries once more, which may succeed because it writes
+    /// every page again.
     pub(super) fn commit(&mut self, shared: &Shared, records: &[Record]) -> Result<Written, StoreError> {
-        // Nothing is durable in a file that another program has deleted or cut. The maintenance thread saves what is left of it.
+        // If another program has deleted or truncated the open segment, a write to it would not be durable,
+        // so begin a new segment. The maintenance thread saves what is left of the old one.
         if !self.writer.is_in_place() {
             self.begin_segment(shared)?;
         }
-        let before = self.writer.len();
-        if before > SEGMENT_BYTES_MAX {
+        let length_before = self.writer.len();
+        if length_before > SEGMENT_BYTES_MAX {
             return Err(StoreError::io(
                 self.name.with_extension(SEGMENT).as_ref(),
                 io::ErrorKind::FileTooLarge.into(),
             ));
         }
         self.writer.may_pad =
-            before + PADDING_BYTES_MAX <= shared.limits.segment_bytes && !shared.folder.room.is_nearly_full();
+            length_before + PADDING_BYTES_MAX <= shared.limits.segment_bytes && !shared.folder.room.is_nearly_full();
         let committed = self.writer.commit(records).or_else(|error| {
             if !self.is_failing {
                 tracing::warn!(%error, "a write to the store has failed");
@@ -126,7 +141,7 @@ impl Appender {
         let mut written = Written {
             entries: Vec::with_capacity(records.len()),
             change_bytes: 0,
-            bytes: self.writer.len() - before,
+            bytes: self.writer.len() - length_before,
         };
         for (record, extent) in records.iter().zip(extents) {
             match record {
@@ -142,7 +157,7 @@ impl Appender {
         Ok(written)
     }
 
-    /// Notes where the log ends.
+    /// Writes the current end of the log to the file `tail`, without a sync.
     pub(crate) fn write_tail(&self, shared: &Shared) {
         let contents = shared.contents.lock();
         let tail = Tail {
@@ -154,7 +169,7 @@ impl Appender {
             incarnation: contents.state.incarnation,
         };
         drop(contents);
-        // An older tail only notices less.
+        // An error is ignored: with an outdated `tail`, a start merely detects less damage.
         let _written = self.tail.write(0, &tail.encode());
     }
 
@@ -168,13 +183,15 @@ impl Appender {
         Ok(())
     }
 
-    /// Seals the open segment and begins the next. The maintenance thread writes the table and the snapshot.
+    /// Seals the open segment and begins the next. The maintenance thread then writes the sealed segment's
+    /// index table, and the snapshot of the state.
     pub(super) fn begin_segment(&mut self, shared: &Shared) -> Result<(), StoreError> {
         let is_in_place = self.writer.is_in_place();
         if is_in_place {
             self.writer.seal()?;
         } else {
-            // The maintenance thread writes a deleted file back in its full length.
+            // The maintenance thread writes a deleted file back in its full length, which should not include
+            // padding.
             self.try_to_remove_padding();
         }
         self.reopen_tail(shared)?;
@@ -214,6 +231,7 @@ impl Appender {
         }
     }
 
+    /// Removes the padding and syncs the file `tail`. Errors are only logged.
     pub(super) fn close(&mut self) {
         self.try_to_remove_padding();
         if let Err(error) = self.tail.sync() {

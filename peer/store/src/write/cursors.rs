@@ -1,4 +1,10 @@
-//! Turns the operations on cursors into the records of a group.
+//! Turns the operations on cursors into the records of a group (the writes that share one sync).
+//!
+//! A cursor has a position up to which everything is acknowledged, and *runs* (ranges) of later positions
+//! that were acknowledged out of order. Its *replica* has the state that does not depend on positions, which
+//! other peers can keep too. To *export* positions is to add their transactions' sequence numbers to the
+//! replica. The replica's *identity* tells a cursor from others that have had its name: the greater identity
+//! replaces the smaller one.
 
 use std::sync::Arc;
 
@@ -14,9 +20,11 @@ use crate::shared::Shared;
 use crate::state::cursors::{CURSORS_MAX, Cursor};
 use crate::types::CursorChange;
 
-/// Runs acknowledged beyond a cursor's position, 64 KiB: twice what a subscription holds back.
+/// Most runs that a cursor may have acknowledged beyond its position. They take 64 KiB, and are twice what a
+/// subscription holds back.
 const CURSOR_RUNS_MAX: usize = 4096;
-/// An export that adds nothing to a replica is recorded after so many positions, which a restart would otherwise read again.
+/// An export that does not change the replica is recorded only once it has advanced by this many positions.
+/// This bounds the positions that must be read again after a restart.
 const UNRECORDED_EXPORT_MAX: u64 = 4096;
 
 pub(super) struct CursorPlanner<'a> {
@@ -25,7 +33,8 @@ pub(super) struct CursorPlanner<'a> {
 }
 
 impl CursorPlanner<'_> {
-    /// The cursor with the changes of this group. Fails if there is none, and no room for it.
+    /// Returns the cursor, including the changes of this group. Fails if the cursor does not exist and the
+    /// limit of cursors is reached.
     fn find(&self, name: &str) -> Result<Option<Cursor>, StoreFault> {
         let contents = self.shared.contents.lock();
         let stored = &contents.state.cursors;
@@ -40,13 +49,15 @@ impl CursorPlanner<'_> {
         Ok(found)
     }
 
-    /// A cursor never skips transactions that are yet to arrive.
+    /// Adds acknowledged positions to a cursor, but none beyond the last assigned position. Otherwise the
+    /// cursor would skip transactions that are yet to arrive.
     fn add_positions(&self, cursor: &mut Cursor, acknowledged: &CursorState) {
         let head = self.group.head;
         cursor.state.add_up_to(acknowledged.position.min(head));
         acknowledged.ahead.iter().for_each(|(from, to)| cursor.state.add((*from, (*to).min(head))));
     }
 
+    /// Adds the record of a cursor to the group, unless the cursor is the same as `before`.
     fn save(&mut self, name: &str, before: Option<&Cursor>, cursor: Cursor) {
         if before != Some(&cursor) {
             let has_new_filter = before.is_none_or(|before| before.filter != cursor.filter);
@@ -55,7 +66,8 @@ impl CursorPlanner<'_> {
         }
     }
 
-    /// Adds acknowledged positions to a cursor, and creates it where it does not exist. No position is taken back.
+    /// Adds acknowledged positions to a cursor, and creates it where it does not exist. No position is taken
+    /// back.
     pub(super) fn acknowledge(
         &mut self,
         name: &str,
@@ -75,7 +87,8 @@ impl CursorPlanner<'_> {
         Ok(())
     }
 
-    /// Returns whether the change applies: no other cursor has replaced the one that it was made for.
+    /// Changes a cursor and its replica. Returns false, and changes nothing, if a cursor with a greater
+    /// identity has taken the name.
     pub(super) fn change(&mut self, name: &str, change: &CursorChange) -> Result<bool, StoreFault> {
         let CursorChange { update, start, positions, exported_to } = change;
         let stored = self.shared.contents.lock().state.cursors.replica(name).cloned();
@@ -95,7 +108,8 @@ impl CursorPlanner<'_> {
         let new = || Cursor { state: CursorState { position: *start, ahead: Vec::new() }, filter: None };
         let mut cursor = before.clone().unwrap_or_else(new);
         self.add_positions(&mut cursor, positions);
-        // The caller adds the numbers of further runs to the replica, or they are delivered again.
+        // Surplus runs are dropped. Their transactions are delivered again, unless the caller adds their
+        // numbers to the replica.
         cursor.state.ahead.truncate(CURSOR_RUNS_MAX);
         let filter =
             replica.filter.as_ref().and_then(|filter| CursorFilter::decode(filter.encoded.clone()).ok());
@@ -104,7 +118,11 @@ impl CursorPlanner<'_> {
         Ok(true)
     }
 
-    /// Records an update if it changes the replica. That record precedes the positions, which may be those of parked transactions.
+    /// Merges `update` into the `present` replica and returns the result. Adds a record if the replica
+    /// changes, or an export is due.
+    ///
+    /// This record must precede the record of the cursor's positions, which may acknowledge transactions that
+    /// the update parks (puts on the list of those that keep failing).
     fn merge(
         &mut self,
         name: &str,
@@ -121,7 +139,8 @@ impl CursorPlanner<'_> {
         {
             return Arc::clone(present);
         }
-        // A consumer, another keeper or a backup may bring a reason after the erasure of its transaction.
+        // The reason why a transaction was parked may quote its body. A consumer, another peer or a backup
+        // may supply such a reason after the body was erased, so it is removed here.
         let update = &mut update.clone();
         update
             .parked
@@ -132,9 +151,10 @@ impl CursorPlanner<'_> {
         if is_export_due || present.as_ref() != Some(&merged) {
             let record =
                 ReplicaRecord { update: sorcha_peer_wire::encode_replica(name, update), exported_to };
-            // Twice where its loss would skip a transaction, so that one changed bit cannot cause that.
-            if present.is_none_or(|it| {
-                it.identity != merged.identity || it.parked != merged.parked || it.history != merged.history
+            // Write the record twice if losing it would make the cursor skip a transaction, so that one
+            // flipped bit cannot cause that.
+            if present.is_none_or(|old| {
+                old.identity != merged.identity || old.parked != merged.parked || old.history != merged.history
             }) {
                 self.group.add_change(Change::MergeReplica(record.clone()));
             }
@@ -144,7 +164,7 @@ impl CursorPlanner<'_> {
         merged
     }
 
-    /// Returns whether the cursor existed.
+    /// Deletes a cursor. Returns whether it existed.
     pub(super) fn delete(&mut self, name: &str) -> bool {
         let existed = self.shared.contents.lock().state.cursors.get(name).is_some();
         if existed {

@@ -1,7 +1,9 @@
-//! A group: the records that become durable with one sync, and what they change in the index.
+//! A *group* is a batch of records that become durable with one sync. The writer thread collects the records
+//! here, together with their effects on the index, and applies both to the store's contents after the sync.
 //!
-//! The operations of a group are planned against the store as it was before the group. One that depends on an earlier operation of the same
-//! group *conflicts* with it, and begins the next group. That is rare.
+//! The operations of a group are planned against the store as it was before the group. An operation that
+//! depends on an earlier operation of the same group *conflicts* with the group, and begins the next one.
+//! That is rare.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,36 +26,49 @@ use crate::state::cursors::Cursor;
 #[derive(Default)]
 pub(super) struct Group {
     pub(super) records: Vec<Record>,
-    /// The last assigned position, with those of this group.
+    /// The last assigned position, including the positions that this group assigns.
     pub(super) head: u64,
-    /// Transactions whose present records stop counting: removed ones, and those that get a new record.
+    /// The index entries to remove: those of removed transactions, and of transactions that get a new record.
     pub(super) unindexed: Vec<Entry>,
+    /// The entries of the private transactions that their register no longer allows, and that are hidden from
+    /// readers.
     pub(super) set_aside: Vec<Entry>,
-    /// What retention has found: how many transactions it removes, and the oldest that it leaves in private registers.
+    /// The number of transactions that retention removes.
     pub(super) expired: u64,
+    /// For each private register that retention has examined, the oldest publication time that remains.
     pub(super) oldest_private: Vec<(RegisterId, WallTime)>,
-    /// The cursors, idempotency keys, transactions, private registers and peers that the records concern.
+    /// The cursors that this group changes, with their new values.
     pub(super) cursors: BTreeMap<String, Cursor>,
+    /// The cursor replicas that this group changes, with their new values.
     pub(super) replicas: Replicas,
+    /// The idempotency keys that this group stores.
     pub(super) keys: BTreeSet<KeyDigest>,
+    /// The transactions that this group writes.
     pub(super) ids: HashSet<TxId>,
+    /// The private registers whose transactions or declarations this group writes.
     pub(super) registers: BTreeSet<RegisterId>,
+    /// The private registers whose declarations this group writes.
     pub(super) saved_registers: BTreeSet<RegisterId>,
+    /// The peers whose records this group saves or deletes.
     pub(super) peers: BTreeSet<PeerId>,
-    /// The size of the stored transactions that it writes again with their bodies.
+    /// The size of the already stored transactions that this group writes again with their bodies.
     pub(super) copied_bytes: u64,
-    /// It has an operation that may concern anything.
+    /// No further operation may join the group. Set by an operation that may affect any other, and by a
+    /// transaction that needs a segment of its own.
     pub(super) is_closed: bool,
-    /// Its last operation has more to write, and is planned again once the group is durable.
+    /// The group's last operation has more to write, and is planned again once the group is durable.
     pub(super) is_unfinished: bool,
 }
 
 impl Group {
+    /// An empty group that assigns the positions after `head`.
     pub(super) fn after(head: u64) -> Self {
         Self { head, ..Self::default() }
     }
 
+    /// Whether this group must be committed before `operation` is planned. An empty group never conflicts.
     pub(super) fn conflicts_with(&self, operation: &WriteOperation) -> bool {
+        // Whether the group already writes this transaction, or the declarations of its register.
         let is_taken = |id: &TxId, private: Option<RegisterId>| {
             self.ids.contains(id) || private.is_some_and(|register| self.saved_registers.contains(&register))
         };
@@ -70,6 +85,7 @@ impl Group {
             WriteOperation::SaveRegister { update, .. } => self.registers.contains(&update.id),
             WriteOperation::SaveRecord(record) => self.peers.contains(&record.peer),
             WriteOperation::DeleteRecord(peer) => self.peers.contains(peer),
+            // These are planned against the group's own `cursors` and `replicas`, so they see its changes.
             WriteOperation::Acknowledge { .. } | WriteOperation::ChangeCursor(..) => false,
             WriteOperation::Erase { .. }
             | WriteOperation::ListOutbox(_)
@@ -85,7 +101,8 @@ impl Group {
         self.records.push(Record::Change(change));
     }
 
-    /// Adds the record of a transaction. `replaced` is its entry until now.
+    /// Adds the record of a transaction. If the transaction is already stored, `replaced` is its current
+    /// index entry.
     pub(super) fn add_transaction(&mut self, transaction: Transaction, replaced: Option<Entry>) {
         self.head = self.head.max(transaction.position);
         self.ids.insert(transaction.envelope.id());
@@ -94,7 +111,7 @@ impl Group {
         self.records.push(Record::Transaction(transaction));
     }
 
-    /// Applies the durable group to the store's contents, and lets readers know.
+    /// Applies the durable group to the store's contents, and notifies the readers.
     pub(super) fn publish(self, shared: &Shared, written: &Written) {
         let mut contents = shared.contents.lock();
         let head_before = contents.state.positions.head;
@@ -113,7 +130,7 @@ impl Group {
         }
         shared.counters.disk_bytes.fetch_add(written.bytes, Ordering::Relaxed);
         shared.counters.removed.fetch_add(self.expired, Ordering::Relaxed);
-        // Subscriptions also wait for erasures.
+        // Subscriptions also deliver erasures, so an erasure wakes them even if the head has not moved.
         let has_erasure = self.is_closed
             && self.records.iter().any(|record| matches!(record, Record::Change(Change::SaveErasure(_))));
         shared.head.send_if_modified(|known| std::mem::replace(known, head) != head || has_erasure);
@@ -123,6 +140,7 @@ impl Group {
         }
     }
 
+    /// Applies the records to the state, the index and the lookup of ids and idempotency keys.
     fn apply(&self, contents: &mut Contents, shared: &Shared, written: &Written) {
         self.unindexed.iter().for_each(|entry| contents.unindex(entry));
         self.set_aside.iter().for_each(|entry| contents.index_as_set_aside(entry));
@@ -158,6 +176,8 @@ impl Group {
         shared.lookup().add(segment.name.number, ids, keys.into_iter());
     }
 
+    /// Adds the new transactions to the cache from which subscribers read the end of the log. Clears the
+    /// cache instead if the group may have changed earlier transactions, or if there is no subscriber.
     fn update_recent_log(&self, shared: &Shared, head_before: u64) {
         let mut recent = shared.recent.lock();
         let only_appends = self.unindexed.is_empty() && self.set_aside.is_empty() && !self.is_closed;
@@ -174,7 +194,8 @@ impl Group {
         }
     }
 
-    /// Finds the oldest open transaction of the parts that have lost one. Where the index cannot be read, the old bound stays.
+    /// Updates the oldest publication time of each part of the index from which this group has removed an
+    /// open transaction. If the index cannot be read, the old time stays, which is still a lower bound.
     fn narrow_oldest_open(&self, shared: &Shared) {
         let open = self.unindexed.iter().filter(|entry| entry.private_register().is_none());
         let Some(removed_until) = open.map(|entry| entry.row.key.published).max() else { return };

@@ -1,7 +1,10 @@
-//! The writer thread. It takes a group of operations from the queue, turns them into records (`plan`, `retention`), appends these with one
-//! write and one sync (`appender`), applies them to the store's contents (`group`), and only then answers.
+//! The writer thread. It takes a *group* of operations from the queue, refuses those that the disk has no
+//! room for (`admission`), and *plans* the others, which means turning them into records (`plan`,
+//! `retention`). It appends the records with one write and one sync (`appender`), applies them to the store's
+//! contents (`group`), and only then answers the callers.
 //!
-//! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds the store as it was.
+//! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds
+//! the store as it was.
 
 mod admission;
 pub(crate) mod appender;
@@ -32,17 +35,18 @@ use crate::shared::Shared;
 pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) appender: Appender,
-    /// Ends when the writer does.
+    /// The maintenance thread. The writer stops and joins it when the writer ends.
     pub(crate) maintenance: Option<JoinHandle<()>>,
-    /// The lock of the state directory.
+    /// The lock of the state directory, which is released after both threads have stopped writing.
     pub(crate) lock: Option<File>,
 }
 
-/// The replies of a group, each with its outcome if the group becomes durable.
+/// The reply callbacks of a group, each with the outcome that it gets if the group becomes durable.
 type Replies = Vec<(Reply<Outcome>, Result<Outcome, StoreFault>)>;
 
 impl Drop for Writer {
-    // Also after a reply has panicked: later operations are refused instead of left waiting.
+    // This also runs if a reply callback has panicked, so that later operations are refused instead of left
+    // waiting.
     fn drop(&mut self) {
         self.shared.tasks.close();
         self.shared.queue.refuse_all();
@@ -62,6 +66,7 @@ impl Writer {
             self.process(requests);
             reminder.remind_if_due(&self.shared);
         }
+        // Before the store closes, record a retention floor that has so far risen only in memory.
         let mut group = self.begin_group();
         retention::plan_floor(&self.shared, &mut group);
         self.commit(group, Replies::new());
@@ -71,6 +76,8 @@ impl Writer {
         }
     }
 
+    /// Plans and commits a batch of requests. They usually form one group; an operation that conflicts with
+    /// the group, or needs a segment of its own, begins another.
     fn process(&mut self, requests: Vec<Request>) {
         let refusals = find_refusals(&self.shared, &requests);
         let mut group = self.begin_group();
@@ -106,7 +113,9 @@ impl Writer {
         Group::after(*self.shared.head.borrow())
     }
 
-    /// Adds the records of an operation to the group. The writer cannot wait for a repair, which may need the writer.
+    /// Adds the records of an operation to the group. If planning finds damage, this asks for a repair but
+    /// does not wait for it, because the repair may need the writer. Planning is retried only if files have
+    /// been replaced meanwhile.
     fn plan(&self, operation: &WriteOperation, group: &mut Group) -> Result<Outcome, StoreFault> {
         loop {
             let generation = self.shared.tasks.generation();
@@ -121,7 +130,8 @@ impl Writer {
         }
     }
 
-    /// Makes a group durable, and answers its operations. Returns why it has failed, if it has.
+    /// Makes a group durable, and answers its operations. Then seals the open segment if it is full. Returns
+    /// the fault if the group has failed.
     fn commit(&mut self, group: Group, mut replies: Replies) -> Option<StoreFault> {
         let mut fault = None;
         if !group.records.is_empty() {
@@ -144,7 +154,8 @@ impl Writer {
                     counters.commits_us.fetch_add(started.elapsed().as_micros() as u64, Ordering::Relaxed);
                 }
                 Err(error) => {
-                    // The body of a replaced transaction is copied from its segment.
+                    // A write can find damage too, because the body of a replaced transaction is copied from
+                    // its old segment.
                     if let StoreError::Damaged { suspect, .. } = error {
                         self.shared.tasks.repair(suspect, generation, Instant::now());
                     }
@@ -168,6 +179,7 @@ impl Writer {
         }
     }
 
+    /// Closes the open segment for writing, and begins the next.
     fn seal(&mut self) -> Result<(), StoreError> {
         let _loan = self.shared.folder.room.lend(0);
         self.appender.begin_segment(&self.shared)

@@ -1,7 +1,8 @@
-//! Turns an operation into the records of a group. An operation that is refused or fails adds nothing.
+//! *Plans* an operation: turns it into the records of a group, the batch that the writer thread makes durable
+//! with one sync. An operation that is refused or fails adds nothing to the group.
 //!
-//! The outbox lists the transactions submitted at this peer that no other peer is known to hold. A private transaction is set aside while
-//! the declarations of its register do not allow it.
+//! The outbox lists the transactions submitted at this peer that no other peer is known to hold. A private
+//! transaction is set aside while the declarations of its register do not allow it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +35,8 @@ use crate::shared::Shared;
 use crate::state::erasures;
 use crate::types::Source;
 
-/// The outcome of an operation, or its refusal. The outer error is one of the disk.
+/// The outer error is a failure of the disk. The inner result is the outcome of the operation, or its
+/// refusal.
 type Planned = Result<Result<Outcome, StoreFault>, StoreError>;
 
 fn stored_at(position: u64) -> Outcome {
@@ -44,7 +46,8 @@ fn stored_at(position: u64) -> Outcome {
 pub(super) struct Planner<'a> {
     pub(super) shared: &'a Shared,
     pub(super) group: &'a mut Group,
-    /// A transaction that was published later is in no sealed segment.
+    /// The latest publication time in the sealed segments. A transaction that was published later cannot be
+    /// in any of them.
     pub(super) newest_sealed: WallTime,
 }
 
@@ -79,7 +82,8 @@ impl Planner<'_> {
             WriteOperation::SaveRegister { update, own } => {
                 match update.participation {
                     Participation::Left => self.discard_register(update)?,
-                    // This peer's own transactions stay valid, and so do not return to the outbox.
+                    // A suspension sets all transactions aside, although this peer's own stay valid. `None`
+                    // keeps them from returning to the outbox.
                     Participation::Suspended => self.save_register(update, None)?,
                     Participation::Declared | Participation::Resumed => self.save_register(update, *own)?,
                 }
@@ -94,6 +98,8 @@ impl Planner<'_> {
         Ok(Ok(outcome))
     }
 
+    /// Stores a transaction; `body` is `None` if it is erased. A transaction that is already stored keeps its
+    /// position, but may get a later envelope or a further idempotency key.
     fn persist(
         &mut self,
         envelope: &Arc<Envelope>,
@@ -103,7 +109,9 @@ impl Planner<'_> {
     ) -> Planned {
         let id = envelope.id();
         let accepted = key_accepted_at(envelope.header(), received);
-        // A new transaction is nearly always younger than the sealed segments, so its id is looked up in memory alone.
+        // A new transaction is nearly always younger than everything in the sealed segments. Its id then
+        // needs to be looked up only in memory. The flag in the result says whether a stored transaction is
+        // set aside.
         let position = match self.shared.find(&id, envelope.header().published <= self.newest_sealed)? {
             Some((_, _, true)) => {
                 let reason = format!(
@@ -141,7 +149,11 @@ impl Planner<'_> {
         Ok(Ok(stored_at(position)))
     }
 
-    /// The idempotency key to be stored, unless it stands for another transaction. For a client, the caller has looked among the older keys.
+    /// Returns the digest of the source's idempotency key, if the key should be stored. `None`: the source
+    /// has no key, the key has expired, or it is already in use.
+    ///
+    /// For a client's key, only the recent keys in memory are searched, because the caller has already
+    /// searched the older ones.
     fn new_key(
         &mut self,
         source: &Source,
@@ -161,11 +173,13 @@ impl Planner<'_> {
                 && !state.positions.lost.contains(earlier.position)
         });
         let is_new = earlier.is_none() && self.group.keys.insert(digest);
+        // The key belongs to another transaction, either a stored one or an earlier one of this group.
         let is_overtaken = !is_new && earlier.is_none_or(|earlier| earlier.id != *id);
         self.shared.counters.overtaken_keys.fetch_add(is_overtaken.into(), Ordering::Relaxed);
         Ok(is_new.then_some(digest))
     }
 
+    /// Replaces the envelope of a stored transaction by that of a later publication.
     fn replace(&mut self, envelope: &Arc<Envelope>) -> Planned {
         let id = envelope.id();
         let Some((view, entry, false)) = self.shared.find(&id, true)? else {
@@ -192,14 +206,16 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Fails unless the disk has room to write so many bytes of stored transactions again.
+    /// Counts `bytes` of stored transactions that this group writes again. Fails if the disk has no room for
+    /// them.
     fn admit_copies(&mut self, bytes: u64) -> Result<(), StoreError> {
         self.shared.folder.room.check(Purpose::Records, self.group.copied_bytes + bytes)?;
         self.group.copied_bytes += bytes;
         Ok(())
     }
 
-    /// Returns whether the store had any of the bodies.
+    /// Stores an erasure, and writes its transactions again without their bodies. Returns whether the store
+    /// had any of the bodies.
     fn erase(&mut self, signed: &SignedErasure, received: WallTime) -> Result<bool, StoreError> {
         let mut replaced = Vec::new();
         for id in erased_ids(signed).collect::<BTreeSet<TxId>>() {
@@ -213,7 +229,8 @@ impl Planner<'_> {
             }
         }
         if !self.shared.contents.lock().state.erasures.has(signed) {
-            // First, so that a start finds an erasure that a crash has interrupted. Twice, so that one changed bit does not lose it.
+            // The erasure precedes the transactions, so that a start finds an erasure that a crash has
+            // interrupted. It is written twice, so that one flipped bit cannot lose it.
             self.group.add_change(erasures::to_change(signed, received));
             self.group.add_change(erasures::to_change(signed, received));
         }
@@ -226,6 +243,7 @@ impl Planner<'_> {
         Ok(had_body)
     }
 
+    /// Lists the oldest `limit` transactions of the outbox.
     fn list_outbox(&self, limit: usize) -> Result<OutboxList, StoreError> {
         let contents = self.shared.contents.lock();
         let view = contents.view.clone();
@@ -243,6 +261,8 @@ impl Planner<'_> {
         })
     }
 
+    /// Takes transactions out of the outbox, and deletes those among them that are set aside. Ignores a key
+    /// whose publication time differs from that of the stored transaction.
     fn remove_from_outbox(&mut self, keys: &[SyncKey]) -> Result<(), StoreError> {
         let mut positions = RoaringTreemap::new();
         let mut deleted = Vec::new();
@@ -264,8 +284,11 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Sets aside the transactions that an update does not allow. Those that it allows again are restored first, in groups of their own:
-    /// a crash then leaves the old declarations, and the update is made again.
+    /// Stores a register's declarations, and sets aside the transactions that they do not allow. If such a
+    /// transaction was published by `own`, it returns to the outbox.
+    ///
+    /// Transactions that the declarations allow again are restored first, in groups of their own. A crash in
+    /// between leaves the old declarations, and the update is made again.
     fn save_register(&mut self, update: &RegisterUpdate, own: Option<PeerId>) -> Result<(), StoreError> {
         let contents = self.shared.contents.lock();
         let view = contents.view.clone();
@@ -286,7 +309,7 @@ impl Planner<'_> {
             set_aside: positions_of(&|_| true),
             returned: positions_of(&|entry| Some(entry.label.origin) == own),
         }));
-        // Twice, so that one changed bit does not bring back a removed member.
+        // Written twice, so that one flipped bit cannot bring back a removed member.
         self.group.add_change(change.clone());
         self.group.add_change(change);
         self.group.set_aside.extend(invalid);
@@ -295,7 +318,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Deletes all transactions of a register that this peer leaves. They are set aside first, so that subscribers see no gap.
+    /// Deletes all transactions of a register that this peer leaves. They are set aside first, so that
+    /// subscribers see no gap.
     fn discard_register(&mut self, update: &RegisterUpdate) -> Result<(), StoreError> {
         let entries = self.shared.view().entries_of_private(update.id)?;
         let positions =
@@ -305,7 +329,7 @@ impl Planner<'_> {
             set_aside: positions.clone(),
             returned: PositionSet::default(),
         }));
-        // Twice, so that one changed bit does not make this peer a member again.
+        // Written twice, so that one flipped bit cannot make this peer a member again.
         self.group.add_change(saved.clone());
         self.group.add_change(saved);
         self.group.add_change(Change::LeaveOutbox(positions));
@@ -314,7 +338,9 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Gives new positions to the first of these transactions that are set aside, to as many as a segment and the disk have room for.
+    /// Writes transactions that were set aside again at new positions, where readers get them. Takes as many
+    /// of `entries` as fit into a segment and onto the disk, but tries at least one. Marks the group as
+    /// unfinished if it has taken any, so that the operation is planned again.
     fn restore(&mut self, view: &View, mut entries: Vec<Entry>) -> Result<(), StoreError> {
         let limits = &self.shared.limits;
         let mut bytes = 0;
@@ -342,7 +368,8 @@ impl Planner<'_> {
         CursorPlanner { shared: self.shared, group: self.group }
     }
 
-    /// Stores a record, unless a newer one of the same peer is there or there are too many.
+    /// Stores the record of another peer if it is newer than the stored one. The record of an unknown peer is
+    /// ignored once the store has `KNOWN_MEMBERS_MAX` records.
     fn save_peer(&mut self, new: &SignedRecord) {
         let state = &self.shared.contents.lock().state;
         let has_room = state.peer_count() + self.group.peers.len() < KNOWN_MEMBERS_MAX;
@@ -361,7 +388,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Appends records as they are. A transaction that moves takes the place of its earlier record.
+    /// Appends ready-made records. If a transaction moves to a new position, its old entry leaves the index.
     fn append(&mut self, records: &[Record]) -> Result<(), StoreError> {
         let view = self.shared.view();
         let mut moved = Vec::new();

@@ -1,9 +1,13 @@
-//! One step of retention: finds the oldest transactions by publication time, and records that they are removed. Their bytes leave the disk
-//! later, with their segment or its compaction.
+//! One step of retention: finds the oldest transactions by publication time, and records that they are
+//! removed. Their bytes leave the disk later, with their segment or its compaction.
 //!
-//! The floor is the publication time before which the peer keeps and accepts nothing, so this one number replaces tombstones. Transactions
-//! in the outbox (submitted here, and not known to be held by another peer) stay. Limits and floor concern the open registers, which every
-//! peer may hold; each private register (for members only) has a cut-off time of its own.
+//! The *floor* is the publication time before which the peer keeps and accepts nothing, so no tombstones are
+//! needed. Transactions in the *outbox* (submitted here, and not known to be held by another peer) stay. The
+//! limits and the floor apply to the open registers, which every peer may hold. Each private register (for
+//! members only) has a cut-off time of its own.
+//!
+//! The index consists of *parts*, each for some of the transactions. A *rank* is the index of a row in one of
+//! a part's sort orders. A *label* has what several transactions share: origin, incarnation and register.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -28,10 +32,12 @@ use crate::log::range_record::RangesRecord;
 use crate::shared::Shared;
 use crate::state::removed::Removed;
 
-/// Open transactions that one step removes, and as many private ones (guess: a few milliseconds, which the next group waits).
+/// One step removes at most this many open transactions, and as many private ones (guess: delays the next
+/// group of writes by a few milliseconds).
 pub(crate) const STEP_TRANSACTIONS_MAX: usize = 4096;
 
-/// Adds one step to an empty group. `private`: registers, each with the time before which its transactions are removed.
+/// Adds the record of one step to an empty group. `private` lists private registers, each with the time
+/// before which its transactions are removed.
 pub(super) fn plan_step(
     shared: &Shared,
     group: &mut Group,
@@ -45,6 +51,7 @@ pub(super) fn plan_step(
     let with_oldest = private
         .iter()
         .map(|(register, before)| (*register, (contents.private.get(*register).oldest, *before)));
+    // For each register with something to remove: its oldest publication time, and its cut-off time.
     let due: BTreeMap<RegisterId, (WallTime, WallTime)> =
         with_oldest.filter(|(_, (oldest, before))| oldest < before).collect();
     drop(contents);
@@ -71,7 +78,8 @@ pub(super) fn plan_step(
         let position = entry.row.position;
         let label = &entry.label;
         positions.insert(position);
-        // No reader misses a transaction that was set aside.
+        // Transactions that were set aside (hidden) are not remembered as removed, because no reader misses
+        // them.
         if view.part_at(position).is_some_and(|part| part.held.contains(position)) {
             step.removed += 1;
             held.push(entry);
@@ -83,7 +91,8 @@ pub(super) fn plan_step(
         }
     }
     if expired.is_empty() && step.floor >= old_floor {
-        // A floor that only time has raised is recorded when the store closes. After a crash it rises again.
+        // Nothing is removed, so nothing is written. The raised floor is recorded when the store closes.
+        // After a crash, the next step raises it again.
         let mut contents = shared.contents.lock();
         contents.state.is_floor_unrecorded |= step.floor > old_floor;
         contents.state.floor = step.floor;
@@ -106,7 +115,9 @@ pub(super) fn plan_step(
     Ok(step)
 }
 
-/// The numbers of removed transactions, in the series that this peer's cursors use.
+/// Describes the sequence numbers of removed transactions as ranges, in the numbering that this peer's
+/// cursors use. A peer that holds only some open registers (`is_partial`) numbers open transactions within
+/// their register.
 fn record_ranges(view: &View, entries: &[&Entry], is_partial: bool) -> RangesRecord {
     let to_range = |entry: &Entry, numbered: Numbered| {
         RemovedRange::new(numbered, &entry.label.name, entry.row.key.published)
@@ -129,8 +140,12 @@ fn record_ranges(view: &View, entries: &[&Entry], is_partial: bool) -> RangesRec
     RangesRecord::new(&ranges, EvictedRanges::default(), 0)
 }
 
-/// The numbers within their open register of ascending transactions with one label. The index lacks them, but unless one is missing, the
-/// first and the last record tell them all. Damage must not stop retention, so an unreadable record keeps the number in the index.
+/// Returns each transaction's sequence number within its open register. `entries` must have one label, and be
+/// in ascending order.
+///
+/// The index lacks these numbers, so they are read from the log. If the first and the last number show that
+/// none is missing in between, the rest need not be read. Otherwise each half is handled in the same way.
+/// Damage must not stop retention, so an unreadable record gets the number that the index has.
 fn read_register_numbers(view: &View, entries: &[&Entry]) -> Vec<Numbered> {
     let read = |entry: &&Entry| match view.read(&[entry.row.position]).as_deref() {
         Ok([stored]) => Numbered::new(stored.position, stored.envelope.header(), true),
@@ -151,7 +166,7 @@ fn read_register_numbers(view: &View, entries: &[&Entry]) -> Vec<Numbered> {
     [read_register_numbers(view, earlier), read_register_numbers(view, later)].concat()
 }
 
-/// Adds the floor to a group, unless the log has it.
+/// Adds a record of the floor to a group, if the floor has risen since it was last recorded.
 pub(super) fn plan_floor(shared: &Shared, group: &mut Group) {
     let state = &shared.contents.lock().state;
     if state.is_floor_unrecorded {
@@ -163,13 +178,15 @@ pub(super) fn plan_floor(shared: &Shared, group: &mut Group) {
 /// The open transactions of one part that retention may remove, the oldest first.
 struct Candidates<'a> {
     part: &'a Part,
-    /// The ranks after `next`; `None` until the part has been looked at.
+    /// The ranks after `next`, in the order of publication. `None` until the part is first read.
     ranks: Option<Range<u32>>,
+    /// The oldest remaining candidate: its row, and the index of its label.
     next: Option<(Row, u32)>,
     labels: LabelReader,
 }
 
-/// The open transactions that this step removes. Raises the floor of `step` above them.
+/// Finds the open transactions that this step removes, the oldest first, by merging the candidates of all
+/// parts. Raises the floor of `step` above them, and sets `step.more` if further ones are due.
 fn find_open(
     view: &View,
     outbox: &RoaringTreemap,
@@ -180,7 +197,8 @@ fn find_open(
     let is_due = |part: &Part| {
         limits.removes(part.times.oldest_open, step.floor, bytes) && !part.held.is_subset(outbox)
     };
-    // Each part by its next key, or by a bound of its first one. Most are never looked at.
+    // Each part is sorted by the key of its next candidate. Until a part is first read, a lower bound stands
+    // in for that key, so most parts are never read.
     let mut parts: BTreeMap<(SyncKey, usize), Candidates<'_>> = BTreeMap::new();
     let mut expired = Vec::new();
     for (index, part) in view.open_parts().enumerate().filter(|(_, part)| is_due(part)) {
@@ -197,7 +215,8 @@ fn find_open(
                 step.more = true;
                 break;
             }
-            // The floor lies between milliseconds, so all transactions of this millisecond are removed.
+            // The floor has a resolution of one millisecond, so it moves past all transactions of this
+            // millisecond.
             step.floor = step.floor.max(WallTime::from_unix_ms(key.published.as_unix_ms() + 1));
             bytes -= u64::from(found.0.bytes);
             expired.push(candidates.labels.entry(part.table(), found)?);
@@ -219,13 +238,14 @@ fn find_open(
 /// What retention has found in a private register.
 struct PrivateStep {
     expired: Vec<Entry>,
-    /// No transaction that stays was published earlier.
+    /// A lower bound for the publication times of the transactions that stay.
     oldest_left: WallTime,
+    /// The limit was reached before all expired transactions were found.
     has_more: bool,
 }
 
-/// At most `limit` transactions of a private register that were published within `times`, also of those that are set aside. None was
-/// published before.
+/// Finds at most `limit` transactions of a private register that were published within `times` and are not in
+/// the outbox. Transactions that are set aside count too. The register must have none from before `times`.
 fn find_private(
     view: &View,
     outbox: &RoaringTreemap,
@@ -248,6 +268,7 @@ fn find_private(
                 continue;
             }
             step.oldest_left = step.oldest_left.min(published);
+            // Continue past an expired transaction that stays only because it is in the outbox.
             if published >= times.end || !is_in_outbox {
                 step.has_more |= published < times.end;
                 break;

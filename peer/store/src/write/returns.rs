@@ -1,4 +1,8 @@
-//! Places the transactions that return after the disk has lost them: from another peer, or from a file in `damaged/`.
+//! Stores transactions that *return* after the disk has lost them: another peer has sent them again, or they
+//! were recovered from a copy of a damaged segment in `damaged/`.
+//!
+//! A lost transaction counts as *missing* until it returns or an administrator accepts the loss. It returns
+//! to its old position while that is reserved, which means that no reader has been told of a gap there.
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::register::TransactionNumber;
@@ -23,7 +27,8 @@ pub(super) fn find_lost_position(shared: &Shared, id: &TxId) -> Result<Option<u6
     Ok(hint.filter(|position| shared.contents.lock().state.losses.missing.contains(*position)))
 }
 
-/// The position for a transaction that the store lacks, and the one from which it moves there.
+/// Chooses the position for a transaction that the store lacks. `lost_at` is its old position, if the disk
+/// has lost it. Returns the position, and the old position if the transaction moves.
 pub(super) fn choose_position(shared: &Shared, group: &Group, lost_at: Option<u64>) -> (u64, Option<u64>) {
     match lost_at {
         Some(position) if shared.damage.claim(position) => (position, None),
@@ -31,18 +36,20 @@ pub(super) fn choose_position(shared: &Shared, group: &Group, lost_at: Option<u6
     }
 }
 
-/// Adds a transaction from a kept file, as the erasures and declarations since its loss allow. Returns whether it is added.
+/// Adds a transaction from a file in `damaged/` to the group, and applies the erasures and register changes
+/// that have arrived since its loss. Returns whether the transaction is added.
 pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction) -> Result<bool, StoreError> {
     let id = found.envelope.id();
     let header = found.envelope.header();
     let lost_at = found.position;
     let is_stored = shared.find(&id, true)?.is_some();
-    let key_user = found.key.map(|digest| shared.lookup().find_key(&digest, true)).transpose()?.flatten();
+    let stored_key = found.key.map(|digest| shared.lookup().find_key(&digest, true)).transpose()?.flatten();
     let state = &shared.contents.lock().state;
     let is_missing = state.losses.missing.contains(lost_at);
     if is_stored {
         if is_missing {
-            // Another peer has sent it, and its id was not known.
+            // Another peer has already sent the transaction. Its old position still counts as missing,
+            // because the store did not know which id it had lost there.
             let settled = (&RoaringTreemap::from_iter([lost_at])).into();
             group.add_change(LossRecord { settled, ..LossRecord::default() }.into());
         }
@@ -51,6 +58,8 @@ pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction)
     let enters_outbox = found.placement.enters_outbox || state.losses.from_outbox.contains(lost_at);
     let has_expired =
         header.private.is_none() && found.envelope.key().published < state.floor && !enters_outbox;
+    // A transaction that no longer counts as missing returns only if its position is still marked as lost,
+    // and the transaction has not expired.
     if !is_missing && (has_expired || !state.positions.lost.contains(lost_at)) {
         return Ok(false);
     }
@@ -70,7 +79,7 @@ pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction)
     let (position, moved_from) = choose_position(shared, group, Some(lost_at));
     let placement = Placement { enters_outbox, is_set_aside, moved_from };
     // A retry may have submitted another transaction under the key meanwhile.
-    let key = found.key.filter(|_| key_user.is_none_or(|user| user.id == id));
+    let key = found.key.filter(|_| stored_key.is_none_or(|stored| stored.id == id));
     group.add_transaction(Transaction { position, body, placement, key, ..found.clone() }, None);
     Ok(true)
 }
