@@ -1,4 +1,8 @@
-//! Tells people what the consumers of a cursor are doing, and why transactions wait.
+//! Describes for an administrator what the consumers of a cursor are doing, and why transactions wait.
+//!
+//! A *cursor* is a subscriber's stored progress. Its consumers *lease* batches of transactions until a
+//! deadline. A transaction that keeps failing is *parked*: put on a dead-letter list, so that the cursor can
+//! advance. If many transactions fail at once, the queue assumes an *outage* of the consumers and parks none.
 
 use std::time::Duration;
 
@@ -10,14 +14,15 @@ use crate::request::BatchId;
 use crate::session::Session;
 use crate::work_queue::WorkQueue;
 
-/// A cursor that parks nothing is stuck once a transaction has failed so often. Guess.
+/// A cursor whose retry policy never parks counts as stuck once a transaction has failed this many times.
+/// Guess.
 const STUCK_FAILURES: u32 = 10;
 
 /// The state of a cursor's consumers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupStatus {
     pub leases: Vec<LeaseStatus>,
-    /// Transactions that wait for another attempt.
+    /// The number of events that have failed and wait for another attempt.
     pub retrying: usize,
     /// Why failing transactions keep the cursor from advancing, and what to do.
     pub stuck: Option<String>,
@@ -27,7 +32,9 @@ pub struct GroupStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaseStatus {
     pub batch: BatchId,
+    /// The number of events in the batch that have no result yet.
     pub events: usize,
+    /// The time since the consumer got the batch.
     pub age: Duration,
     pub expires_in: Duration,
 }
@@ -39,6 +46,7 @@ pub(crate) struct Diagnosis<'a> {
 }
 
 impl Diagnosis<'_> {
+    /// Returns a message if failing transactions block the cursor because they cannot be parked.
     pub(crate) fn explain_stuck(&self) -> Option<String> {
         let is_stuck = if self.queue.policy.park_after == 0 {
             self.queue.failing().any(|job| job.failures >= STUCK_FAILURES)
@@ -65,6 +73,8 @@ impl Diagnosis<'_> {
         self.queue.policy.park_after > 0 && self.queue.is_outage()
     }
 
+    /// The warning for a consumer that gets no batch because the cursor has too many unacknowledged events.
+    /// `None` during an outage, which `warning` explains.
     pub(crate) fn explain_full_window(&self, now: Time) -> Option<String> {
         (!self.is_outage()).then(|| {
             let next = self.queue.deadline().map_or(Duration::ZERO, |deadline| deadline.since(now));
@@ -78,6 +88,7 @@ impl Diagnosis<'_> {
         })
     }
 
+    /// The warning that is sent with a batch, if the cursor has a problem.
     pub(crate) fn warning(&self) -> Option<String> {
         let name = &self.session.name;
         if self.is_outage() {

@@ -1,4 +1,8 @@
-//! Collects the outputs of the service, and remembers what each read and write was for until its result arrives.
+//! Collects the outputs of the cursor service, and remembers the purpose of each read and write until its
+//! result arrives.
+//!
+//! The service does no I/O. It asks its caller for each read and write (an *effect*) under an operation id.
+//! When the caller reports the result under that id, the purpose says which part of the service continues.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,13 +20,18 @@ use crate::storage::{CursorWrite, LogRead, Start, StoreView};
 /// The part of the service that waits for a read.
 #[derive(Debug)]
 pub(crate) enum ReadPurpose {
+    /// The start position for a cursor that is being created or moved.
     Transition,
+    /// A read for a cursor's consumers. Its result is ignored if their subscription has another `generation`
+    /// by then.
     Group {
         generation: u64,
         read: GroupRead,
     },
+    /// The sequence numbers of transactions, to convert progress between positions and numbers.
     Translation,
-    /// The start of a cursor that an update in this message creates.
+    /// The start position of a cursor that an update from another keeper creates at this peer. `message` is
+    /// the inbox's number for the message that contains the update.
     Update {
         message: u64,
         update: Box<CursorReplica>,
@@ -33,20 +42,25 @@ pub(crate) enum ReadPurpose {
 /// What a group of consumers reads.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum GroupRead {
+    /// The next part of the log, as the group's `Reader` has requested.
     Log,
     /// The transactions of the batch with this number, which are delivered again.
     Repeats(u64),
-    /// Parked transactions whose retry was asked for.
+    /// Parked transactions that an administrator wants to have retried.
     Unparked,
 }
 
 /// The part of the service that waits for a write.
 #[derive(Debug)]
 pub(crate) enum WritePurpose {
+    /// Creates, claims, moves or deletes a cursor.
     Transition,
-    /// Acknowledgements or parked transactions, with the reply that their success allows.
+    /// Stores acknowledgements or parked transactions. The reply is sent once the write has succeeded.
     Progress(Option<(RequestId, Reply)>),
+    /// Stores progress that was converted between positions and sequence numbers.
     Translation,
+    /// Stores an update from another keeper. `message` is the inbox's number for the message that contains
+    /// it.
     Update {
         message: u64,
     },
@@ -54,11 +68,13 @@ pub(crate) enum WritePurpose {
     Probe,
 }
 
+/// A write whose result has not arrived.
 #[derive(Debug)]
 pub(crate) struct PendingWrite {
     pub(crate) cursor: Arc<str>,
     pub(crate) purpose: WritePurpose,
-    /// A copy of the write, if the cursor fails over.
+    /// A copy of the write, if the cursor is replicated to other peers. If the disk refuses the write, the
+    /// copy is repeated as a probe.
     pub(crate) replicated: Option<CursorWrite>,
     began: Time,
 }
@@ -67,6 +83,7 @@ pub(crate) struct PendingWrite {
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     pub(crate) outputs: VecDeque<Output>,
+    /// The cursor's name and the purpose of each unfinished read.
     pub(crate) reads: BTreeMap<OperationId, (Arc<str>, ReadPurpose)>,
     pub(crate) writes: BTreeMap<OperationId, PendingWrite>,
     last_operation: u64,
@@ -83,7 +100,8 @@ impl Effects {
         self.writes.values().next().map(|write| write.began)
     }
 
-    /// The cursors for which a transition reads or writes. The store may not have them yet.
+    /// The cursors that are being created, claimed, moved or deleted, with a read or write in progress. The
+    /// store may not have them yet.
     pub(crate) fn cursors_in_transition(&self) -> impl Iterator<Item = &str> {
         let reading = self.reads.values().filter(|(_, purpose)| matches!(purpose, ReadPurpose::Transition));
         let writing = self.writes.values().filter(|write| matches!(write.purpose, WritePurpose::Transition));
@@ -102,7 +120,8 @@ impl Effects {
 /// What every part of the service gets while it handles an input.
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
-    /// From the last `Input::Time`, so a jump of the wall clock since then does not show in it.
+    /// Bounds of the real time, from the last `Input::Time`. A later jump of the wall clock does not affect
+    /// them.
     pub(crate) time_bounds: TimeBounds,
     pub(crate) store: &'a dyn StoreView,
     pub(crate) effects: &'a mut Effects,

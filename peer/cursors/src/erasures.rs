@@ -1,7 +1,9 @@
-//! Selects the erasures that a subscription is sent.
+//! Selects the erasures that a subscription is sent. An *erasure* is a signed request to delete the bodies of
+//! some transactions in a private register.
 //!
-//! Erasures have no position, and a cursor does not store which of them are acknowledged. A subscription starts with those that arrived
-//! since shortly before the last transaction that its subscriber has acknowledged, so it repeats some and skips none.
+//! Erasures have no position in the log, and a cursor does not store which of them are acknowledged. A
+//! subscription therefore replays erasures from an hour before the last acknowledged transaction. It repeats
+//! some erasures, and skips none.
 
 use std::collections::VecDeque;
 
@@ -11,8 +13,9 @@ use sorcha_peer_core::types::WallTime;
 use crate::filter::Filter;
 use crate::storage::StoreView;
 
-/// Erasures that arrived so long before the start are repeated. It covers a cursor that moves from a peer which got the erasure later, and
-/// a consumer that was still at work when others had gone on.
+/// Erasures that arrived up to this long before the last acknowledged transaction are repeated. The margin
+/// covers a cursor that moves here from a peer which got the erasure later, and a consumer that was still
+/// working when other consumers had moved on.
 const REPEATED_MS: u64 = 3_600_000;
 /// Erasures that are read at a time.
 const READ_MAX: usize = 64;
@@ -20,15 +23,18 @@ const READ_MAX: usize = 64;
 /// The place of one subscription among the store's erasures.
 #[derive(Debug)]
 pub(crate) struct ErasureFeed {
-    /// Erasures that were looked at.
+    /// How many of the store's erasures the feed has read, in their order of arrival.
     read: usize,
-    /// Erasures that arrived before this are left out, until the feed has reached the last one.
+    /// Erasures that arrived before this time are left out. It is reset once the feed has read all stored
+    /// erasures, so that no new one is left out.
     since: WallTime,
+    /// Erasures that match the filter and wait for delivery.
     waiting: VecDeque<StoredErasure>,
 }
 
 impl ErasureFeed {
-    /// For a subscription that starts after this transaction.
+    /// Creates the feed for a subscription that starts after the transaction `last`. With `None`, all
+    /// erasures are sent.
     pub(crate) fn after(last: Option<&StoredTransaction>) -> Self {
         let since = last.map_or(0, |last| {
             // A restored transaction may have arrived long after the erasures that followed it.
@@ -46,9 +52,9 @@ impl ErasureFeed {
                 break;
             }
             self.read += read.len();
-            self.waiting.extend(read.into_iter().filter(|it| {
-                it.received >= self.since
-                    && filter.registers.matches(&it.signed.erasure.name, true, it.received)
+            self.waiting.extend(read.into_iter().filter(|stored| {
+                stored.received >= self.since
+                    && filter.registers.matches(&stored.signed.erasure.name, true, stored.received)
             }));
         }
         self.waiting.pop_front()

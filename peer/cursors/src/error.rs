@@ -1,4 +1,7 @@
-//! Why the cursor service refuses a request, or ends a subscription.
+//! The errors with which the cursor service refuses a request or ends a subscription.
+//!
+//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it are its *keepers*, and one
+//! of them *claims* the cursor and serves it. A *generation* is the number of one subscription of a cursor.
 
 use std::sync::Arc;
 
@@ -12,7 +15,8 @@ pub enum CursorError {
     #[error("peer {keeper} serves this cursor")]
     ServedElsewhere {
         keeper: PeerId,
-        /// The cursor has consumers there, so a client that cannot reach that keeper should wait instead of taking the cursor over.
+        /// The cursor has consumers there, so a client that cannot reach that keeper should wait instead of
+        /// taking the cursor over.
         is_in_use: bool,
     },
     #[error(

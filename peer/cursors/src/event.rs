@@ -1,4 +1,8 @@
-//! The inputs and outputs of the service.
+//! The inputs and outputs of the cursor service, which is a state machine without I/O.
+//!
+//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it are its *keepers*. In a
+//! *hand-over*, a keeper that is about to stop sends its last progress to the other keepers, which then serve
+//! its cursors.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,15 +33,17 @@ pub struct PeerHealth {
     pub is_caught_up: bool,
     /// Another keeper is among the known peers. It matters only until `CursorService::has_started`.
     pub knows_keeper: bool,
+    /// This peer is connected to at least one other peer.
     pub has_links: bool,
     /// The store refuses transactions.
     pub has_store_fault: bool,
 }
 
-/// Something that has happened.
+/// An event that the caller passes to the service.
 #[derive(Debug)]
 pub enum Input {
-    /// Gets exactly one [`Output::Reply`], unless it is cancelled. The caller limits how many requests are in progress.
+    /// Gets exactly one [`Output::Reply`], unless it is cancelled. The caller limits how many requests are in
+    /// progress.
     Request {
         id: RequestId,
         cursor: Arc<str>,
@@ -48,13 +54,17 @@ pub enum Input {
         id: RequestId,
         cursor: Arc<str>,
     },
-    /// A stream has dealt with positions. The caller reports a delivery before the client can acknowledge it.
+    /// Reports that a stream has delivered, skipped or held back positions, or has sent a gap. The caller
+    /// must report a delivery before the client can acknowledge it.
     Streamed {
         cursor: Arc<str>,
         generation: u64,
         mark: Mark,
     },
+    /// The result of an `Output::Read`.
     Read(OperationId, Result<LogData, StoreFault>),
+    /// The result of an `Output::Write`. `Ok(false)`: the write had no effect, because another cursor has
+    /// taken the name.
     Written(OperationId, Result<bool, StoreFault>),
     /// The store has new transactions or erasures.
     LogGrew,
@@ -62,12 +72,15 @@ pub enum Input {
     Timeout,
     /// The keepers of the cursors that fail over. Until this arrives, the peer serves none of those.
     Keepers(Vec<PeerId>),
-    /// Needed about once a second while there are other keepers.
+    /// The caller sends this about once a second while there are other keepers.
     Health(PeerHealth),
-    /// Needed about once a second. Only this time ends the day for which a cursor holds transactions back.
+    /// Bounds of the real time, which the caller sends about once a second. They, and not the wall clock,
+    /// decide when a cursor stops holding back the transactions of an earlier filter.
     Time(TimeBounds),
+    /// A message from another keeper.
     Message(PeerId, ExchangeMessage),
-    /// The answer to [`Output::CheckDisclosure`], for each keeper in its order.
+    /// The answer to [`Output::CheckDisclosure`]: the private registers that each keeper may learn of, in the
+    /// order in which the keepers were listed.
     Disclosable(Vec<BTreeSet<RegisterId>>),
     /// The peer is about to stop serving. [`Output::HandedOver`] follows.
     HandOver,
@@ -81,11 +94,14 @@ pub enum Output {
     Reply(RequestId, Result<Reply, CursorError>),
     /// End the stream that this request has opened.
     EndStream(RequestId, CursorError),
+    /// Read from the log, and answer with `Input::Read`.
     Read(OperationId, LogRead),
+    /// Write to the cursor with this name, and answer with `Input::Written`.
     Write(OperationId, Arc<str>, CursorWrite),
     /// Send a message to another keeper. It may be lost.
     Send(PeerId, ExchangeMessage),
-    /// Find out which of these private registers each of these keepers may learn of.
+    /// Find out which of these private registers each of these keepers may learn of. Answer with
+    /// `Input::Disclosable`.
     CheckDisclosure(Vec<PeerId>, BTreeSet<RegisterId>),
     /// The other keepers have all progress, and have taken over.
     HandedOver,
@@ -97,12 +113,16 @@ pub enum Output {
 pub enum Notice {
     /// This peer now serves a cursor that another peer has served.
     TookOver(Arc<str>),
+    /// The cursor has put a transaction that keeps failing on its dead-letter list.
     Parked(Arc<str>, TxId, ParkedEntry),
     /// The cursor holds back transactions that only an earlier filter selects.
     HoldsBack(Arc<str>),
-    /// The cursor now passes such transactions.
+    /// The cursor has stopped holding back the transactions of an earlier filter, and skips them.
     Passes(Arc<str>),
-    /// The store fails, so the other keepers serve the cursors meanwhile.
+    /// This peer's store is failing, so the peer lets the other keepers serve its cursors until the store
+    /// works again.
     SteppedBack,
+    /// The store failed while progress was exchanged with other keepers. A fault that repeats is reported
+    /// once.
     ReplicationFailed(StoreFault),
 }

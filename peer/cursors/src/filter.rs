@@ -1,4 +1,7 @@
-//! What a subscriber gets, given its request and its rights.
+//! The filter of a subscription: which transactions the subscriber gets, given its request and its rights.
+//!
+//! A *register* is a named group of transactions, either open or private. A transaction's *origin* is the
+//! peer that published it.
 
 use std::fmt::Debug;
 
@@ -7,26 +10,28 @@ use sorcha_peer_core::delivery::StoredTransaction;
 use sorcha_peer_core::failover::Selection;
 use sorcha_peer_core::types::WallTime;
 
-/// Decides which registers a subscriber gets. It may exclude more than the [`Selection`], such as an open transaction that has the name of
-/// a private register.
+/// Decides which registers a subscriber gets. It may exclude more than the [`Selection`], such as an open
+/// transaction that has the name of a private register.
 pub trait RegisterRule: Debug + Send + Sync {
     /// Whether the subscriber gets a transaction or an erasure of this register that arrived at this time.
     fn matches(&self, register: &str, is_private: bool, received: WallTime) -> bool;
 
-    /// Whether missing sequence numbers concern the subscriber. `register` is `None` if they may be of any open register.
+    /// Whether missing sequence numbers concern the subscriber. `register` is `None` if they may be of any
+    /// open register.
     fn matches_gap(&self, register: Option<&str>) -> bool;
 }
 
 /// Selects the transactions of a subscription.
 #[derive(Debug)]
 pub struct Filter {
+    /// The registers and origins, in a form that can be compared with other filters.
     pub selection: Selection,
     /// `false`: the subscriber has named no register, so its rights have decided the selection.
     pub names_registers: bool,
-    /// The selection as the store keeps it with the cursor, to count how far that is behind.
+    /// The selection in the store's encoding. The store keeps it with the cursor, to count the cursor's lag.
     pub encoded: Bytes,
     pub registers: Box<dyn RegisterRule>,
-    /// Larger bodies are left out.
+    /// A transaction with a larger body is delivered without its body.
     pub body_bytes_max: u64,
 }
 
@@ -47,7 +52,8 @@ impl Filter {
         self.body_bytes_max == other.body_bytes_max && self.selection.is_equivalent(&other.selection)
     }
 
-    /// Whether both subscribers ask for the same, so that only a change of their rights can make the filters differ.
+    /// Whether both subscribers ask for the same, so that only a change of their rights can make the filters
+    /// differ.
     pub(crate) fn differs_only_by_rights(&self, other: &Self) -> bool {
         !self.names_registers
             && !other.names_registers

@@ -1,5 +1,10 @@
-//! The consumers of one cursor, which work like a consumer group: each takes batches, and each event goes to one of them. One [`Reader`]
-//! reads ahead for all of them, and [`WorkQueue`] decides what is delivered again or parked.
+//! Serves the consumers of one cursor (a subscriber's stored progress) as a consumer group: each consumer
+//! takes batches, and each event goes to one consumer.
+//!
+//! One [`Reader`] reads ahead for all consumers. A consumer *leases* a batch until a deadline, and *settles*
+//! it by reporting its results. [`WorkQueue`] decides which events are delivered again, and which are
+//! *parked*: put on a dead-letter list. A batch is made of erasures, or else of events that are repeated, or
+//! else of *fresh* events, which no consumer has had yet.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -20,24 +25,29 @@ use crate::session::Session;
 use crate::storage::{LogData, LogRead, is_erased};
 use crate::work_queue::{BatchResults, Job, WorkQueue};
 
-/// Events that are read and not acknowledged. In the worst case each splits the acknowledged positions, and the stored cursor has room for
-/// 4,096 runs.
+/// The limit on events that are read and not acknowledged. In the worst case each of them splits the
+/// acknowledged positions into another run, and the stored cursor has room for 4,096 runs.
 const WINDOW: usize = 4_000;
-/// The same, including transactions that have used up their attempts. Guess: consumers retry so many one by one within minutes.
+/// The limit on unacknowledged events when those that have used up their attempts are counted too. Guess:
+/// consumers retry this many, one by one, within minutes.
 const UNFINISHED_MAX: usize = 16_000;
 /// Erasures in one batch, each with up to 64 KiB of ids.
 const BATCH_ERASURES_MAX: usize = 32;
-/// How long a consumer waits at least, so that one which polls in a loop does not spin.
+/// The minimum wait before a consumer gets an empty batch, so that a consumer which polls in a loop does not
+/// spin.
 const WAIT_MIN: Duration = Duration::from_millis(50);
-/// How much longer it waits while the store is being read, instead of getting an empty batch. Guess.
+/// The minimum wait while the store is being read, so that the consumer gets the result instead of an empty
+/// batch. Guess.
 const READ_WAIT: Duration = Duration::from_millis(500);
 /// How long a consumer waits for further reads to fill its batch. Guess: a few reads of the store.
 const GATHER_WAIT: Duration = Duration::from_millis(10);
-/// A consumer that is silent for so long has gone. The client libraries send a request at least every 2 s.
+/// A consumer that is silent for this long counts as gone. The client libraries send a request at least every
+/// 2 s.
 const CONSUMER_SILENCE: Duration = Duration::from_secs(4);
-/// A group without consumers for so long ends.
+/// A group ends after this long without consumers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same if it counts failed attempts: Kubernetes restarts a consumer that keeps crashing only every five minutes.
+/// The idle timeout of a group with failed events, whose attempt counts would be lost. Kubernetes restarts a
+/// consumer that keeps crashing only every five minutes.
 const FAILING_IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// A consumer that waits for a batch.
@@ -59,25 +69,31 @@ enum ReadState {
     Failed(StoreFault),
 }
 
-/// See the module.
+/// The consumers of one cursor, and the events that they have not acknowledged.
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
     pub(crate) session: Session,
-    /// See [`BatchId::subscription`].
+    /// The value of [`BatchId::subscription`] in this group's batches. Results with another value are
+    /// refused.
     subscription: u64,
     reader: Reader,
     read_state: ReadState,
-    /// Events that no consumer has had yet, and how many of them to keep ready.
+    /// Events that no consumer has had yet.
     fresh: VecDeque<Event>,
+    /// How many fresh events to keep ready: the batch size of the last request.
     read_ahead: usize,
     queue: WorkQueue<QueuedEvent>,
     parking: Parking,
     waiters: VecDeque<Waiter>,
-    /// Batches that are leased, and whose transactions are being read again.
+    /// Leased batches whose transactions are being read again, by batch number, each with the request that
+    /// waits for it.
     repeating: BTreeMap<u64, (RequestId, Vec<Job<QueuedEvent>>)>,
-    /// When a consumer last sent a request or got a reply, and whether it has said that it stops.
+    /// When a consumer last sent a request or got a reply.
     last_used: Time,
+    /// The last consumer heard from has said that it stops or has cancelled its request, or the leases were
+    /// released.
     has_left: bool,
+    /// When `advance` has to run next.
     deadline: Option<Time>,
 }
 
@@ -102,6 +118,8 @@ impl ConsumerGroup {
         }
     }
 
+    /// Accepts a consumer's request for a batch. The reply follows when there are events, or when the wait
+    /// ends.
     pub(crate) fn take(&mut self, cx: &mut Context<'_>, id: RequestId, take: Take, wants_erasures: bool) {
         self.queue.policy = take.policy;
         self.read_ahead = take.max;
@@ -111,6 +129,7 @@ impl ConsumerGroup {
         self.advance(cx);
     }
 
+    /// Forgets a request whose client has gone, and takes back a batch that was being read for it.
     pub(crate) fn cancel(&mut self, cx: &mut Context<'_>, id: RequestId) {
         self.has_left |= self.waiters.iter().any(|waiter| waiter.id == id);
         self.waiters.retain(|waiter| waiter.id != id);
@@ -120,7 +139,8 @@ impl ConsumerGroup {
         self.advance(cx);
     }
 
-    /// Answers all waiting consumers with an error. The leases stay, so that their consumers can still acknowledge.
+    /// Answers all waiting consumers with an error. The leases stay, so that their consumers can still
+    /// acknowledge.
     pub(crate) fn refuse_waiters(&mut self, cx: &mut Context<'_>, error: &CursorError) {
         for (number, (id, _)) in std::mem::take(&mut self.repeating) {
             self.queue.revoke(number);
@@ -133,7 +153,8 @@ impl ConsumerGroup {
         self.deadline = None;
     }
 
-    /// Takes a consumer's results, and replies once they are durable.
+    /// Takes a consumer's results, and replies once they are durable. `reason` is the consumer's explanation
+    /// of its failures.
     pub(crate) fn settle(
         &mut self,
         cx: &mut Context<'_>,
@@ -158,11 +179,14 @@ impl ConsumerGroup {
         self.has_left = then == AfterResults::Leave;
         self.acknowledge(cx, done);
         self.parking.park(cx, &mut self.session, self.queue.take_parked());
+        // If the session has lost the cursor, the results are still saved, but the consumer learns that its
+        // lease has ended.
         let has_lost_rest = matches!(then, AfterResults::Extend(_)) && !self.session.is_current(cx.store);
         self.session.save(cx, Some((id, Reply::Settled(!has_lost_rest))));
         self.advance(cx);
     }
 
+    /// Marks events as processed in the session. The caller saves the session.
     fn acknowledge(&mut self, cx: &Context<'_>, events: Vec<QueuedEvent>) {
         let replica = cx.store.replica(&self.session.name).unwrap_or_default();
         for event in events {
@@ -180,7 +204,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Gives the batches of all consumers to the next ones.
+    /// Ends all leases without counting a failed attempt, so that their events go to the next consumers.
     pub(crate) fn release(&mut self, cx: &mut Context<'_>) {
         self.queue.release();
         self.has_left = true;
@@ -211,7 +235,7 @@ impl ConsumerGroup {
         self.advance(cx);
     }
 
-    /// Ends the leases whose time is over.
+    /// Ends the leases that have expired, and parks the transactions that the queue gives up as a result.
     pub(crate) fn expire(&mut self, cx: &mut Context<'_>) {
         self.parking.refresh(cx, &self.session, &mut self.queue);
         self.queue.expire(cx.now.time);
@@ -261,6 +285,8 @@ impl ConsumerGroup {
         self.deadline = self.find_deadline(cx.now.time);
     }
 
+    /// Polls the reader until enough fresh events are ready, or the reader has to wait for the store or for
+    /// new transactions.
     fn read(&mut self, cx: &mut Context<'_>) {
         let mut wanted = self.read_ahead.min(self.room());
         while matches!(self.read_state, ReadState::Idle(_)) && self.fresh.len() < wanted {
@@ -295,8 +321,9 @@ impl ConsumerGroup {
         }
     }
 
-    /// How many more events may be unacknowledged. Transactions that have used up their attempts count only by the runs that they split
-    /// off, so that the cursor can reach good transactions behind a long series of bad ones.
+    /// How many more events may be unacknowledged. Transactions that have used up their attempts count only
+    /// as far as they split the acknowledged positions into runs. The cursor can thus reach good transactions
+    /// behind a long series of bad ones.
     fn room(&self) -> usize {
         let unfinished = self.queue.unfinished();
         let exhausted = self.queue.exhausted();
@@ -335,7 +362,8 @@ impl ConsumerGroup {
         waiter.since + waiter.take.wait.max(shortest)
     }
 
-    /// Erasures wait for a consumer that asks for them, because others would not understand them.
+    /// Leases a batch of erasures, and returns whether there were any. Only a consumer that asks for erasures
+    /// gets them, because other consumers would not understand them.
     fn lease_erasures(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
         let max = if waiter.wants_erasures { waiter.take.max.min(BATCH_ERASURES_MAX) } else { 0 };
         let erasures = std::iter::from_fn(|| self.reader.next_erasure(cx.store)).take(max);
@@ -343,6 +371,8 @@ impl ConsumerGroup {
         self.lease_new(cx, waiter, events)
     }
 
+    /// Leases a batch of fresh events. Returns `false` if there are none, or if a read in progress may soon
+    /// fill the batch.
     fn lease_fresh(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
         self.skip_erased(cx);
         let is_filling = self.read_state == ReadState::Reading && self.fresh.len() < waiter.take.max;
@@ -350,12 +380,13 @@ impl ConsumerGroup {
             return false;
         }
         let next =
-            self.fresh.iter().take(waiter.take.max).map(|it| QueuedEvent::new(it, &self.session.filter));
+            self.fresh.iter().take(waiter.take.max).map(|event| QueuedEvent::new(event, &self.session.filter));
         let events = self.fresh.drain(..count_fitting(next)).collect();
         self.lease_new(cx, waiter, events)
     }
 
-    /// Acknowledges transactions that were erased after they were read. A gap in their place would stop a client library.
+    /// Acknowledges transactions that were erased after they were read. A gap in their place would stop a
+    /// client library.
     fn skip_erased(&mut self, cx: &mut Context<'_>) {
         let store = cx.store;
         let is_gone =
@@ -365,13 +396,14 @@ impl ConsumerGroup {
             (erased, self.fresh) = self.fresh.drain(..).partition(is_gone);
             self.acknowledge(
                 cx,
-                erased.iter().map(|it| QueuedEvent::new(it, &self.session.filter)).collect(),
+                erased.iter().map(|event| QueuedEvent::new(event, &self.session.filter)).collect(),
             );
             self.session.save(cx, None);
             self.read(cx);
         }
     }
 
+    /// Leases and sends events that are delivered for the first time. Returns `false` if `events` is empty.
     fn lease_new(&mut self, cx: &mut Context<'_>, waiter: &Waiter, mut events: Vec<Event>) -> bool {
         if events.is_empty() {
             return false;
@@ -390,6 +422,8 @@ impl ConsumerGroup {
         true
     }
 
+    /// Leases a batch of events that are due again, and returns whether there were any. The queue does not
+    /// keep transactions in memory, so the batch is sent only after they have been read again.
     fn lease_repeats(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
         let mut jobs = Vec::new();
         let mut erased = Vec::new();
@@ -436,6 +470,8 @@ impl ConsumerGroup {
         true
     }
 
+    /// Sends a repeated batch once its transactions are read. If the read failed, or a transaction was erased
+    /// meanwhile, the lease is revoked and the consumer gets the error or an empty batch.
     fn send_repeats(&mut self, cx: &mut Context<'_>, number: u64, found: Result<LogData, StoreFault>) {
         let Some((id, jobs)) = self.repeating.remove(&number) else { return };
         match found.map(|found| restore_events(jobs, found, cx.store)) {
@@ -452,7 +488,8 @@ impl ConsumerGroup {
         cx.reply(id, Ok(Reply::Batch(Batch { id: Some(batch), events, warning: self.diagnose().warning() })));
     }
 
-    /// Nothing is urgent while no consumer waits. A consumer may thus extend a lease that has just run out.
+    /// When `advance` has to run next. `None` while no consumer waits, so a consumer can still extend a lease
+    /// that has just run out.
     fn find_deadline(&self, now: Time) -> Option<Time> {
         self.waiters.front()?;
         let of_reader = if let ReadState::Idle(until) = self.read_state { until } else { None };

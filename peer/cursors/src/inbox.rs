@@ -1,5 +1,8 @@
-//! Stores the updates that other keepers send. A message is confirmed only when all its updates are durable, because the one that failed
-//! may have had parked transactions.
+//! Stores the updates that this peer receives from other *keepers*, the peers that store a copy (a *replica*)
+//! of each cursor.
+//!
+//! A message is confirmed only when all its updates are durable, because an update that failed may have
+//! contained parked (dead-lettered) transactions. The sender repeats what is not confirmed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +19,8 @@ use crate::removed_positions::find_replica_start;
 use crate::start_times::leave_out_removed;
 use crate::storage::{LogRead, Start};
 
-/// Messages whose updates are being stored. Further ones are not confirmed, so their senders repeat them.
+/// The limit on messages whose updates are being stored. Further messages are not confirmed, so their senders
+/// repeat them.
 const MESSAGES_MAX: usize = 64;
 /// How far the clocks of two keepers may differ. Beyond that they would hold back each other's transactions.
 const CLOCK_SKEW_MS_MAX: u64 = PUBLISHED_AHEAD_MS_MAX;
@@ -30,14 +34,16 @@ struct PendingMessage {
     has_failed: bool,
 }
 
-/// See the module.
+/// The received messages whose updates are being stored.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
+    /// The messages, by a number that the inbox assigns.
     pending: BTreeMap<u64, PendingMessage>,
     last_message: u64,
 }
 
 impl Inbox {
+    /// Passes a message to the exchange, and begins to store its updates.
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -78,6 +84,8 @@ impl Inbox {
     }
 }
 
+/// Begins to store one update. An update of a cursor that this peer has is written at once. Any other update
+/// first needs a read that finds the cursor's start position.
 fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update: CursorReplica) {
     let known = cx.store.replicated_cursor(name).map(|cursor| cursor.replica);
     if let Some(known) = known.as_ref().filter(|known| known.identity == update.identity) {
@@ -89,7 +97,8 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
     }
     let mut start = Start::Earliest;
     if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life) {
-        // Two keepers have created the cursor independently. One replaces the other, but both subscribers' filters still count.
+        // Two keepers have created the cursor independently. One replaces the other, but both subscribers'
+        // filters still count.
         merge_histories(&mut update.history, &rival.history);
         if let Some(identity) = find_common_start(rival.identity, update.identity) {
             start = Start::Time(WallTime::from_unix_ms(identity.started_unix_ms));
@@ -99,7 +108,7 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
     cx.read(name, LogRead::Start(start), ReadPurpose::Update { message, update: Box::new(update), start });
 }
 
-/// Stores an update that creates a cursor here, once the position of its start is known.
+/// Stores an update that creates a cursor at this peer. `position` is what the read of `start` has returned.
 pub(crate) fn write_new_replica(
     cx: &mut Context<'_>,
     message: u64,
@@ -119,8 +128,10 @@ fn write_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, update: Cur
     cx.write(name, CursorChange { start, ..update.into() }.into(), WritePurpose::Update { message });
 }
 
-/// Of two cursors that each left out the transactions before their creation, the earlier one replaces the other. If the clocks cannot
-/// tell which that is, this returns the identity of a cursor that starts before both.
+/// Two keepers have created the same cursor, and each cursor has skipped the transactions before its
+/// creation. Normally the earlier cursor replaces the other, and this returns `None`. If the two times are
+/// too close for the clocks to tell which is earlier, it returns the identity of a cursor that starts before
+/// both.
 fn find_common_start(one: CursorIdentity, other: CursorIdentity) -> Option<CursorIdentity> {
     let earlier = one.started_unix_ms.min(other.started_unix_ms);
     let is_uncertain =

@@ -1,4 +1,8 @@
-//! This peer as a keeper: whether it serves a cursor or which peer does, and how far it has got in handing its cursors over.
+//! Decides whether this peer serves a cursor, or redirects the client to another peer.
+//!
+//! A *cursor* is a subscriber's stored progress. A cursor that *fails over* is stored by several peers, its
+//! *keepers*. One keeper *claims* the cursor and serves it. Before a keeper stops, it *hands over*: it sends
+//! its last progress to the other keepers, which then take over.
 
 use std::collections::BTreeMap;
 
@@ -12,34 +16,38 @@ use crate::event::PeerHealth;
 use crate::limits::fails_over;
 use crate::request::Members;
 
-/// Whether this peer serves the cursors that fail over.
+/// How far this peer has got in handing its cursors over to the other keepers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandOver {
+    /// The peer serves normally.
     NotBegun,
     /// The peer gives no new batches, and waits for the last acknowledgements until this time.
     Closing(Time),
-    /// It takes no acknowledgements either, and sends its progress to the others.
+    /// The peer accepts no more acknowledgements, and sends its progress to the other keepers.
     Sending,
+    /// The other keepers have taken over.
     Done,
 }
 
-/// See the module.
+/// What this peer knows about the keepers, and its own state as one of them.
 #[derive(Debug)]
 pub(crate) struct Keeper {
     pub(crate) me: PeerId,
+    /// The number that identifies this start of the peer.
     pub(crate) incarnation: u64,
     keepers: Vec<PeerId>,
     /// `None` until the keepers are known, and at a serving peer that is not one of them.
     pub(crate) exchange: Option<CursorExchange>,
     pub(crate) hand_over: HandOver,
     pub(crate) health: Option<PeerHealth>,
-    /// The cursors that have consumers at each other keeper, see [`hash_name`].
+    /// For each other keeper, the cursors that have consumers there, as hashes from [`hash_name`].
     in_use: BTreeMap<PeerId, Vec<u64>>,
-    /// Rotates the keepers to which this peer sends clients when it cannot tell which one serves.
+    /// Counts redirects, so that clients are sent to each keeper in turn when this peer cannot tell which one
+    /// serves.
     redirects: usize,
 }
 
-/// Stands for the name of a cursor in a heartbeat.
+/// The hash that stands for a cursor's name in messages between keepers.
 pub(crate) fn hash_name(name: &str) -> u64 {
     u64::from_be_bytes(sha256(&[name.as_bytes()]).as_chunks().0[0])
 }
@@ -86,6 +94,7 @@ impl Keeper {
         self.health.is_some_and(|health| health.is_caught_up)
     }
 
+    /// Whether this peer has lost contact with all other keepers.
     pub(crate) fn is_alone(&self, now: Time) -> bool {
         let has_links = self.health.is_none_or(|health| health.has_links);
         match &self.exchange {
@@ -94,16 +103,18 @@ impl Keeper {
         }
     }
 
-    /// Whether the subscriptions of cursors that fail over may go on.
+    /// Whether the subscriptions of cursors that fail over may continue at this peer.
     pub(crate) fn keeps_subscriptions(&self) -> bool {
         self.accepts_progress() && self.exchange.as_ref().is_some_and(|exchange| !exchange.is_leaving())
     }
 
+    /// Whether acknowledgements are still accepted. They are until a hand-over begins to send the last
+    /// progress.
     pub(crate) fn accepts_progress(&self) -> bool {
         matches!(self.hand_over, HandOver::NotBegun | HandOver::Closing(_))
     }
 
-    /// Fails at a peer that keeps no cursors, and names one that does.
+    /// Fails if this peer is not a keeper. The error redirects the client to a keeper, if one is known.
     pub(crate) fn check_keeps(&mut self) -> Result<(), CursorError> {
         if self.exchange.is_some() {
             return Ok(());
@@ -116,7 +127,8 @@ impl Keeper {
         }))
     }
 
-    /// Fails once the hand-over is so far that no other keeper would learn of a change to this cursor.
+    /// Fails if the hand-over has advanced so far that no other keeper would learn of a change to this
+    /// cursor.
     pub(crate) fn check_accepts_progress(&mut self, cx: &Context<'_>, name: &str) -> Result<(), CursorError> {
         if self.accepts_progress() { Ok(()) } else { self.check_serves(cx, name) }
     }
@@ -126,7 +138,8 @@ impl Keeper {
         self.check_serves_subscriber(cx, name, &Members::All, false)
     }
 
-    /// As [`Self::check_serves`], for a subscriber that only some keepers can serve, or that asks to move the cursor here.
+    /// As [`Self::check_serves`], for a subscriber that only some keepers can serve, or that asks to move the
+    /// cursor here.
     pub(crate) fn check_serves_subscriber(
         &mut self,
         cx: &Context<'_>,
@@ -161,7 +174,9 @@ impl Keeper {
         }
     }
 
-    /// A peer that is not a member does not know the members. It names the keeper with the last claim, or else each other in turn.
+    /// Chooses a keeper for a subscriber of a private register whose members this peer does not know. It
+    /// chooses the keeper with the last claim if that one can serve, and otherwise each other keeper in turn.
+    /// If no other keeper can serve, it tries this peer.
     fn route_to_any_member(
         &self,
         exchange: &CursorExchange,
@@ -178,8 +193,9 @@ impl Keeper {
         route_to(server.or(next).unwrap_or(self.me))
     }
 
-    /// The error for a subscription that has lost its claim. It says where the client continues, unless another keeper has deleted the
-    /// cursor: a client that continued would create it again, and process everything a second time.
+    /// The error for a subscription that has lost its claim. It says where the client continues, unless
+    /// another keeper has deleted the cursor: a client that continued would create it again, and process
+    /// everything a second time.
     pub(crate) fn explain_lost_claim(&mut self, cx: &Context<'_>, name: &str) -> CursorError {
         if cx.store.replica(name).is_some_and(|replica| replica.identity.is_deleted()) {
             return CursorError::TakenOver(name.into());

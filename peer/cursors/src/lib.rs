@@ -1,10 +1,16 @@
 //! The cursor service of a peer, as a state machine without I/O (docs/internals/failover.md).
 //!
-//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it (a *replica*) are its *keepers*, and one of them serves
-//! it at a time. A cursor of the local API has a single keeper.
+//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it (a *replica*) are its
+//! *keepers*. One keeper at a time *claims* the cursor and serves it. A cursor of the local API has a single
+//! keeper.
+//!
+//! A cursor is read either by one *stream*, or by a group of *consumers* that lease batches. A transaction
+//! that keeps failing is *parked*: put on a dead-letter list. A *gap* tells a subscriber that it has missed
+//! transactions.
 //!
 //! The caller passes each [`Input`] to [`CursorService::handle`], and then carries out every [`Output`] of
-//! [`CursorService::poll_output`]. The peer's API and the simulator both do that, and decide nothing themselves.
+//! [`CursorService::poll_output`]. The peer's API and the simulator both do that, and decide nothing
+//! themselves.
 //!
 //! | module | job |
 //! |---|---|

@@ -1,16 +1,20 @@
-//! What the stored name of a cursor says about its owner, and how many cursors one owner may have.
+//! Derives a cursor's owner from its stored name, and limits how many cursors and subscriptions one owner may
+//! have.
 //!
-//! The name is `application/cursor` on the port for applications, `application:cursor` for an application of the local API, and has no
-//! prefix for the administrator.
+//! The stored name is `application/cursor` for an application that connects to the port for applications, and
+//! `application:cursor` for an application of the local API. The administrator's cursors have no prefix.
 
-/// Streams of one caller at a time, and as many cursors with consumers. Guess: far more than an application needs.
+/// The limit on one caller's open streams, and also on its cursors with consumers. Guess: far more than an
+/// application needs.
 pub const SUBSCRIPTIONS_MAX: usize = 256;
-/// The share of one application on the port for applications.
+/// The lower limit that applies to each application on the port for applications.
 pub const SUBSCRIPTIONS_PER_APPLICATION_MAX: usize = SUBSCRIPTIONS_MAX / 4;
-/// Stored cursors of one application on that port, so that it cannot use up those of the store.
+/// The limit on stored cursors of one application on the port for applications, so that it cannot use up all
+/// cursors of the store.
 pub(crate) const CURSORS_PER_APPLICATION_MAX: usize = 256;
 
-/// Whether a cursor of this stored name belongs to the port for applications, and so has other keepers.
+/// Whether the cursor with this stored name is replicated to other peers. Only cursors of the port for
+/// applications are.
 pub fn fails_over(name: &str) -> bool {
     name.contains('/')
 }
@@ -20,8 +24,9 @@ pub(crate) fn owner_of(name: &str) -> &str {
     name.find([':', '/']).map_or("", |separator| &name[..=separator])
 }
 
-/// Whether a caller that has `own` of `total` items may have one more. It is refused once it has as many as remain free of twice the
-/// limit. So the first greedy caller gets the limit, the second half of it, and the third a quarter.
+/// Whether a caller that holds `own` of the `total` items in use may have one more. The capacity is twice
+/// `limit`, and a caller is refused once it holds as many items as remain free. So the first greedy caller
+/// gets `limit`, the second gets half of that, and the third a quarter.
 pub fn has_room(own: usize, total: usize, limit: usize) -> bool {
     own + total < 2 * limit
 }

@@ -1,5 +1,8 @@
-//! Connects the queue of a cursor's consumers to its stored list of parked transactions. It adds those that keep failing, and queues those
-//! whose retry a person has asked for, perhaps at another keeper.
+//! Keeps the work queue of a cursor's consumers consistent with the cursor's stored dead-letter list.
+//!
+//! A transaction that keeps failing is *parked*: it is put on the list, and the cursor passes it. An
+//! administrator can mark a parked transaction for a retry, also at another peer that stores the cursor. This
+//! module then reads the transaction and queues it again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,18 +23,21 @@ use crate::work_queue::{Job, WorkQueue};
 /// How often the store is asked again for transactions that are to be retried, and that it does not have yet.
 pub(crate) const LOOK_UP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// Tracks the retries of one cursor's parked transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Parking {
     /// Parked transactions that are in the queue again.
     queued: BTreeSet<TxId>,
-    /// The replica that was last compared with the queue, and when.
+    /// The stored cursor (its replica) as it was last compared with the queue, and the time of that
+    /// comparison.
     compared: Option<(Arc<CursorReplica>, Time)>,
+    /// A read of transactions to retry is in progress.
     is_looking_up: bool,
 }
 
 impl Parking {
-    /// Brings the queue in line with the stored list.
+    /// Updates the queue from the stored list: removes retries that were dropped, recounts the room for
+    /// parking, and requests the transactions that are marked for a retry.
     pub(crate) fn refresh(
         &mut self,
         cx: &mut Context<'_>,
@@ -79,7 +85,7 @@ impl Parking {
         for stored in found {
             let id = stored.envelope.id();
             let is_wanted =
-                session.parked_entry(&replica, &id).is_some_and(|it| it.state == ParkedState::Retrying);
+                session.parked_entry(&replica, &id).is_some_and(|entry| entry.state == ParkedState::Retrying);
             if is_wanted && session.filter.matches(&stored) && self.queued.insert(id) {
                 let event = Event::Transaction { stored, late: true, attempt: 0 };
                 queue.retry(Job::unparked(QueuedEvent::new(&event, &session.filter)), cx.now.time);
@@ -114,7 +120,7 @@ impl Parking {
         replica: &CursorReplica,
         id: TxId,
     ) {
-        if let Some(entry) = session.parked_entry(replica, &id).filter(|it| it.state != ParkedState::Gone) {
+        if let Some(entry) = session.parked_entry(replica, &id).filter(|entry| entry.state != ParkedState::Gone) {
             let gone = ParkedEntry {
                 changed: cx.now.wall,
                 state: ParkedState::Gone,

@@ -1,7 +1,11 @@
-//! Turns the log into the events of one subscription: transactions, gaps and erasures. [`Feed`] decides their order; this module decides
-//! what to read, and whether each position is delivered, skipped or held back.
+//! Turns the log into the events of one subscription: transactions, gaps and erasures. [`Feed`] decides their
+//! order. This module decides what to read, and whether each position is delivered, skipped or held back. It
+//! does no I/O: its owner polls it, and performs the reads that it requests.
 //!
-//! A position is a transaction's place in the order of arrival at this peer. The origin is the peer that published the transaction.
+//! A position is a transaction's place in the order of arrival at this peer. The origin is the peer that
+//! published the transaction. A *cursor* is a subscriber's stored progress, and its *replica* is the part
+//! that other peers share. If the cursor's filter has changed, transactions that only an earlier filter
+//! selects are *held back*: neither delivered nor acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,16 +26,17 @@ use crate::storage::{LogData, LogRead, StoreView, is_erased};
 /// Transactions read from the store at a time. With fewer, a subscriber on a busy machine cannot catch up.
 const READ_MAX: usize = 256;
 
-/// Something that a subscriber is sent.
+/// An event that is sent to a subscriber.
 #[derive(Debug, Clone)]
 pub enum Event {
     Transaction {
         stored: StoredTransaction,
         /// A later transaction of its origin was delivered before.
         late: bool,
-        /// From 1 in a batch; 0 in a stream.
+        /// The number of this delivery attempt, from 1, in a consumer's batch. Always 0 in a stream.
         attempt: u32,
     },
+    /// Positions whose transactions the subscriber does not get.
     Gap(Run, GapCause),
     OriginGap(OriginGap),
     Erasure(StoredErasure),
@@ -55,9 +60,10 @@ impl Event {
 pub enum GapCause {
     /// Retention has removed their transactions.
     Removed,
-    /// The client has named them, and this store never assigned them.
+    /// The client asked to resume after these positions, but this store never assigned them.
     Unassigned,
-    /// The cursor has passed some transactions while it was read with another filter. Their positions are not known.
+    /// The cursor has passed some transactions while it was read with another filter. Their positions are not
+    /// known.
     OtherFilter,
 }
 
@@ -74,7 +80,9 @@ pub struct OriginGap {
 /// What has become of positions that a subscription has read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
+    /// The transaction at this position was sent to the subscriber.
     Delivered(u64),
+    /// The positions were reported to the subscriber as a gap.
     Gap(Run),
     /// The cursor may pass them without telling the subscriber.
     Skipped(Run),
@@ -106,9 +114,10 @@ pub enum ReaderOutput {
     Wait(Option<Time>),
 }
 
-/// Something that has been read, and waits for its turn.
+/// The result of a read, queued until the steps before it are done.
 #[derive(Debug)]
 enum Step {
+    /// An item from the feed, which still has to be checked against the filter.
     Ordered(FeedItem),
     Ready(ReaderOutput),
 }
@@ -118,12 +127,15 @@ enum Step {
 pub struct Reader {
     filter: Arc<Filter>,
     feed: Feed,
+    /// The cursor's name; `None` for a subscription without a cursor.
     cursor: Option<Arc<str>>,
-    /// The cursor's replica at the last step of the feed. What was acknowledged at other peers, or before a restore, is skipped.
+    /// The cursor's replica at the last step of the feed. What was acknowledged at other peers, or before a
+    /// restore, is skipped.
     replica: Option<Arc<CursorReplica>>,
     /// The earlier filters of the cursor whose transactions are held back.
     protected: Vec<Selection>,
-    /// Covers `filter` and `protected`; `None`: every transaction has to be read.
+    /// The union of `filter` and `protected`, with which the store can leave out other transactions. `None`:
+    /// every transaction has to be read.
     relevant: Option<Arc<Selection>>,
     /// `None` until the transactions around the start are read.
     erasures: Option<ErasureFeed>,
@@ -131,12 +143,13 @@ pub struct Reader {
     /// The positions that were unread when the last read was requested.
     unread: Run,
     steps: VecDeque<Step>,
-    /// The transactions of the last reads; `None`: retention has removed it.
+    /// The transactions of the last reads, by position. `None`: retention has removed the transaction.
     cache: BTreeMap<u64, Option<StoredTransaction>>,
 }
 
 impl Reader {
-    /// Starts after what is acknowledged. `unassigned` is reported as a gap before anything else.
+    /// Creates a reader that starts after the acknowledged positions. `unassigned` are positions that the
+    /// client has named but this store never assigned; they are reported as a gap first.
     pub fn new(
         filter: Arc<Filter>,
         acknowledged: CursorState,
@@ -167,7 +180,9 @@ impl Reader {
         Self { delivers_erasures, ..self }
     }
 
-    /// Reads for a cursor. `has_missed`: it has passed transactions of this filter while it had another one.
+    /// Makes this the reader of a cursor. `protected` are the earlier filters whose transactions are held
+    /// back. `has_missed`: the cursor has passed transactions of this filter while it had another one, so the
+    /// subscriber first gets a gap.
     pub(crate) fn for_cursor(mut self, name: &Arc<str>, protected: Vec<Selection>, has_missed: bool) -> Self {
         if has_missed {
             let position = self.feed.start_window().position;
@@ -185,6 +200,7 @@ impl Reader {
         self.erasures.as_mut()?.next(store, &self.filter)
     }
 
+    /// Takes back an erasure that a consumer has not handled, to deliver it again.
     pub(crate) fn return_erasure(&mut self, erasure: StoredErasure) {
         self.erasures.as_mut().expect("the erasure came from this feed").give_back(erasure);
     }
@@ -211,7 +227,8 @@ impl Reader {
         }
     }
 
-    /// The next transactions that have to be read again, because they had to wait for an earlier one of their origin.
+    /// The next transactions that have to be read again, because they had to wait for an earlier one of their
+    /// origin.
     fn find_uncached(&self) -> Vec<u64> {
         let positions = self.steps.iter().take(READ_MAX).filter_map(|step| match step {
             Step::Ordered(FeedItem::Transaction { position, .. }) => Some(*position),
@@ -223,6 +240,7 @@ impl Reader {
         uncached
     }
 
+    /// Returns the next erasure, or else the feed's next step. `None`: the feed has queued items in `steps`.
     fn advance_feed(&mut self, now: Time, store: &dyn StoreView) -> Option<ReaderOutput> {
         self.cache.clear();
         let head = store.head();
@@ -239,7 +257,8 @@ impl Reader {
             FeedStep::LookBack(window) => ReaderOutput::Read(LogRead::Window(window)),
             FeedStep::Read(position) => {
                 self.unread = (position + 1, head);
-                // Far behind the end of the log, a subscription with a filter has the store's index find its transactions.
+                // Far behind the end of the log, a subscription with a filter has the store's index find its
+                // transactions.
                 let stretch = self.feed.stretch_end_max(head).zip(self.relevant.clone());
                 ReaderOutput::Read(LogRead::After { position, limit: READ_MAX, stretch })
             }
@@ -257,6 +276,7 @@ impl Reader {
             LogData::Items(items) if items.is_empty() => self.accept_removed(self.unread, store),
             LogData::Items(items) => self.accept_items(now, items, store),
             LogData::Stretch(stretch) => self.accept_stretch(now, stretch),
+            // The first read returns the transactions around the start.
             window if self.erasures.is_none() => {
                 let window = window.into_transactions();
                 let start = self.feed.start_window().position;
@@ -264,13 +284,14 @@ impl Reader {
                     Some(ErasureFeed::after(window.iter().rfind(|stored| stored.position <= start)));
                 self.feed.read_start_window(window.iter().map(to_arrival), now.wall);
             }
-            // Without a step that waits for its transaction, the feed has asked for these.
+            // No step waits for a transaction, so this is the answer to the feed's look-back.
             LogData::Transactions(window) if self.steps.is_empty() => {
                 self.feed.look_back(&window.iter().map(to_arrival).collect::<Vec<_>>());
             }
+            // Transactions that were read again. Those that the store did not return stay `None`.
             found => {
                 self.cache.extend(self.find_uncached().into_iter().map(|position| (position, None)));
-                self.cache.extend(found.into_transactions().into_iter().map(|it| (it.position, Some(it))));
+                self.cache.extend(found.into_transactions().into_iter().map(|stored| (stored.position, Some(stored))));
             }
         }
     }
@@ -290,8 +311,10 @@ impl Reader {
         }
     }
 
+    /// Takes a part of the log of which the store has returned only the relevant transactions. The positions
+    /// between them are skipped.
     fn accept_stretch(&mut self, now: Now, FilteredLog { to, transactions, skipped }: FilteredLog) {
-        self.feed.begin_stretch(to, transactions.iter().map(|it| it.envelope.header()), skipped, now.time);
+        self.feed.begin_stretch(to, transactions.iter().map(|stored| stored.envelope.header()), skipped, now.time);
         let mut next = self.unread.0;
         for stored in transactions {
             self.steps.extend(skip((next, stored.position - 1)));
@@ -321,6 +344,8 @@ impl Reader {
         self.cache.insert(stored.position, Some(stored));
     }
 
+    /// Takes positions whose transactions retention has removed. Only the unacknowledged ones can become a
+    /// gap.
     fn accept_removed(&mut self, run: Run, store: &dyn StoreView) {
         self.feed.skip_removed(run);
         let mut next = run.0;
@@ -336,6 +361,7 @@ impl Reader {
         self.steps.push_back(Step::Ready(output));
     }
 
+    /// Decides what the subscriber gets for an item of the feed. `None`: a gap that is not reported.
     fn classify(&mut self, item: FeedItem, store: &dyn StoreView) -> Option<ReaderOutput> {
         match item {
             FeedItem::Gap { origin, incarnation, from, to, register } => {
@@ -359,20 +385,21 @@ impl Reader {
         let position = stored.position;
         let selects = |selection: &Selection| selection.matches(&header.origin, &header.register);
         // An erased transaction is skipped, because a released client would wait for its body.
-        let is_open = || {
+        let needs_delivery = || {
             !(self.replica.as_ref().is_some_and(|replica| replica.acknowledged.covers(header))
                 || self.cursor.as_ref().is_some_and(|name| store.is_repeat_for(name, position))
                 || is_erased(store, &stored))
         };
-        if self.filter.matches(&stored) && is_open() {
+        if self.filter.matches(&stored) && needs_delivery() {
             ReaderOutput::Deliver(Event::Transaction { stored, late, attempt: 0 })
-        } else if self.protected.iter().any(selects) && !selects(&self.filter.selection) && is_open() {
+        } else if self.protected.iter().any(selects) && !selects(&self.filter.selection) && needs_delivery() {
             ReaderOutput::Record(Mark::Held((position, position)))
         } else {
             ReaderOutput::Record(Mark::Skipped((position, position)))
         }
     }
 
+    /// Decides whether removed positions are reported as a gap, held back for an earlier filter, or skipped.
     fn classify_removed(&self, run: Run, store: &dyn StoreView) -> ReaderOutput {
         let has_missed = |selection: &Selection| {
             (selection.matches_all() || store.may_have_removed(run.0, selection))
@@ -396,7 +423,7 @@ impl Reader {
         let stream = Stream { incarnation: gap.incarnation, origin: gap.origin, series };
         self.filter.selection.matches_origin(&gap.origin)
             && self.filter.registers.matches_gap(gap.register.as_deref())
-            && !self.replica.as_ref().is_some_and(|it| it.has_passed(&stream, gap.numbers))
+            && !self.replica.as_ref().is_some_and(|replica| replica.has_passed(&stream, gap.numbers))
     }
 }
 

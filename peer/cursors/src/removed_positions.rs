@@ -1,7 +1,13 @@
-//! Decides which of the positions that retention has emptied a cursor may pass without a gap.
+//! Decides whether a cursor may silently pass positions whose transactions retention has removed, or has to
+//! report a gap.
 //!
-//! A removed transaction is *owed* if the cursor wants it and no keeper has passed its number. Its position then stays
-//! unacknowledged, and becomes a gap when this peer serves the cursor.
+//! A *position* is a transaction's place in this peer's log. The peers that store a cursor, its *keepers*,
+//! share its progress in a *replica*, as sequence numbers. The store remembers the numbers of removed
+//! transactions, so they can be looked up in the replica.
+//!
+//! A removed transaction is *owed* to the subscriber if the cursor's filters may select it and no keeper has
+//! passed its number. Its position then stays unacknowledged, and becomes a gap when this peer serves the
+//! cursor.
 
 use std::slice;
 
@@ -17,7 +23,8 @@ fn overlap(one: Run, other: Run) -> bool {
     one.0 <= other.1 && other.0 <= one.1
 }
 
-/// A cursor whose filters are not known, such as one of version 0.2.0, may want anything.
+/// Whether one of the filters may select a transaction of the range. An empty list means that the cursor's
+/// filters are unknown, as with a cursor of version 0.2.0, so it may want anything.
 fn is_wanted(range: &RemovedRange, selections: &[Selection]) -> bool {
     selections.is_empty() || selections.iter().any(|selection| range.may_match(selection))
 }
@@ -29,6 +36,8 @@ fn find_owed(
     selections: &[Selection],
     within: Run,
 ) -> impl Iterator<Item = Run> {
+    // The numbers of evicted ranges are forgotten. They count as owed unless all were published before the
+    // cursor's start.
     let evicted = removed.evicted();
     let owes_evicted = within.0 <= evicted.position
         && read_start_times(replica).get(&None).is_none_or(|start| evicted.published >= *start);
@@ -40,7 +49,8 @@ fn find_owed(
     owed.map(|range| range.positions).chain(owes_evicted.then_some((1, evicted.position)))
 }
 
-/// Whether the numbers prove that a subscriber with this filter misses nothing in a run of empty positions.
+/// Whether the sequence numbers prove that a subscriber with this filter misses nothing in a run of removed
+/// positions.
 pub(crate) fn is_settled(
     store: &dyn StoreView,
     replica: &CursorReplica,
@@ -53,7 +63,8 @@ pub(crate) fn is_settled(
         && find_owed(&removed, replica, slice::from_ref(selection), run).next().is_none()
 }
 
-/// Where a cursor starts that this peer learns of from another keeper: at `earliest`, unless it owes a transaction before that.
+/// The start position of a cursor that this peer learns of from another keeper. It is `earliest`, or just
+/// before the first owed transaction if that lies earlier.
 pub(crate) fn find_replica_start(store: &dyn StoreView, replica: &CursorReplica, earliest: u64) -> u64 {
     let removed = store.removed_ranges();
     let selections = list_selections(replica);
@@ -61,7 +72,8 @@ pub(crate) fn find_replica_start(store: &dyn StoreView, replica: &CursorReplica,
     owed.map(|(first, _)| first.saturating_sub(1)).fold(earliest, u64::min)
 }
 
-/// The positions in `after + 1..=end` that an import may pass. `held` has all unacknowledged transactions there.
+/// The positions in `after + 1..=end` that this peer may acknowledge because of the progress in the replica.
+/// `held` must list all stored transactions in that range that are not acknowledged here, by position.
 pub(crate) fn find_passable(
     store: &dyn StoreView,
     replica: &CursorReplica,
@@ -76,12 +88,14 @@ pub(crate) fn find_passable(
     let selections = list_selections(replica);
     let owed = join_runs(find_owed(&removed, replica, &selections, (after + 1, end)).collect());
     let owed = CursorState { position: 0, ahead: owed };
+    // Cuts a run down to the positions for which the store knows the numbers of all removed transactions.
     let numbered_part = |(from, to): Run| (from.max(last_unnumbered + 1), to.min(removed.last_position()));
     let mut runs = Vec::new();
     for &Numbered { position, stream, sequence } in held {
         let is_acknowledged = replica.acknowledged.covers_range(&stream, (sequence, sequence));
         if after + 1 < position {
-            // Positions without numbers are passed only before an acknowledged transaction, as version 0.2.0 does.
+            // Positions without numbers are passed only before an acknowledged transaction, as version 0.2.0
+            // does.
             let empty = (after + 1, position - 1);
             runs.extend(owed.lacks(if is_acknowledged { empty } else { numbered_part(empty) }));
         }
@@ -92,6 +106,7 @@ pub(crate) fn find_passable(
     join_runs(runs)
 }
 
+/// Sorts runs, and joins those that touch or overlap.
 fn join_runs(mut runs: Vec<Run>) -> Vec<Run> {
     runs.sort_unstable();
     runs.dedup_by(|(from, to), (_, last)| {
@@ -104,7 +119,9 @@ fn join_runs(mut runs: Vec<Run>) -> Vec<Run> {
     runs
 }
 
-/// The numbers of the removed ranges that a cursor has wholly `passed`, now that it has acknowledged these ascending runs.
+/// The numbers of removed transactions that the cursor has now passed, for the replica's `missed` set. `runs`
+/// are the newly acknowledged positions, ascending, and `passed` includes them. A removed range counts only
+/// once all its positions are passed.
 pub(crate) fn find_passed_numbers(
     store: &dyn StoreView,
     replica: &CursorReplica,
@@ -122,7 +139,8 @@ pub(crate) fn find_passed_numbers(
         let next_run = runs.get(runs.partition_point(|(_, to)| *to < range.positions.0));
         // A restore or a longer retention can bring removed transactions back, at new positions.
         let is_gone = || kept_from.get(&range.stream.private()).is_some_and(|from| range.published < *from);
-        // An import passes unwanted ranges too, which another keeper may still deliver under a wider filter.
+        // This peer also passes unwanted ranges when it imports progress. They are left out, because another
+        // keeper may still deliver them under a wider filter.
         if next_run.is_some_and(|run| overlap(*run, range.positions))
             && is_wanted(range, &selections)
             && is_gone()

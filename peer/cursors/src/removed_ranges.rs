@@ -1,5 +1,9 @@
-//! The sequence numbers of the transactions that retention has removed at one peer. The store keeps them, so that a cursor can tell
-//! whether its subscriber has got those transactions at another keeper.
+//! Remembers the sequence numbers of the transactions that retention has removed at one peer. The store keeps
+//! them, so that a cursor can tell whether its subscriber has got those transactions from another peer, or
+//! needs a gap.
+//!
+//! A *stream* is one series of sequence numbers of one publishing peer. A *position* is a transaction's place
+//! in this peer's log. To bound memory, neighbouring ranges are joined, and finally the oldest are *evicted*.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +12,11 @@ use sorcha_peer_core::failover::{Numbered, Selection, Stream};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::WallTime;
 
-/// Ranges of all streams, about 700 kB in a snapshot. A replica has as many streams.
+/// The limit on ranges in all streams together, about 700 kB in a snapshot. A cursor's replica can have the
+/// same number of streams.
 const RANGES_MAX: usize = 8_192;
-/// Places at which a stream's consecutive numbers stay split, so that recent removals are told from old ones (guess).
+/// How many adjacent ranges of a stream are left unjoined, so that recent removals can be told from old ones.
+/// Guess.
 const SPLITS_MAX: usize = 16;
 
 /// Removed transactions with consecutive numbers.
@@ -19,6 +25,7 @@ pub struct RemovedRange {
     pub stream: Stream,
     /// The name of the stream's register; `None`: all open registers share the stream.
     pub register: Option<String>,
+    /// The first and the last sequence number.
     pub numbers: Run,
     /// The lowest and the highest position. Other transactions may lie between them.
     pub positions: Run,
@@ -63,6 +70,7 @@ impl RemovedRange {
     }
 }
 
+/// Joins each range with the following ones for as long as `joins` returns `true`.
 fn join_where(ranges: &mut Vec<RemovedRange>, joins: impl Fn(&RemovedRange, &RemovedRange) -> bool) {
     ranges.dedup_by(|next, range| {
         let is_joined = joins(range, next);
@@ -73,11 +81,14 @@ fn join_where(ranges: &mut Vec<RemovedRange>, joins: impl Fn(&RemovedRange, &Rem
     });
 }
 
-/// Joins the neighbours that are shortest in relation to their age, so that a stream's ranges get longer towards the past.
+/// Joins adjacent ranges of one stream until at most `SPLITS_MAX` splits remain. The pair that is shortest in
+/// relation to its age goes first, so ranges get longer towards the past.
 fn limit_splits(ranges: &mut Vec<RemovedRange>) {
     let last = ranges.last().map_or(0, |range| range.numbers.1);
     loop {
         let splits = || (1..ranges.len()).filter(|at| ranges[at - 1].touches(&ranges[*at]));
+        // A fixed-point ratio: the length of the joined pair, divided by its distance from the stream's last
+        // number.
         let relative_length = |at: &usize| {
             let from = ranges[at - 1].numbers.0;
             let to = ranges[*at].numbers.1;
@@ -91,7 +102,7 @@ fn limit_splits(ranges: &mut Vec<RemovedRange>) {
     }
 }
 
-/// What is left of the ranges that were dropped at the bound.
+/// A summary of the ranges that were dropped to stay within `RANGES_MAX`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct EvictedRanges {
     /// The highest position; 0: none was dropped.
@@ -100,11 +111,12 @@ pub struct EvictedRanges {
     pub published: WallTime,
 }
 
-/// See the module.
+/// The ranges of all transactions that retention has removed at this peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RemovedRanges {
-    /// Ascending, and not overlapping.
+    /// The ranges of each stream: ascending, and not overlapping.
     streams: BTreeMap<Stream, Vec<RemovedRange>>,
+    /// The number of ranges in all streams.
     count: usize,
     evicted: EvictedRanges,
     last_position: u64,
@@ -116,7 +128,7 @@ impl RemovedRanges {
         self.streams.values().flatten()
     }
 
-    /// What was dropped at the bound.
+    /// The summary of the ranges that were dropped at the size limit.
     pub fn evicted(&self) -> EvictedRanges {
         self.evicted
     }
@@ -153,7 +165,7 @@ impl RemovedRanges {
     /// Forgets the ranges of a private register. Returns their highest position, or 0.
     pub fn forget_register(&mut self, register: RegisterId) -> u64 {
         let streams = self.streams.extract_if(.., |stream, _| stream.private() == Some(register));
-        let positions: Vec<u64> = streams.flat_map(|(_, ranges)| ranges).map(|it| it.positions.1).collect();
+        let positions: Vec<u64> = streams.flat_map(|(_, ranges)| ranges).map(|range| range.positions.1).collect();
         self.count -= positions.len();
         positions.into_iter().max().unwrap_or(0)
     }
@@ -193,15 +205,15 @@ mod tests {
             removed.add(&[range(sequence)]);
         }
         assert_eq!((removed.iter().count(), removed.iter().last()), (SPLITS_MAX + 1, Some(&range(1_000))));
-        assert!(removed.iter().flat_map(|it| it.numbers.0..=it.numbers.1).eq(1..=1_000));
+        assert!(removed.iter().flat_map(|range| range.numbers.0..=range.numbers.1).eq(1..=1_000));
     }
 
     #[test]
     fn beyond_the_bound_the_oldest_ranges_are_evicted_and_no_number_is_invented() {
         let mut removed = RemovedRanges::default();
-        let all = (1..=10_000).map(|it| range(2 * it));
+        let all = (1..=10_000).map(|index| range(2 * index));
         removed.add(&all.clone().collect::<Vec<_>>());
         assert!(removed.iter().count() <= RANGES_MAX);
-        assert!(removed.iter().cloned().eq(all.filter(|it| it.positions.0 > removed.evicted().position)));
+        assert!(removed.iter().cloned().eq(all.filter(|range| range.positions.0 > removed.evicted().position)));
     }
 }

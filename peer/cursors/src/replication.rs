@@ -1,4 +1,12 @@
-//! Sends this peer's progress to the other keepers several times a second, and hands the cursors over before the peer stops serving them.
+//! Sends this peer's cursor progress to the other *keepers*, the peers that store a copy (a *replica*) of
+//! each cursor.
+//!
+//! Several times a second, a tick *exports* acknowledged positions to the replicas as sequence numbers,
+//! *imports* the numbers that other keepers have sent, and sends the changes.
+//!
+//! Before the peer stops serving, it *hands over*: it waits briefly for the last acknowledgements, exports
+//! and sends them, and tells the other keepers to take over. It also lets them take over while its disk
+//! refuses writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,16 +27,18 @@ use crate::translation::Translation;
 
 /// How often progress is exported and sent. A crash repeats what was acknowledged since.
 const TICK: Duration = Duration::from_millis(200);
-/// The same while there is more to convert, and during a hand-over.
+/// The interval of ticks while there is more to export or import, and during a hand-over.
 const BUSY_TICK: Duration = Duration::from_millis(10);
-/// How long a hand-over waits for consumers to finish their batches. Guess: longer pauses are worse than repeated batches.
+/// How long a hand-over waits for consumers to finish their batches. Guess: longer pauses are worse than
+/// repeated batches.
 const CLOSING_MAX: Duration = Duration::from_millis(400);
-/// A peer whose disk takes longer than this for a write falls silent, so that the others take over if the disk hangs.
+/// While a write has been pending for longer than this, the peer sends no messages, so that the other keepers
+/// take over if its disk hangs.
 const WRITE_STALL: Duration = Duration::from_secs(1);
 /// How often a refused write is repeated.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How far the last acknowledgements of a hand-over are in the replicas.
+/// The state of the export that puts the last acknowledgements of a hand-over into the replicas.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum FinalExport {
     #[default]
@@ -37,23 +47,27 @@ enum FinalExport {
     Done,
 }
 
-/// See the module.
+/// The timers and the state for sending progress to the other keepers.
 #[derive(Debug, Default)]
 pub(crate) struct Replication {
     pub(crate) translation: Translation,
     next_tick: Time,
     /// A message may be due for another keeper.
-    has_news: bool,
-    /// What is sent once the caller has said which private registers each of these keepers may learn of.
+    is_send_due: bool,
+    /// The keepers and the replicas of a pending `Output::CheckDisclosure`. The messages are sent once the
+    /// caller has said which private registers each keeper may learn of.
     disclosing: Option<(Vec<PeerId>, Replicas)>,
     final_export: FinalExport,
-    /// Whether the disk refuses progress, and the write whose repetition will show that it works again.
+    /// The disk has refused a write, and has refused its repetition too.
     refuses_progress: bool,
+    /// A refused write that is repeated to find out whether the disk works again: when it is due, the
+    /// cursor's name, and the write.
     probe: Option<(Time, Arc<str>, CursorWrite)>,
     /// The last fault, which is reported once.
     fault: Option<StoreFault>,
 }
 
+/// The replicas of the cursors that other keepers store too.
 fn shared_replicas(store: &dyn StoreView) -> Replicas {
     let mut replicas = store.replicas();
     replicas.retain(|name, _| fails_over(name));
@@ -61,15 +75,18 @@ fn shared_replicas(store: &dyn StoreView) -> Replicas {
 }
 
 impl Replication {
+    /// The time of the next tick; `None` if this peer is not a keeper.
     pub(crate) fn deadline(&self, keeper: &Keeper) -> Option<Time> {
         keeper.exchange.as_ref().map(|_| self.next_tick)
     }
 
-    /// Has the other keepers told of a change at once.
+    /// Requests that messages to the other keepers are prepared now, without waiting for the next tick.
     pub(crate) fn announce(&mut self) {
-        self.has_news = true;
+        self.is_send_due = true;
     }
 
+    /// Begins a hand-over. A peer that is not a keeper, or has already handed over, reports at once that it
+    /// is done.
     pub(crate) fn begin_hand_over(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper) {
         if keeper.exchange.is_none() || keeper.hand_over == HandOver::Done {
             keeper.hand_over = HandOver::Done;
@@ -80,21 +97,25 @@ impl Replication {
         }
     }
 
+    /// Serves again after a hand-over.
     pub(crate) fn resume(&mut self, now: Time, keeper: &mut Keeper) {
         keeper.hand_over = HandOver::NotBegun;
         self.final_export = FinalExport::NotBegun;
         self.next_tick = now;
     }
 
+    /// Schedules a repetition of a write that the disk has refused, unless one is scheduled already.
     pub(crate) fn note_refused_write(&mut self, now: Time, name: &Arc<str>, write: CursorWrite) {
         self.probe.get_or_insert((now + PROBE_INTERVAL, Arc::clone(name), write));
     }
 
-    /// The disk counts as failing only if it has refused a write again.
+    /// Takes note that a probe has ended. If the disk refused it, `note_refused_write` has scheduled the next
+    /// probe, and only then does the disk count as failing.
     pub(crate) fn finish_probe(&mut self) {
         self.refuses_progress = self.probe.is_some();
     }
 
+    /// Reports a fault of the store, unless it equals the last one reported.
     pub(crate) fn report(&mut self, cx: &mut Context<'_>, fault: StoreFault) {
         if self.fault.as_ref() != Some(&fault) {
             cx.notify(Notice::ReplicationFailed(self.fault.insert(fault).clone()));
@@ -107,7 +128,7 @@ impl Replication {
             self.tick(cx, keeper, sessions);
         }
         if let Some(pass) = self.translation.advance(cx) {
-            self.has_news = true;
+            self.is_send_due = true;
             if self.final_export == FinalExport::Running {
                 let is_complete = pass.fault.is_none() && !pass.has_more_to_export;
                 self.final_export = if is_complete { FinalExport::Done } else { FinalExport::NotBegun };
@@ -119,13 +140,14 @@ impl Replication {
                 self.next_tick = self.next_tick.min(cx.now.time + BUSY_TICK);
             }
         }
-        if self.disclosing.is_none() && std::mem::take(&mut self.has_news) {
+        if self.disclosing.is_none() && std::mem::take(&mut self.is_send_due) {
             self.advance_phase(cx, keeper);
             sessions.end_lost_claims(cx, keeper);
             self.prepare_messages(cx, keeper, sessions);
         }
     }
 
+    /// Advances the hand-over, repeats a refused write, and begins the next export and import.
     fn tick(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper, sessions: &Sessions) {
         let now = cx.now.time;
         if matches!(keeper.hand_over, HandOver::Closing(until) if until <= now || !sessions.has_failover_leases())
@@ -146,9 +168,11 @@ impl Replication {
         }
         let is_handing_over = matches!(keeper.hand_over, HandOver::Closing(_) | HandOver::Sending);
         self.next_tick = now + if is_handing_over { BUSY_TICK } else { TICK };
-        self.has_news = true;
+        self.is_send_due = true;
     }
 
+    /// Updates the phase that this peer announces to the other keepers. It moves towards serving after a
+    /// start, and to leaving when the store fails or a hand-over has exported everything.
     fn advance_phase(&self, cx: &mut Context<'_>, keeper: &mut Keeper) {
         let now = cx.now.time;
         let accepts_progress = keeper.accepts_progress();
@@ -163,8 +187,9 @@ impl Replication {
             );
         }
         if accepts_progress {
-            let has_store_fault = self.refuses_progress || keeper.health.is_some_and(|it| it.has_store_fault);
-            // If all disks are full, one keeper stays, so that consumers can work off what is there.
+            let has_store_fault = self.refuses_progress || keeper.health.is_some_and(|health| health.has_store_fault);
+            // If all disks are full, one keeper continues to serve, so that consumers can process the stored
+            // transactions.
             let steps_back = has_store_fault && exchange.is_another_serving(now);
             if steps_back && !exchange.is_leaving() {
                 cx.notify(Notice::SteppedBack);
@@ -179,11 +204,14 @@ impl Replication {
         }
     }
 
+    /// Sends the messages that are due. If the replicas mention private registers, it first asks the caller
+    /// which keeper may learn of them.
     fn prepare_messages(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper, sessions: &Sessions) {
         let remotes = keeper.remotes();
-        // The end of a stalled write is the moment to send, before the next one stalls.
-        self.has_news = cx.effects.writing_since().is_some_and(|since| cx.now.time > since + WRITE_STALL);
-        if remotes.is_empty() || self.has_news {
+        // While a write is stalled, nothing is sent. The flag stays set, so that messages go out as soon as
+        // that write ends, before the next one stalls.
+        self.is_send_due = cx.effects.writing_since().is_some_and(|since| cx.now.time > since + WRITE_STALL);
+        if remotes.is_empty() || self.is_send_due {
             return;
         }
         let replicas = shared_replicas(cx.store);
@@ -197,7 +225,8 @@ impl Replication {
         }
     }
 
-    /// `disclosable`: the private registers that each keeper may learn of.
+    /// Sends the messages that `prepare_messages` has prepared. `disclosable` lists the private registers
+    /// that each keeper may learn of.
     pub(crate) fn send_messages(
         &mut self,
         cx: &mut Context<'_>,

@@ -1,4 +1,8 @@
-//! What clients ask of a cursor, and what they get in reply.
+//! The requests that clients make to the cursor service, and its replies.
+//!
+//! A *cursor* is a subscriber's stored progress. It is read either by one *stream*, or by a group of
+//! *consumers*, which lease batches and report their results. A transaction that keeps failing is *parked*:
+//! put on a dead-letter list. The *keepers* are the peers that store a copy of the cursor.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,19 +16,22 @@ use crate::reader::{Event, Reader};
 use crate::storage::Start;
 use crate::work_queue::{BatchResults, RetryPolicy};
 
-/// A request about one cursor. Unless a variant names another reply, it gets [`Reply::Done`] when its change is durable.
+/// A request about one cursor. Unless a variant names another reply, it gets [`Reply::Done`] when its change
+/// is durable.
 #[derive(Debug)]
 pub enum Request {
     /// Makes a stream the cursor's only subscriber. Gets [`Reply::Stream`].
     OpenStream(Subscription, ClientKind),
-    /// Acknowledges each of these deliveries of a stream, and all that it got before them.
+    /// Acknowledges a stream's deliveries at these positions, and everything that the stream sent before
+    /// them. `generation` comes from the stream's `Reply::Stream`.
     Acknowledge {
         generation: u64,
         positions: Vec<u64>,
     },
     /// Leases the next batch to one of the cursor's consumers. Gets [`Reply::Batch`].
     Take(Subscription, Take),
-    /// Reports what a consumer has done with a batch. Gets [`Reply::Settled`].
+    /// Reports what a consumer has done with a batch. Gets [`Reply::Settled`]. `reason` is the consumer's
+    /// explanation of its failures.
     Settle {
         batch: BatchId,
         results: BatchResults,
@@ -37,6 +44,7 @@ pub enum Request {
     SetAside(SetAside, BTreeSet<TxId>),
     /// Replaces entries of the parked list, to retry or drop their transactions. Any keeper can do that.
     SetParked(Vec<(TxId, ParkedEntry)>),
+    /// Moves the cursor to a new start, and ends its subscription.
     Move(Start),
     Delete,
 }
@@ -50,14 +58,17 @@ pub enum Reply {
         generation: u64,
         /// The first delivery comes after this position.
         position: u64,
-        /// The caller runs it at the pace of its client, and reports each of its positions with `Input::Streamed`.
+        /// The caller polls this reader at the pace of its client, and reports what becomes of each position
+        /// with `Input::Streamed`.
         reader: Box<Reader>,
     },
     Batch(Batch),
     /// `false`: the lease has ended, and the events may go to another consumer.
     Settled(bool),
     SetAside {
+        /// How many transactions were parked or dropped.
         count: usize,
+        /// How many transactions are still failing.
         remaining: usize,
     },
 }
@@ -68,7 +79,7 @@ pub struct Subscription {
     pub filter: Arc<Filter>,
     /// Applies only if the cursor does not exist.
     pub start: Start,
-    /// The subscriber cannot reach the keeper that serves the cursor.
+    /// The subscriber cannot reach the keeper that serves the cursor, and asks this peer to serve it instead.
     pub takes_over: bool,
     pub members: Members,
     pub wants_erasures: bool,
@@ -77,7 +88,7 @@ pub struct Subscription {
 /// The peers that are members of all private registers that a subscriber names. Only they can serve it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Members {
-    /// It names no private register.
+    /// The subscriber names no private register, so any keeper can serve it.
     All,
     These(BTreeSet<PeerId>),
     /// This peer is not a member, so it does not know the members.
@@ -87,9 +98,11 @@ pub enum Members {
 /// How a consumer wants its next batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Take {
-    /// Events in the batch, at least 1.
+    /// The maximum number of events in the batch, at least 1.
     pub max: usize,
+    /// How long to wait for events before replying with an empty batch.
     pub wait: Duration,
+    /// How long the consumer may keep the batch before its events are delivered again.
     pub lease: Duration,
     pub policy: RetryPolicy,
     /// The consumer gets no batch while another one is leased.
@@ -107,21 +120,21 @@ pub struct BatchId {
 /// Events for one consumer.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// `None`: nothing came in time.
+    /// `None`: the batch is empty, and nothing is leased.
     pub id: Option<BatchId>,
     pub events: Vec<Event>,
-    /// Why transactions wait although the consumer asks for them, or are not parked.
+    /// A message that says why transactions are not delivered or not parked.
     pub warning: Option<String>,
 }
 
 /// What a consumer does after it has reported results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AfterResults {
-    /// It keeps the rest of the batch for so long.
+    /// The consumer keeps the rest of the batch for this long from now.
     Extend(Duration),
-    /// It returns the rest, and asks for another batch.
+    /// The consumer returns the rest of the batch, and will ask for another.
     Continue,
-    /// It returns the rest, and stops consuming.
+    /// The consumer returns the rest of the batch, and stops consuming.
     Leave,
 }
 
@@ -135,17 +148,18 @@ pub enum SetAside {
 /// The kind of client that subscribes, by its headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientKind {
-    /// No browser.
+    /// A client that is not a browser.
     Program,
     /// A page of this origin, according to the browser.
     SameOriginPage,
-    /// A page that may be of any site: browsers send no `Sec-Fetch-Site` to plain HTTP addresses other than loopback.
+    /// A page that may be of any site: browsers send no `Sec-Fetch-Site` to plain HTTP addresses other than
+    /// loopback.
     UnknownPage,
 }
 
 impl ClientKind {
-    /// Whether this client may take over the cursor of `reader`. A page of another site is indistinguishable from an
-    /// `EventSource` behind a proxy, and must not stop the application that reads the cursor.
+    /// Whether this client may take over a cursor that `reader` is reading. An unknown page may be an
+    /// `EventSource` behind a proxy, but also a page of another site. So it must not displace a program.
     pub(crate) fn may_take_over(self, reader: Self) -> bool {
         self != Self::UnknownPage || reader != Self::Program
     }

@@ -1,4 +1,12 @@
 //! The interface of the cursor service, and the dispatch of each input to the part that handles it.
+//!
+//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it (a *replica*) are its
+//! *keepers*. The service is a state machine without I/O: it asks its caller for reads, writes and messages,
+//! and gets their results as inputs.
+//!
+//! A request that subscribes to, moves or deletes a cursor begins a *transition*, and other requests for that
+//! cursor wait until the transition ends. A subscription then has a *session*, which is identified by its
+//! *generation* and tracks the acknowledgements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +37,7 @@ use crate::transition::{Goal, Subscriber, Transition};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorStatus {
     pub is_subscribed: bool,
-    /// Of the current or last subscription; 0: there was none.
+    /// The number of the current or last subscription; 0 if there was none.
     pub generation: u64,
     pub consumers: GroupStatus,
 }
@@ -41,10 +49,13 @@ pub struct CursorService {
     parts: Parts,
 }
 
+/// The state of the service. It is separate from `Effects`, so that its methods can take a `Context` that
+/// borrows the effects.
 #[derive(Debug)]
 struct Parts {
     keeper: Keeper,
     sessions: Sessions,
+    /// The transitions in progress, by the name of the cursor.
     transitions: BTreeMap<Arc<str>, Transition>,
     replication: Replication,
     inbox: Inbox,
@@ -90,7 +101,8 @@ impl CursorService {
         !self.parts.sessions.groups.is_empty()
     }
 
-    /// Whether this peer has lost contact with all other serving peers. It keeps serving, but clients should prefer another peer.
+    /// Whether this peer has lost contact with all other serving peers. It keeps serving, but clients should
+    /// prefer another peer.
     pub fn is_alone(&self, now: Time) -> bool {
         self.parts.keeper.is_alone(now)
     }
@@ -143,6 +155,7 @@ impl Parts {
             Input::Request { id, cursor, request } => self.accept(cx, &cursor, id, request),
             Input::Cancel { id, cursor } => self.cancel(cx, &cursor, id),
             Input::Streamed { cursor, generation, mark } => {
+                // The mark is ignored if another subscription has replaced the stream.
                 let Ok(session) = self.sessions.find(&cursor, generation) else { return };
                 match session.record(cx, mark) {
                     Ok(()) => session.save_closed_holes(cx),
@@ -152,7 +165,7 @@ impl Parts {
             Input::Read(operation, result) => self.finish_read(cx, operation, result),
             Input::Written(operation, result) => self.finish_write(cx, operation, result),
             Input::LogGrew => {
-                self.sessions.groups.values_mut().filter(|it| it.has_waiters()).for_each(|it| it.advance(cx));
+                self.sessions.groups.values_mut().filter(|group| group.has_waiters()).for_each(|group| group.advance(cx));
             }
             Input::Timeout => self.sessions.handle_timeout(cx, &self.keeper),
             Input::Keepers(keepers) => {
@@ -160,6 +173,7 @@ impl Parts {
                 self.replication.announce();
             }
             Input::Health(health) => {
+                // A peer that has caught up once counts as caught up from then on.
                 let is_caught_up = health.is_caught_up || self.keeper.is_caught_up();
                 if self.keeper.health.replace(PeerHealth { is_caught_up, ..health }) != self.keeper.health {
                     self.replication.announce();
@@ -181,6 +195,7 @@ impl Parts {
         }
     }
 
+    /// Serves a request, or queues it while its cursor is in a transition.
     fn accept(&mut self, cx: &mut Context<'_>, name: &Arc<str>, id: RequestId, request: Request) {
         if let Some(transition) = self.transitions.get_mut(name) {
             transition.queued.push_back((id, request));
@@ -201,11 +216,12 @@ impl Parts {
         let group = self.sessions.groups.get_mut(name);
         match request {
             Request::OpenStream(subscription, client) => {
+                // The kind of client that reads the cursor now. Consumers count as programs.
                 let reader = group.map(|_| ClientKind::Program).or(self
                     .sessions
                     .streams
                     .get(name)
-                    .map(|it| it.client));
+                    .map(|stream| stream.client));
                 if reader.is_some_and(|reader| !client.may_take_over(reader)) {
                     return Err(CursorError::ReadByProgram(Arc::clone(name)));
                 }
@@ -218,6 +234,7 @@ impl Parts {
             }
             Request::Acknowledge { generation, positions } => {
                 let session = self.sessions.find(name, generation);
+                // If another keeper serves the cursor by now, the client gets a redirect instead.
                 let session =
                     session.map_err(|error| self.keeper.check_serves(cx, name).err().unwrap_or(error))?;
                 positions.into_iter().try_for_each(|position| session.acknowledge_through(position))?;
@@ -261,7 +278,9 @@ impl Parts {
         }
     }
 
-    /// Joins the cursor's consumers, or begins a new group if they have gone or cannot go on.
+    /// Adds a consumer to the cursor's group. A new group begins if there is none, if the group has lost the
+    /// cursor, or if the filter differs. A different filter is refused while the group has consumers, unless
+    /// only their rights have changed.
     fn take(
         &mut self,
         cx: &mut Context<'_>,
@@ -270,7 +289,7 @@ impl Parts {
         subscription: Subscription,
         take: Take,
     ) -> Result<(), CursorError> {
-        if let Some(group) = self.sessions.groups.get_mut(name).filter(|it| it.session.is_current(cx.store)) {
+        if let Some(group) = self.sessions.groups.get_mut(name).filter(|group| group.session.is_current(cx.store)) {
             if group.session.filter.is_equivalent(&subscription.filter) {
                 group.take(cx, id, take, subscription.wants_erasures);
                 return Ok(());
@@ -284,6 +303,8 @@ impl Parts {
         self.begin_transition(cx, name, id, Goal::Subscribe(subscription, Subscriber::Consumer(take)))
     }
 
+    /// Forgets a request whose client has gone. A transition that the request has begun continues, but sends
+    /// no reply.
     fn cancel(&mut self, cx: &mut Context<'_>, name: &Arc<str>, id: RequestId) {
         if let Some(transition) = self.transitions.get_mut(name) {
             transition.id.take_if(|own| *own == id);
@@ -295,6 +316,7 @@ impl Parts {
         }
     }
 
+    /// Begins a transition, and ends the cursor's current subscription with an error that says why.
     fn begin_transition(
         &mut self,
         cx: &mut Context<'_>,
@@ -316,12 +338,14 @@ impl Parts {
 
     fn complete_transitions(&mut self, cx: &mut Context<'_>) {
         while let Some((name, _)) =
-            self.transitions.iter().find(|(_, it)| it.is_complete(&self.keeper, cx.now.time))
+            self.transitions.iter().find(|(_, transition)| transition.is_complete(&self.keeper, cx.now.time))
         {
             self.end_transition(cx, &Arc::clone(name), Ok(()));
         }
     }
 
+    /// Answers the request that began the transition, and then serves the requests that were queued behind
+    /// it.
     fn end_transition(&mut self, cx: &mut Context<'_>, name: &Arc<str>, result: Result<(), CursorError>) {
         let transition = self.transitions.remove(name).expect("a transition ends once");
         if let Some(id) = transition.id
@@ -334,6 +358,8 @@ impl Parts {
         }
     }
 
+    /// Replies to the request of a transition that has succeeded. For a subscription, it first checks that
+    /// this peer still has the cursor, and starts the session.
     fn reach_goal(
         &mut self,
         cx: &mut Context<'_>,
@@ -351,7 +377,7 @@ impl Parts {
         let is_adopted = replica
             .history
             .current()
-            .is_none_or(|it| it.selection.is_equivalent(&subscription.filter.selection));
+            .is_none_or(|current| current.selection.is_equivalent(&subscription.filter.selection));
         let Some(state) = state.filter(|_| transition.has_prevailed(&replica) && is_adopted) else {
             return Err(self.keeper.explain_lost_claim(cx, name));
         };
@@ -380,7 +406,8 @@ impl Parts {
             }
             Subscriber::Consumer(take) => {
                 self.sessions.make_room(cx, name)?;
-                // Two peers that start together have similar generations, and must not take each other's batches for their own.
+                // Two peers that start together have similar generations, and must not take each other's
+                // batches for their own.
                 let peer = if fails_over(name) { self.keeper.me.prefix() } else { 0 };
                 let mut group = ConsumerGroup::new(session, reader, generation ^ peer, cx.now.time);
                 group.take(cx, id, take, subscription.wants_erasures);
@@ -412,7 +439,7 @@ impl Parts {
             }
             ReadPurpose::Group { generation, read } => {
                 if let Some(group) =
-                    self.sessions.groups.get_mut(&name).filter(|it| it.session.generation == generation)
+                    self.sessions.groups.get_mut(&name).filter(|group| group.session.generation == generation)
                 {
                     group.finish_read(cx, read, result);
                 }
@@ -434,6 +461,8 @@ impl Parts {
         let PendingWrite { cursor: name, purpose, replicated, .. } =
             cx.effects.writes.remove(&operation).expect("each write has one result");
         let is_disk_fault = matches!(result, Err(StoreFault::Full(_) | StoreFault::Failed(_)));
+        // If the disk refuses a replicated write and other keepers exist, the client can continue at one of
+        // them.
         let refused = replicated.filter(|_| is_disk_fault && !self.keeper.remotes().is_empty());
         let to_error = if refused.is_some() { CursorError::KeeperStore } else { CursorError::Store };
         if let Some(write) = refused {
@@ -452,7 +481,8 @@ impl Parts {
                 if let Some(session) = self.sessions.get_mut(&name) {
                     session.finish_write(operation, result.is_ok());
                     if result.is_err() && session.has_unsaved_changes() {
-                        // Only a new subscription delivers the transactions again that could not be parked.
+                        // The session has acknowledged transactions whose parking was not stored. It ends,
+                        // because only a new subscription delivers them again.
                         self.sessions.end(cx, &name, result.clone().err().map(to_error));
                     }
                 }
@@ -471,6 +501,8 @@ impl Parts {
         }
     }
 
+    /// Takes the result of storing one update from another keeper. After the last update of a message, it
+    /// triggers a send, so that a confirmation does not wait for a tick.
     fn finish_update(&mut self, cx: &mut Context<'_>, message: u64, fault: Option<StoreFault>) {
         if self.inbox.finish_update(&mut self.keeper, message, fault.is_none()) {
             self.replication.announce();
@@ -481,6 +513,8 @@ impl Parts {
     }
 }
 
+/// Stores changed entries of a cursor's list of parked transactions, each dated so that it wins against the
+/// stored entry.
 fn set_parked(
     cx: &mut Context<'_>,
     name: &Arc<str>,

@@ -1,10 +1,17 @@
-//! One subscription's hold on a cursor: what it has delivered, what is acknowledged, and the writes that make that durable.
+//! Tracks what one subscription of a cursor has delivered and what is acknowledged, and writes that to the
+//! store.
 //!
-//! A position may count as acknowledged because its transaction was parked, or passed under a changed filter. Every write carries the
-//! record of that until it is durable, so the store never has such a position without its record.
+//! A *cursor* is a subscriber's stored progress, in *positions* of this peer's log. Its *replica* is the part
+//! that other peers share, including the parked (dead-lettered) transactions and the history of its filters.
+//! Transactions that only an earlier filter selects are *held back* for up to a day, and then passed.
 //!
-//! Skipped positions are normally stored with the next acknowledgement. A *hole*, an open position before an acknowledged one, cannot wait
-//! for that: an idle cursor would show it as a gap once retention has removed both.
+//! A position may count as acknowledged because its transaction was parked, or was passed under a changed
+//! filter. Every write repeats that change of the replica until it is durable, so the store never has the
+//! position without the explanation.
+//!
+//! Skipped positions are normally stored with the next acknowledgement. A *hole* is an unacknowledged
+//! position before an acknowledged one. When skipping closes the last hole, that is stored at once. Otherwise
+//! an idle cursor would report the hole as a gap once retention has removed both positions.
 
 use std::sync::Arc;
 
@@ -24,18 +31,23 @@ use crate::reader::{Mark, Reader};
 use crate::request::Reply;
 use crate::storage::{CursorWrite, StoreView};
 
-/// Runs of positions that a cursor holds back for an earlier filter. Each splits its progress, of which a replica keeps 1,024 ranges.
+/// The limit on runs of positions that a cursor holds back for an earlier filter. Each run splits the
+/// progress, of which a replica keeps 1,024 ranges per series of sequence numbers.
 const HELD_RUNS_MAX: usize = 512;
-/// How long after a change of its filter a cursor holds transactions back. Guess: a mistake is noticed within a day.
+/// How long after a change of its filter a cursor holds transactions back. Guess: a mistake is noticed within
+/// a day.
 const HOLD_MS: u64 = 24 * 3_600_000;
 
-/// See the module.
+/// The state of one subscription of a cursor.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) name: Arc<str>,
+    /// Distinguishes this subscription from earlier and later ones.
     pub(crate) generation: u64,
     pub(crate) filter: Arc<Filter>,
+    /// The cursor's identity when the session began. It changes when the cursor is deleted or moved.
     identity: CursorIdentity,
+    /// The claim under which this peer serves the cursor.
     claim: Option<Claim>,
     progress: Progress,
     /// The last position of the latest delivery or gap.
@@ -45,9 +57,11 @@ pub(crate) struct Session {
     /// Whether the positions of the last write had holes.
     has_saved_holes: bool,
     history: FilterHistory,
+    /// The positions that are held back for an earlier filter.
     held: Vec<Run>,
-    /// Changes of the replica that are not durable yet, and the write that has all of them.
+    /// Changes of the replica that are not durable yet.
     unsaved: Option<CursorReplica>,
+    /// The first write that contains all of `unsaved`; `None` if none was requested since the last change.
     saving: Option<OperationId>,
 }
 
@@ -77,6 +91,7 @@ impl Session {
         }
     }
 
+    /// Creates the reader for this subscription. `unassigned` is reported as a gap first.
     pub(crate) fn start_reader(&self, unassigned: Option<Run>, store: &dyn StoreView) -> Reader {
         let has_missed = self.history.has_missed(&self.filter.selection);
         Reader::new(Arc::clone(&self.filter), self.acknowledged().clone(), unassigned, store).for_cursor(
@@ -94,7 +109,8 @@ impl Session {
         self.held.len()
     }
 
-    /// `false`: the cursor was claimed again or replaced, or another keeper has told of filters that this session does not know.
+    /// Whether this session still has the cursor. `false`: the cursor was claimed again or replaced, or
+    /// another peer has sent filters that this session does not know.
     pub(crate) fn is_current(&self, store: &dyn StoreView) -> bool {
         let Some(replica) = store.replica(&self.name) else { return !fails_over(&self.name) };
         let knows_history = || {
@@ -108,9 +124,10 @@ impl Session {
 
     /// Records what has become of positions that the reader has read.
     pub(crate) fn record(&mut self, cx: &mut Context<'_>, mark: Mark) -> Result<(), CursorError> {
-        // A gap also passes the removed transactions of earlier filters, whose subscribers do not get it.
+        // Acknowledging the gap also passes removed transactions of earlier filters. Their subscribers do not
+        // get this gap, so the history has to record it.
         if let Mark::Gap((from, _)) = mark
-            && find_protected(&self.history).iter().any(|it| cx.store.may_have_removed(from, it))
+            && find_protected(&self.history).iter().any(|earlier| cx.store.may_have_removed(from, earlier))
         {
             self.stop_holding(cx)?;
         }
@@ -132,7 +149,8 @@ impl Session {
         Ok(())
     }
 
-    /// Passes what a stream has skipped, if the cursor has holes and the subscriber has nothing left to acknowledge.
+    /// Acknowledges the positions that a stream has skipped since its last delivery, if the cursor has holes
+    /// and that delivery is acknowledged.
     fn close_holes(&mut self) {
         if self.has_holes()
             && self.acknowledged().has(self.last_sent)
@@ -146,8 +164,10 @@ impl Session {
         !self.acknowledged().ahead.is_empty()
     }
 
+    /// Holds back a run for an earlier filter, or skips it if the cursor has stopped holding back. Holding
+    /// stops after `HOLD_MS`, or beyond `HELD_RUNS_MAX` runs.
     fn hold(&mut self, cx: &mut Context<'_>, run: Run) -> Result<(), CursorError> {
-        let Some(current) = self.history.current().filter(|it| it.passed < it.adopted) else {
+        let Some(current) = self.history.current().filter(|current| current.passed < current.adopted) else {
             return self.skip(run);
         };
         let ends_unix_ms = current.adopted.saturating_add(HOLD_MS);
@@ -182,6 +202,7 @@ impl Session {
         Ok(())
     }
 
+    /// Acknowledges exactly these deliveries and gaps of a consumer group.
     pub(crate) fn acknowledge_each(&mut self, runs: &[Run]) {
         self.progress.acknowledge_each(runs);
     }
@@ -203,11 +224,15 @@ impl Session {
         self.unsaved.as_ref().and_then(|unsaved| unsaved.parked.get(id)).max(stored.parked.get(id))
     }
 
+    /// Sets a transaction's entry in the parked list, dated so that it wins against both the stored and the
+    /// unsaved entry.
     pub(crate) fn set_parked(&mut self, stored: &CursorReplica, id: TxId, entry: ParkedEntry) {
         let parked = &mut self.change_replica().parked;
         parked.extend([(id, parked.succeed(&id, stored.parked.succeed(&id, entry)))]);
     }
 
+    /// The unsaved update of the replica, for the caller to change. A write in progress lacks that change, so
+    /// it no longer counts as saving the update.
     fn change_replica(&mut self) -> &mut CursorReplica {
         self.saving = None;
         self.unsaved.get_or_insert_with(|| CursorReplica::empty(self.identity))

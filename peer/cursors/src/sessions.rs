@@ -1,7 +1,12 @@
-//! The subscriptions of all cursors. A cursor has one at a time: either a stream, or a group of consumers that take batches.
+//! Holds the subscriptions of all cursors (subscribers' stored progress). A cursor has one subscription at a
+//! time: either a stream, or a group of consumers that take batches. A *session* tracks the acknowledgements
+//! of a subscription.
 //!
-//! A new subscription gets a higher generation, and ends the previous one. A stream can still be acknowledged after it has ended, until
-//! another subscription replaces it.
+//! A new subscription gets a higher number, its *generation*, and ends the previous one. The deliveries of a
+//! stream can still be acknowledged after it has ended, until another subscription replaces it.
+//!
+//! A cursor that *fails over* is stored by several peers, its *keepers*. Its subscription ends when another
+//! keeper *claims* the cursor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +24,11 @@ use crate::request::ClientKind;
 use crate::session::Session;
 use crate::storage::StoreView;
 
-/// Ended sessions that are remembered: twice as many as can be open.
+/// How many ended sessions are remembered for late acknowledgements: twice as many as can be open. All
+/// callers together can have `2 * SUBSCRIPTIONS_MAX` streams, and as many groups.
 const ENDED_MAX: usize = 8 * SUBSCRIPTIONS_MAX;
-/// Generations reserved for each incarnation (the start time of the peer in ms), because the next incarnation may be only 1 higher.
+/// Generations reserved for each incarnation (the start time of the peer in ms), because the next incarnation
+/// may be only 1 higher.
 const GENERATIONS_PER_INCARNATION: u64 = 1 << 10;
 /// How often groups are checked for expired leases and idleness while no consumer waits.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(15);
@@ -34,20 +41,21 @@ pub(crate) struct OpenStream {
     pub(crate) client: ClientKind,
 }
 
-/// Each cursor is in at most one of the maps.
+/// The sessions, by the name of their cursor. Each cursor is in at most one of the maps.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     pub(crate) groups: BTreeMap<Arc<str>, ConsumerGroup>,
     pub(crate) streams: BTreeMap<Arc<str>, OpenStream>,
-    /// Each with the time of its end.
+    /// The sessions that have ended, each with the time of its end.
     ended: BTreeMap<Arc<str>, (Time, Session)>,
     last_generation: u64,
+    /// When all groups are next checked for expired leases and idleness.
     next_sweep: Time,
 }
 
 impl Sessions {
-    /// Generations grow with the incarnation, which is a time in Unix ms. They stay below 2^53 until the year 2248, as numbers in JSON
-    /// must for most parsers (RFC 8259 § 6).
+    /// Generations grow with the incarnation, which is a time in Unix ms. They stay below 2^53 until the year
+    /// 2248, as numbers in JSON must for most parsers (RFC 8259 § 6).
     pub(crate) fn new(incarnation: u64) -> Self {
         Self {
             groups: BTreeMap::new(),
@@ -109,17 +117,19 @@ impl Sessions {
         }
     }
 
-    /// As [`Self::end`], and accepts no more acknowledgements for it.
+    /// Ends the subscription like [`Self::end`], and forgets its session, so that no more acknowledgements
+    /// are accepted.
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, name: &Arc<str>, error: CursorError) {
         self.end(cx, name, Some(error));
         self.ended.remove(name);
     }
 
-    /// Sends the clients of cursors that this peer no longer serves to the keeper that does.
+    /// Redirects the clients of cursors that this peer no longer serves. Streams end. A group only refuses
+    /// its waiting consumers, so that leased batches can still be acknowledged.
     pub(crate) fn end_lost_claims(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper) {
         let store = cx.store;
-        let goes_on = keeper.keeps_subscriptions();
-        let has_lost = |session: &Session| !goes_on || !session.is_current(store);
+        let may_continue = keeper.keeps_subscriptions();
+        let has_lost = |session: &Session| !may_continue || !session.is_current(store);
         for (name, group) in
             self.groups.iter_mut().filter(|(name, group)| fails_over(name) && group.has_waiters())
         {
@@ -135,7 +145,9 @@ impl Sessions {
         }
     }
 
-    /// While the owner of a cursor has its share of groups, ends the one that has been idle for longest. The owner's own go first.
+    /// Makes room for a group of consumers on this cursor, by ending idle groups until the cursor's owner is
+    /// within its limits. The owner's own groups end first, in the order in which they would time out. Fails
+    /// if no idle group can make room.
     pub(crate) fn make_room(&mut self, cx: &mut Context<'_>, name: &str) -> Result<(), CursorError> {
         let own_max = if fails_over(name) { SUBSCRIPTIONS_PER_APPLICATION_MAX } else { SUBSCRIPTIONS_MAX };
         let is_own = |other: &str| owner_of(other) == owner_of(name);
@@ -153,7 +165,8 @@ impl Sessions {
         }
     }
 
-    /// Does what is due by the clock.
+    /// Advances the groups whose deadline has come. Once every `SWEEP_INTERVAL`, it also expires leases and
+    /// ends idle groups.
     pub(crate) fn handle_timeout(&mut self, cx: &mut Context<'_>, keeper: &Keeper) {
         let now = cx.now.time;
         for group in self.groups.values_mut().filter(|group| group.deadline().is_some_and(|due| due <= now)) {
@@ -175,6 +188,7 @@ impl Sessions {
         }
     }
 
+    /// When `handle_timeout` is due; `None` if there are no groups.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.groups
             .values()

@@ -1,13 +1,18 @@
-//! Tells the other keepers where a cursor starts, so that they report no gap for what their retention has removed before that start.
+//! Tells the other *keepers* (the peers that store a copy of a cursor, its *replica*) where a cursor starts.
+//! They then report no gap for transactions that their retention has removed before that start.
 //!
-//! The keeper that creates a cursor may never have had those transactions, so it cannot name their numbers. It names a time of
-//! publication instead: one for the open registers, and one for each private register, because each has its own retention.
+//! The keeper that creates a cursor may never have had those transactions, so it cannot name their numbers.
+//! It names a time of publication instead: one for the open registers, and one for each private register,
+//! because each has its own retention.
 //!
-//! The replica stores such a time as the range `time..` of a reserved stream. A merge therefore keeps the earliest time, and only members
-//! learn that of a private register.
+//! The replica lists acknowledged sequence numbers by *stream*, a series of numbers of one publishing peer.
+//! It stores a start time as the range `time..` of a reserved stream. A merge takes the union, and so keeps
+//! the earliest time. The time for a private register is sent only to that register's members, like all its
+//! streams.
 //!
-//! The times must not become a field of their own while keepers of version 0.2.0 are supported. Such a keeper passes every stream on, but
-//! drops unknown fields. A keeper that learned of a cursor through it would lack the times, and report a false gap.
+//! The times must not become a field of their own while keepers of version 0.2.0 are supported. Such a keeper
+//! passes every stream on, but drops unknown fields. A keeper that learned of a cursor through it would lack
+//! the times, and report a false gap.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +24,8 @@ use sorcha_peer_core::types::{PeerId, WallTime};
 
 use crate::storage::{Start, StoreView};
 
-/// The origin of the reserved streams, which no peer has as its id. They sort first, and so are sent before any progress.
+/// The origin of the reserved streams, which no peer has as its id. They sort first, and so are sent before
+/// any progress.
 pub const START_TIMES_ORIGIN: PeerId = PeerId::from_bytes([0; 32]);
 
 /// The start times in a replica or an update, by private register. `None` stands for the open registers.
@@ -36,7 +42,8 @@ pub(crate) fn record_start(
     start: Start,
     update: &mut CursorReplica,
 ) {
-    // A transaction may still arrive unless this peer has removed a later one, or it is old and this peer has caught up.
+    // A start time must not lie after a transaction that may still arrive. A transaction is no longer
+    // expected if this peer has removed a later one, or if it is old and this peer has caught up.
     let settled_ms = if is_caught_up { now.as_unix_ms().saturating_sub(PUBLISHED_AHEAD_MS_MAX) } else { 0 };
     let mut arrives_from_ms = BTreeMap::new();
     for range in store.removed_ranges().iter() {
@@ -53,7 +60,10 @@ pub(crate) fn record_start(
     leave_out_removed(store, None, update);
 }
 
-/// Passes what this peer has removed before those start times of an update that its replica `known` lacks. That happens only once,
+/// Marks as passed, in `update`, the transactions that this peer has removed and that were published before
+/// the cursor's start time.
+///
+/// A start time that the stored replica `known` already has is ignored. Each time is thus applied only once,
 /// because the cursor wants an old transaction that arrives later.
 pub(crate) fn leave_out_removed(
     store: &dyn StoreView,
@@ -67,7 +77,8 @@ pub(crate) fn leave_out_removed(
     if times.is_empty() {
         return;
     }
-    // A cursor that starts at the earliest transaction wants these too, should a backup bring them back.
+    // A cursor that starts at the earliest transaction records them as missed, not acknowledged, so that they
+    // are delivered if a backup brings them back.
     let passed =
         if update.identity.started_unix_ms == 0 { &mut update.missed } else { &mut update.acknowledged };
     for range in store.removed_ranges().iter() {

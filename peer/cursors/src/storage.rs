@@ -1,4 +1,10 @@
-//! What the service needs from the store. It looks up what the store has in memory directly, and requests all disk access as effects.
+//! The interface between the cursor service and the store. The service looks up the store's in-memory state
+//! directly, through `StoreView`. For disk access, it asks its caller to perform a `LogRead` or a
+//! `CursorWrite`.
+//!
+//! A *position* is a transaction's place in this peer's log, and its *origin* is the peer that published it.
+//! A *cursor* is a subscriber's stored progress. Its *replica* is the part that does not depend on positions,
+//! which the peers that store the cursor (its *keepers*) exchange.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,14 +35,18 @@ pub trait StoreView {
     /// How many cursors the store can have.
     fn cursors_max(&self) -> usize;
     fn cursor_names(&self) -> Result<Vec<String>, StoreFault>;
+    /// The acknowledged positions of a cursor; `None` if the cursor does not exist.
     fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault>;
     /// The filter of a cursor's last subscriber, also in the store's encoding.
     fn cursor_filter(&self, name: &str) -> Option<(Selection, Bytes)>;
-    /// The replica of a cursor, also of a deleted one. Each change makes a new allocation.
+    /// The replica of a cursor, even of a deleted one. Each change makes a new allocation, so `Arc::ptr_eq`
+    /// detects changes.
     fn replica(&self, name: &str) -> Option<Arc<CursorReplica>>;
     fn replicas(&self) -> Replicas;
+    /// The replica of a cursor together with its positions at this peer.
     fn replicated_cursor(&self, name: &str) -> Option<ReplicatedCursor>;
-    /// Whether a transaction that the disk had lost has returned to this position, and the cursor had acknowledged it.
+    /// Whether the transaction at this position is one that the disk had lost and has received again, and
+    /// that the cursor had already acknowledged.
     fn is_repeat_for(&self, cursor: &str, position: u64) -> bool;
     /// Whether retention may have removed a selected transaction at or after this position.
     fn may_have_removed(&self, from: u64, selection: &Selection) -> bool;
@@ -44,15 +54,18 @@ pub trait StoreView {
     fn removed_ranges(&self) -> Arc<RemovedRanges>;
     /// The last position whose transaction may be gone without being in [`Self::removed_ranges`], or 0.
     fn last_unnumbered(&self) -> u64;
-    /// For the open registers (`None`) and each private one: the store keeps nothing that was published earlier, except in its outbox.
+    /// The retention limit of the open registers (`None`) and of each private one. The store keeps nothing
+    /// that was published earlier, except in its outbox.
     fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime>;
+    /// The id of the private register with this name, if this peer knows it.
     fn private_id(&self, register: &str) -> Option<RegisterId>;
+    /// Whether an erasure names this transaction.
     fn is_erased(&self, register: RegisterId, id: &TxId) -> bool;
     /// At most `limit` erasures in their order of arrival, after the first `skip`.
     fn erasures_after(&self, skip: usize, limit: usize) -> Vec<StoredErasure>;
 }
 
-/// Whether an erasure names a transaction, also one that has come since the transaction was read.
+/// Whether a transaction is erased, also by an erasure that has arrived since the transaction was read.
 pub(crate) fn is_erased(store: &dyn StoreView, stored: &StoredTransaction) -> bool {
     let private = stored.envelope.header().private;
     stored.is_erased || private.is_some_and(|register| store.is_erased(register, &stored.envelope.id()))
@@ -74,10 +87,11 @@ pub enum Start {
 pub enum LogRead {
     /// Returns [`LogData::Start`].
     Start(Start),
-    /// Returns [`LogData::Transactions`].
+    /// Reads the transactions around a position. Returns [`LogData::Transactions`].
     Window(StartWindow),
-    /// Returns up to `limit` [`LogData::Items`] after a position. With `stretch`, the store may return a [`LogData::Stretch`] instead,
-    /// which has only the selected transactions and ends at the given position or earlier.
+    /// Returns up to `limit` [`LogData::Items`] after a position. With `stretch`, the store may return a
+    /// [`LogData::Stretch`] instead, which has only the selected transactions and ends at the given position
+    /// or earlier.
     After { position: u64, limit: usize, stretch: Option<(u64, Arc<Selection>)> },
     /// Returns the [`LogData::Transactions`] that are still at these ascending positions.
     Positions(Vec<u64>),
@@ -90,7 +104,8 @@ pub enum LogRead {
 /// The result of a [`LogRead`].
 #[derive(Debug)]
 pub enum LogData {
-    /// The position after which to start, and the positions that the client has named although this store never assigned them.
+    /// The position after which to start, and the positions that the client has named although this store
+    /// never assigned them.
     Start(u64, Option<Run>),
     Transactions(Vec<StoredTransaction>),
     Items(Vec<LogItem>),
@@ -115,11 +130,13 @@ impl LogData {
     }
 }
 
-/// A write to a cursor. The store applies writes in the order in which they are requested. A cursor with a single keeper gets a replica
-/// only when it needs one, so all variants but `Change` are for such cursors.
+/// A write to a cursor. The store applies writes in the order in which they are requested.
+///
+/// A cursor that fails over is written only with `Change`. The other variants are for a cursor with a single
+/// keeper, which gets a replica only when it needs one.
 #[derive(Debug, Clone)]
 pub enum CursorWrite {
-    /// Its result is `false` if another cursor has taken the name.
+    /// Changes the replica and the positions. The result is `false` if another cursor has taken the name.
     Change(Box<CursorChange>),
     /// Creates the cursor at this position unless it exists, and stores its filter.
     Open {

@@ -1,6 +1,11 @@
-//! Creates, claims, moves or deletes one cursor. Other requests for that cursor wait meanwhile.
+//! Creates, claims, moves or deletes one cursor (a subscriber's stored progress). Such a change is a
+//! *transition*, and other requests for the cursor wait until it ends.
 //!
-//! A transition has up to three steps: it finds the start position, writes the change, and waits until another keeper has stored it.
+//! A cursor that *fails over* is stored by several peers, its *keepers*, each as a *replica*. A keeper
+//! *claims* the cursor by recording in the replica that it now serves the cursor.
+//!
+//! A transition has up to three steps: it finds the start position, writes the change, and waits until
+//! another keeper has stored it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,11 +43,11 @@ pub(crate) enum Subscriber {
     Consumer(Take),
 }
 
-/// See the module.
+/// A change of one cursor that is in progress.
 #[derive(Debug)]
 pub(crate) struct Transition {
     name: Arc<str>,
-    /// `None`: the client has gone.
+    /// The request that began the transition; `None` if its client has gone.
     pub(crate) id: Option<RequestId>,
     pub(crate) goal: Goal,
     /// The requests that wait for the end of the transition.
@@ -50,18 +55,20 @@ pub(crate) struct Transition {
     /// Positions that the client has named as its start, and that this store never assigned.
     pub(crate) unassigned: Option<Run>,
     began: WallTime,
-    /// Each is requested when the previous one has succeeded.
+    /// The writes that are still to be requested, each after the previous one has succeeded.
     writes: VecDeque<CursorWrite>,
     /// The identity and the claim that the cursor has afterwards.
     result: CursorReplica,
-    /// A keeper that did not know of this start would create the cursor again with a later one.
+    /// Whether the transition waits until another keeper has stored the cursor. A keeper that did not know of
+    /// this start would create the cursor again, with a later start.
     needs_confirmation: bool,
-    /// Set when all is written: until when the confirmation may take.
+    /// The deadline for another keeper's confirmation. `None` until all writes have succeeded.
     confirm_until: Option<Time>,
 }
 
 impl Transition {
-    /// Fails without any effect if the goal cannot be reached.
+    /// Begins a transition by requesting its first read or write. Fails without any effect if the goal cannot
+    /// be reached.
     pub(crate) fn begin(
         cx: &mut Context<'_>,
         keeper: &Keeper,
@@ -103,7 +110,8 @@ impl Transition {
         Ok(transition)
     }
 
-    /// Plans the writes, and requests the first. `position` is where the cursor starts if it is created or moved.
+    /// Plans the writes, and requests the first. `position` is where the cursor starts if it is created or
+    /// moved.
     pub(crate) fn write(
         &mut self,
         cx: &mut Context<'_>,
@@ -132,6 +140,8 @@ impl Transition {
         Ok(())
     }
 
+    /// Plans the write that claims a cursor which fails over. `new` is the requested start and its position,
+    /// if the cursor has to be created.
     fn plan_claim(
         &mut self,
         cx: &mut Context<'_>,
@@ -145,7 +155,7 @@ impl Transition {
             (known, Some((start, _))) => {
                 self.needs_confirmation = start != Start::Earliest;
                 let identity =
-                    CursorIdentity::created(known.map(|it| it.identity), self.started_unix_ms(start));
+                    CursorIdentity::created(known.map(|replica| replica.identity), self.started_unix_ms(start));
                 (Arc::new(CursorReplica::empty(identity)), new)
             }
             (_, None) => return Err(CursorError::ClaimEnded(Arc::clone(&self.name))),
@@ -165,6 +175,8 @@ impl Transition {
         Ok(())
     }
 
+    /// Plans the writes that open a cursor which only this peer stores. `position` applies only if the cursor
+    /// is new.
     fn plan_local_open(&mut self, cx: &Context<'_>, keeper: &Keeper, filter: &Filter, position: u64) {
         let replica = cx.store.replica(&self.name).unwrap_or_default();
         self.result = CursorReplica::empty(replica.identity);
@@ -176,6 +188,8 @@ impl Transition {
         self.writes.push_back(CursorWrite::Open { position, filter: filter.encoded.clone() });
     }
 
+    /// Returns the cursor's filter history with `selection` as the current filter. An empty history first
+    /// gets the filter that the store has for the cursor.
     fn adopt_filter(
         &self,
         cx: &Context<'_>,
@@ -195,7 +209,8 @@ impl Transition {
         adopt_selection(&history, selection, author, now, cx.store)
     }
 
-    /// Progress only grows, so a new cursor takes the place of the old one. It keeps the filter and the parked transactions.
+    /// Plans the writes that move a cursor to the position `start`. Progress can only grow, so a new cursor
+    /// replaces the old one, and inherits its filter and its parked transactions.
     fn plan_move(&mut self, cx: &Context<'_>, keeper: &Keeper, to: Start, start: u64) {
         let old = cx.store.replica(&self.name).unwrap_or_default();
         let filter = cx.store.cursor_filter(&self.name);
@@ -205,7 +220,7 @@ impl Transition {
         ));
         let history = filter
             .as_ref()
-            .map(|(it, _)| self.adopt_filter(cx, keeper, &self.result, it))
+            .map(|(selection, _)| self.adopt_filter(cx, keeper, &self.result, selection))
             .unwrap_or_default();
         if fails_over(&self.name) {
             let filter = filter.map(|(selection, encoded)| share_filter(&selection, encoded));
@@ -223,7 +238,8 @@ impl Transition {
         }
     }
 
-    /// See [`CursorIdentity::started_unix_ms`].
+    /// The time from which the cursor wants transactions, for [`CursorIdentity::started_unix_ms`]. 0 means
+    /// from the earliest.
     fn started_unix_ms(&self, start: Start) -> u64 {
         match start {
             Start::Earliest => 0,
@@ -232,7 +248,7 @@ impl Transition {
         }
     }
 
-    /// Goes on after a successful write.
+    /// Requests the next write, or begins the wait for a confirmation if none is left.
     pub(crate) fn write_next(&mut self, cx: &mut Context<'_>) {
         if let Some(write) = self.writes.pop_front() {
             cx.write(&self.name, write, WritePurpose::Transition);
@@ -241,17 +257,19 @@ impl Transition {
         }
     }
 
+    /// Whether all writes have succeeded, and a confirmation is not needed, has arrived or has timed out.
     pub(crate) fn is_complete(&self, keeper: &Keeper, now: Time) -> bool {
         let is_confirmed = || {
             keeper
                 .exchange
                 .as_ref()
-                .is_none_or(|it| it.is_known_elsewhere(&self.name, self.result.identity, now))
+                .is_none_or(|exchange| exchange.is_known_elsewhere(&self.name, self.result.identity, now))
         };
         self.confirm_until.is_some_and(|until| !self.needs_confirmation || until <= now || is_confirmed())
     }
 
-    /// `false`: another keeper has claimed or replaced the cursor meanwhile.
+    /// Whether the stored cursor is still the one that this transition has written. `false`: another keeper
+    /// has claimed or replaced it meanwhile.
     pub(crate) fn has_prevailed(&self, stored: &CursorReplica) -> bool {
         (stored.identity, stored.claim) == (self.result.identity, self.result.claim)
     }
@@ -261,7 +279,8 @@ fn share_filter(selection: &Selection, encoded: Bytes) -> SharedFilter {
     SharedFilter { encoded, private: selection.labels.values().flatten().copied().collect() }
 }
 
-/// Fails if the owner of a new cursor has its share of the store's cursors. Half of them are the reserve for other owners.
+/// Fails if the owner of a new cursor has used up its share of the store's cursors. An owner on the local API
+/// gets at most half of them, so that the rest remains for other owners.
 fn check_room(cx: &Context<'_>, name: &Arc<str>) -> Result<(), CursorError> {
     let mut names = cx.store.cursor_names()?;
     names.extend(cx.effects.cursors_in_transition().map(str::to_owned));

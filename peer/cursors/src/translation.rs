@@ -1,9 +1,12 @@
-//! Converts between the positions of a cursor at this peer and the sequence numbers in its replica.
+//! Converts a cursor's progress between positions and sequence numbers. A *position* is a transaction's place
+//! in this peer's log, and means nothing elsewhere. So the peers that store the cursor (its *keepers*)
+//! exchange a *replica*, which lists the sequence numbers that the publishing peers assigned.
 //!
-//! The *export* adds the numbers of acknowledged positions, and must miss none. The *import* acknowledges the positions of numbers that
-//! other keepers have sent. It only saves work and corrects the lag: a subscription checks each delivery against the replica too.
+//! The *export* adds the numbers of acknowledged positions to the replica, and must miss none. The *import*
+//! acknowledges the positions of numbers that other keepers have sent. The import only saves work and
+//! corrects the reported lag, because a subscription also checks each delivery against the replica.
 //!
-//! A *pass* takes one step of each for every cursor.
+//! A *pass* takes one step of the export and then one step of the import for every cursor.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -20,7 +23,8 @@ use crate::storage::{LogData, LogRead};
 
 /// Transactions in one step of an export. Guess: some milliseconds.
 const EXPORT_STEP: usize = 16_384;
-/// An import stops after so many transactions in a row that are not acknowledged. Guess: peers receive in nearly the same order.
+/// Transactions in one step of an import. The import stops after a full step in which nothing can be
+/// acknowledged. Guess: peers receive transactions in nearly the same order.
 const IMPORT_STEP: usize = 2_048;
 /// Cursors that are converted at the same time, so that their writes share a commit.
 const ACTIVE_MAX: usize = 16;
@@ -35,38 +39,45 @@ pub(crate) struct Pass {
 
 /// How far one cursor has been converted.
 #[derive(Debug)]
-struct Converted {
+struct CursorConversion {
     identity: CursorIdentity,
+    /// The positions whose numbers are in the replica.
     exported: CursorState,
-    /// The replica when an import last ended, and the last position that could change its result.
+    /// The replica and the head of the log at the end of the last import. No import is needed until the
+    /// replica changes or the log grows beyond that head.
     imported: Option<(Arc<CursorReplica>, u64)>,
-    /// Where the import in progress continues.
+    /// The position after which the import in progress continues; 0 if none is in progress.
     import_after: u64,
     /// Whether this pass imports.
     imports: bool,
 }
 
-/// What a cursor waits for.
+/// The read or write that the conversion of a cursor waits for.
 #[derive(Debug)]
 enum Stage {
+    /// Reads the numbers of these newly acknowledged positions.
     ExportRead(Vec<Run>),
-    /// With what is exported once the write is durable.
+    /// Writes the numbers. The value is what counts as exported once the write is durable.
     ExportWrite(CursorState),
+    /// Reads the numbers of the unacknowledged transactions in `after + 1..=head`.
     ImportRead {
         replica: Arc<CursorReplica>,
         after: u64,
         head: u64,
     },
+    /// Writes the positions that the import has acknowledged.
     ImportWrite,
 }
 
-/// The state of all cursors.
+/// The state of the conversion of all cursors.
 #[derive(Debug, Default)]
 pub(crate) struct Translation {
-    cursors: BTreeMap<Arc<str>, Converted>,
+    cursors: BTreeMap<Arc<str>, CursorConversion>,
     /// The cursors that the pass has not begun, each with whether it imports.
     due: VecDeque<(Arc<str>, bool)>,
+    /// The cursors that wait for a read or a write.
     active: BTreeMap<Arc<str>, Stage>,
+    /// The result so far of the pass in progress.
     pass: Option<Pass>,
 }
 
@@ -75,41 +86,44 @@ impl Translation {
         self.pass.is_some()
     }
 
-    /// Begins a pass. The last one must have ended.
+    /// Begins a pass; the previous one must have ended. `imports` says for each cursor's name whether the
+    /// pass also imports.
     pub(crate) fn begin(&mut self, replicas: &Replicas, imports: impl Fn(&str) -> bool) {
         self.cursors
-            .retain(|name, known| replicas.get(&**name).is_some_and(|it| it.identity == known.identity));
+            .retain(|name, known| replicas.get(&**name).is_some_and(|replica| replica.identity == known.identity));
         self.due = replicas.keys().map(|name| (name.as_str().into(), imports(name))).collect();
         self.pass = Some(Pass::default());
     }
 
-    /// Begins further cursors. Returns the result of the pass when it has ended.
+    /// Begins to convert further cursors, up to `ACTIVE_MAX` at a time. Returns the result of the pass when
+    /// it has ended.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> Option<Pass> {
         while self.active.len() < ACTIVE_MAX
             && let Some((name, imports)) = self.due.pop_front()
         {
             let Some(cursor) = cx.store.replicated_cursor(&name) else { continue };
-            let converted = self.cursors.entry(Arc::clone(&name)).or_insert_with(|| Converted::new(&cursor));
-            if converted.identity != cursor.replica.identity {
-                *converted = Converted::new(&cursor);
+            let conversion = self.cursors.entry(Arc::clone(&name)).or_insert_with(|| CursorConversion::new(&cursor));
+            if conversion.identity != cursor.replica.identity {
+                *conversion = CursorConversion::new(&cursor);
             }
-            converted.imports = imports;
-            let stage = converted
+            conversion.imports = imports;
+            let stage = conversion
                 .begin_export(cx, &name, &cursor.state)
-                .or_else(|| converted.begin_import(cx, &name));
+                .or_else(|| conversion.begin_import(cx, &name));
             self.active.extend(stage.map(|stage| (name, stage)));
         }
         self.pass.take_if(|_| self.active.is_empty())
     }
 
-    /// Takes the result of a cursor's read, or with `None` that of its write.
+    /// Continues with a cursor whose operation has ended. `result` is `Ok(Some(..))` for a read, and
+    /// `Ok(None)` for a write.
     pub(crate) fn resume(
         &mut self,
         cx: &mut Context<'_>,
         name: Arc<str>,
         result: Result<Option<LogData>, StoreFault>,
     ) {
-        let (Some(stage), Some(converted), Some(pass)) =
+        let (Some(stage), Some(conversion), Some(pass)) =
             (self.active.remove(&name), self.cursors.get_mut(&name), &mut self.pass)
         else {
             panic!("a pass ends only when all its operations have");
@@ -117,8 +131,8 @@ impl Translation {
         let numbers = match result {
             Ok(data) => data.map(LogData::into_numbers).unwrap_or_default(),
             Err(fault) => {
-                converted.imported = None;
-                converted.import_after = 0;
+                conversion.imported = None;
+                conversion.import_after = 0;
                 pass.fault = Some(fault);
                 return;
             }
@@ -126,15 +140,15 @@ impl Translation {
         let next = match stage {
             Stage::ExportRead(runs) => {
                 pass.has_more_to_export |= numbers.len() == EXPORT_STEP;
-                Some(converted.export(cx, &name, &runs, numbers))
+                Some(conversion.export(cx, &name, &runs, numbers))
             }
             Stage::ExportWrite(exported) => {
-                converted.exported = exported;
-                converted.begin_import(cx, &name)
+                conversion.exported = exported;
+                conversion.begin_import(cx, &name)
             }
             Stage::ImportRead { replica, after, head } => {
-                let stage = converted.import(cx, &name, replica, (after, head), &numbers);
-                pass.has_more_to_import |= converted.import_after > 0;
+                let stage = conversion.import(cx, &name, replica, (after, head), &numbers);
+                pass.has_more_to_import |= conversion.import_after > 0;
                 stage
             }
             Stage::ImportWrite => None,
@@ -143,12 +157,14 @@ impl Translation {
     }
 }
 
-impl Converted {
+impl CursorConversion {
     fn new(cursor: &ReplicatedCursor) -> Self {
         let exported = CursorState { position: cursor.exported_to, ahead: Vec::new() };
         Self { identity: cursor.replica.identity, exported, imported: None, import_after: 0, imports: false }
     }
 
+    /// Requests the numbers of the acknowledged positions that are not exported yet. `None` if there are
+    /// none.
     fn begin_export(&self, cx: &mut Context<'_>, name: &Arc<str>, state: &CursorState) -> Option<Stage> {
         let acknowledged = [(1, state.position)].into_iter().chain(state.ahead.iter().copied());
         let runs: Vec<Run> = acknowledged.flat_map(|run| self.exported.lacks(run)).collect();
@@ -159,7 +175,9 @@ impl Converted {
         Some(Stage::ExportRead(runs))
     }
 
+    /// Writes the numbers that were read for `runs` to the replica.
     fn export(&self, cx: &mut Context<'_>, name: &Arc<str>, runs: &[Run], numbers: Vec<Numbered>) -> Stage {
+        // A read that has reached its limit covers the runs only up to its last transaction.
         let stopped_at = numbers.get(EXPORT_STEP - 1).map_or(u64::MAX, |last| last.position);
         let mut exported = self.exported.clone();
         for &(from, to) in runs {
@@ -177,10 +195,12 @@ impl Converted {
         Stage::ExportWrite(exported)
     }
 
+    /// Requests the numbers of the next unacknowledged transactions. `None` if this pass does not import, the
+    /// cursor was replaced, or nothing has changed since the last import.
     fn begin_import(&self, cx: &mut Context<'_>, name: &Arc<str>) -> Option<Stage> {
         let cursor = self.imports.then(|| cx.store.replicated_cursor(name)).flatten();
         let ReplicatedCursor { replica, state, .. } =
-            cursor.filter(|it| it.replica.identity == self.identity)?;
+            cursor.filter(|cursor| cursor.replica.identity == self.identity)?;
         let head = cx.store.head();
         if self
             .imported
@@ -198,6 +218,8 @@ impl Converted {
         Some(Stage::ImportRead { replica, after, head })
     }
 
+    /// Acknowledges the positions that the replica covers. `None` if there are none, so that nothing is
+    /// written.
     fn import(
         &mut self,
         cx: &mut Context<'_>,
@@ -212,8 +234,10 @@ impl Converted {
             runs.retain(|run| !cursor.state.lacks(*run).is_empty());
         }
         let stopped_at = step_end.filter(|_| !runs.is_empty());
+        // A full step has not reached the end of the log, so new transactions cannot change its result.
         let head = if numbers.len() == IMPORT_STEP { u64::MAX } else { head };
-        // After several steps, the replica may have changed for the earlier ones.
+        // An import of several steps is not remembered as complete, because the replica may have changed
+        // since its earlier steps.
         self.imported = (self.import_after == 0 && stopped_at.is_none()).then_some((replica, head));
         self.import_after = stopped_at.unwrap_or(0);
         if runs.is_empty() {

@@ -1,11 +1,13 @@
-//! Shares one cursor (a named subscription that the peer stores) between several consumers. Each consumer leases a batch of
-//! transactions until a deadline. Transactions that it does not process are delivered again, to any consumer.
+//! Shares one cursor (a named subscription that the peer stores) between several consumers. Each consumer
+//! leases a batch of transactions until a deadline. Transactions that it does not process are delivered
+//! again, to any consumer.
 //!
-//! With a [`RetryPolicy`], a failed transaction is retried on its own while delivery of the others continues. If it keeps
-//! failing, it is *parked*: returned to the caller, which sets it aside.
+//! With a [`RetryPolicy`], a failed transaction is retried on its own while delivery of the others continues.
+//! If it keeps failing, it is *parked*: returned to the caller, which sets it aside.
 //!
-//! An outage of the consumers' database makes every transaction fail, and must not park them all. So a single failing transaction
-//! is parked, but a few are parked only once a later batch has succeeded. If many fail, none is parked.
+//! An outage of the consumers' database makes every transaction fail, and must not park them all. So a single
+//! failing transaction is parked, but a few are parked only once a later batch has succeeded. If many fail,
+//! none is parked.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,17 +20,20 @@ use sorcha_peer_core::types::Time;
 pub const LEASE_MAX: Duration = Duration::from_hours(12);
 /// The backoff doubles up to this, unless it begins higher.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
-/// If more transactions than this have failed since the last success, the consumers are at fault (guess).
+/// If more transactions than this have failed since the last success, the queue assumes an outage of the
+/// consumers. Guess.
 const FAILING_MAX: usize = 8;
-/// After a failure, new transactions get this long to fill the next batch, so that retries do not take every turn. Guess: a few reads.
+/// After a failure, new transactions get this long to fill the next batch, so that retries do not take every
+/// turn. Guess: a few reads.
 const FRESH_TURN: Duration = Duration::from_millis(20);
 
 /// What happens to a transaction that fails.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// Failed attempts after which it is parked. 0: it is repeated at once and for ever, before all later ones.
+    /// The number of failed attempts after which a transaction is parked. With 0, it is repeated at once and
+    /// for ever, before all later transactions.
     pub park_after: u32,
-    /// The pause after its first failure.
+    /// The pause after the first failure. It doubles with each further failure.
     pub backoff: Duration,
 }
 
@@ -37,18 +42,21 @@ pub struct RetryPolicy {
 pub enum EventResult {
     Processed,
     Failed,
-    /// The consumer has not begun it, or still works on it.
+    /// The consumer has not begun the event, or is still working on it.
     Open,
 }
 
-/// What a consumer has done with a batch. Events count from the beginning of the batch, and those that are not mentioned are open.
+/// What a consumer has done with a batch. Events count from the beginning of the batch, and those that are
+/// not mentioned are open.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BatchResults {
-    /// The first events are processed, and any of the next `failed` ones may have caused a failure.
+    /// The first `processed` events have succeeded. The next `failed` events have failed together, so any of
+    /// them may be the cause.
     Counts {
         processed: usize,
         failed: usize,
     },
+    /// One result for each event. The consumer has tried each event separately.
     Each(Vec<EventResult>),
 }
 
@@ -66,15 +74,17 @@ pub(crate) struct Job<T> {
     pub(crate) failures: u32,
     /// Why the last attempt has failed.
     pub(crate) reason: Arc<str>,
-    /// `false`: a gap, which is never parked and says nothing about the consumers.
+    /// `false`: a gap or an erasure, which is never parked and does not count towards an outage.
     is_transaction: bool,
-    /// It was parked before, so its failure says nothing about the consumers either.
+    /// The transaction was parked before, so its failure does not count towards an outage.
     was_parked: bool,
     /// The batch in which it was first delivered, and its index there.
     first_delivery: Option<(u64, usize)>,
-    /// The last batch that had been granted when it first failed.
+    /// The number of the latest batch at the time of the first failure. A success in a later batch shows that
+    /// the consumers work.
     first_failed_after: u64,
-    /// `WorkQueue::successes` when it last failed.
+    /// The value of `WorkQueue::successes` at the last failure, so that the job counts only once between two
+    /// successes.
     failed_after_successes: Option<u64>,
 }
 
@@ -113,7 +123,8 @@ pub(crate) struct Lease<T> {
 }
 
 impl<T> Lease<T> {
-    /// Takes out the deliveries that are processed, and those that have failed.
+    /// Removes the deliveries that have a result, and returns the processed ones and the failed ones, in that
+    /// order.
     fn take_results(&mut self, results: &BatchResults) -> (Vec<Job<T>>, Vec<Job<T>>) {
         let mut done = Vec::new();
         let mut failed = Vec::new();
@@ -143,23 +154,27 @@ impl<T> Lease<T> {
 /// The deliveries of one cursor that are with a consumer, or wait to be delivered again.
 #[derive(Debug)]
 pub(crate) struct WorkQueue<T> {
-    /// Of the consumer that has asked last.
+    /// The policy of the consumer that last asked for a batch.
     pub(crate) policy: RetryPolicy,
     /// How many more transactions the caller can park.
     pub(crate) parking_room: usize,
+    /// The leased batches, by number.
     leases: BTreeMap<u64, Lease<T>>,
     last_batch: u64,
-    /// To be repeated at once, in the order of their first delivery.
+    /// Deliveries that are repeated at once, in the order of their first delivery.
     returned: VecDeque<Job<T>>,
-    /// To be retried alone, by the time from which they are due.
+    /// Transactions that are retried in a batch of their own, sorted by the time at which they are due.
     retries: VecDeque<(Time, Job<T>)>,
-    /// No retry is due before this; `None`: the next consumer sets it, see [`FRESH_TURN`].
+    /// No retry is delivered before this time. It is `None` after a failure, until the next request for a
+    /// batch sets it; see [`FRESH_TURN`].
     retries_from: Option<Time>,
+    /// Transactions to park, until the caller takes them.
     parked: Vec<Job<T>>,
-    /// How often consumers have processed transactions, and the latest batch in which one has.
+    /// The number of reports in which a consumer has processed a transaction.
     successes: u64,
+    /// The highest number of a batch in which a transaction was processed.
     last_succeeded_batch: u64,
-    /// Different transactions that have failed since the last success.
+    /// The number of different transactions that have failed since the last success.
     failing: usize,
 }
 
@@ -187,17 +202,17 @@ impl<T> WorkQueue<T> {
         self.leases.iter().map(|(batch, lease)| (*batch, lease))
     }
 
-    /// Deliveries that are with consumers.
+    /// The number of deliveries that are with consumers.
     pub(crate) fn leased(&self) -> usize {
         self.leases.values().map(|lease| lease.jobs.len()).sum()
     }
 
-    /// Deliveries that have failed and wait for their next attempt.
+    /// The number of deliveries that have failed and wait for their next attempt.
     pub(crate) fn retrying(&self) -> usize {
         self.retries.len() + self.returned.iter().filter(|job| job.failures > 0).count()
     }
 
-    /// All deliveries that are neither processed nor parked.
+    /// The number of deliveries that are neither processed nor parked.
     pub(crate) fn unfinished(&self) -> usize {
         self.leased() + self.returned.len() + self.retries.len()
     }
@@ -218,8 +233,8 @@ impl<T> WorkQueue<T> {
         self.last_batch
     }
 
-    /// Extends a lease from now on, for the deliveries that are still open. Returns those that are newly processed; `None`: the lease has
-    /// ended.
+    /// Takes a consumer's results, and extends the lease of the open deliveries to `duration` from now.
+    /// Returns the newly processed deliveries, or `None` if the lease has ended.
     pub(crate) fn extend(
         &mut self,
         batch: u64,
@@ -255,6 +270,7 @@ impl<T> WorkQueue<T> {
         }
     }
 
+    /// Records the successes and failures of one report. Returns the items that were processed.
     fn apply(
         &mut self,
         batch: u64,
@@ -265,6 +281,7 @@ impl<T> WorkQueue<T> {
         now: Time,
     ) -> Vec<T> {
         if done.iter().any(|job| job.is_transaction) {
+            // The outage is over, so all retries are due at once.
             if self.is_outage() {
                 self.retries.iter_mut().for_each(|(due, _)| *due = Time::default());
             }
@@ -291,7 +308,8 @@ impl<T> WorkQueue<T> {
         }
     }
 
-    /// `is_each_at_fault`: the consumer has tried each of the deliveries by itself.
+    /// Counts a failed attempt for each job, and then repeats, retries or parks it. `is_each_at_fault`: the
+    /// consumer has tried each delivery separately.
     fn fail(&mut self, mut jobs: Vec<Job<T>>, is_each_at_fault: bool, reason: &str, now: Time) {
         let reason: Arc<str> = reason.chars().take(REASON_CHARS_MAX).collect::<String>().into();
         for job in &mut jobs {
@@ -309,10 +327,13 @@ impl<T> WorkQueue<T> {
             jobs.into_iter().partition(|job| job.is_transaction && (park_after > 0 || job.was_parked));
         self.give_back(repeated);
         for job in retried {
+            // The transaction, and not an outage, is to blame if it was parked before, is the only one
+            // failing, or a later batch has succeeded.
             let is_at_fault = job.was_parked
                 || self.failing == 1
                 || !self.is_outage() && self.last_succeeded_batch > job.first_failed_after;
             if !is_alone {
+                // Any transaction of the batch may have caused the failure. Retrying each alone shows which.
                 self.retry(job, now);
             } else if job.failures >= park_after && is_at_fault && self.parking_room > 0 {
                 self.parking_room -= 1;
@@ -325,7 +346,7 @@ impl<T> WorkQueue<T> {
         }
     }
 
-    /// Delivers a transaction alone, from this time on.
+    /// Queues a transaction for a batch of its own, which is delivered at `due` or later.
     pub(crate) fn retry(&mut self, job: Job<T>, due: Time) {
         self.retries.insert(self.retries.partition_point(|(other, _)| *other <= due), (due, job));
     }
@@ -337,7 +358,8 @@ impl<T> WorkQueue<T> {
         all.filter(|job| job.is_transaction && job.failures > 0)
     }
 
-    /// Transactions that have used up their attempts, and are still retried because too many fail to park them.
+    /// The number of transactions that have used up their attempts, but are still retried because they could
+    /// not be parked.
     pub(crate) fn exhausted(&self) -> usize {
         self.retries.iter().filter(|(_, job)| job.failures >= self.policy.park_after.max(1)).count()
     }
@@ -356,7 +378,8 @@ impl<T> WorkQueue<T> {
         removed
     }
 
-    /// Delivers these before all new ones, without counting an attempt. They keep their order even if a batch comes back in parts.
+    /// Queues these jobs before all new deliveries, without counting an attempt. They keep their order even
+    /// if a batch comes back in parts.
     pub(crate) fn give_back(&mut self, jobs: Vec<Job<T>>) {
         for job in jobs.into_iter().rev() {
             let index = self.returned.partition_point(|other| other.first_delivery < job.first_delivery);

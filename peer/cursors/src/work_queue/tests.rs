@@ -1,4 +1,5 @@
-//! Tests of the work queue: leases, retries, and setting aside transactions that keep failing. A closure plays the consumers.
+//! Tests of the work queue: leases, retries, and setting aside transactions that keep failing. A closure
+//! plays the consumers.
 
 use super::*;
 
@@ -83,8 +84,8 @@ fn an_extended_lease_keeps_its_batch_for_half_a_day_at_most() {
     assert_eq!(repeats(&mut queue, 9), [(4, 0)]);
 }
 
-/// One consumer takes batches of 100 from `count` transactions for an hour, ten a second. `is_atomic`: a failure undoes the whole batch.
-/// Returns what it has processed, and what was parked.
+/// One consumer takes batches of 100 from `count` transactions for an hour, ten a second. `is_atomic`: a
+/// failure undoes the whole batch. Returns what it has processed, and what was parked.
 fn consume(count: u32, is_atomic: bool, fails: impl Fn(u32, Time) -> bool) -> (Vec<u32>, Vec<u32>) {
     let policy = RetryPolicy { park_after: 3, backoff: Duration::from_secs(1) };
     let mut queue = WorkQueue { policy, ..WorkQueue::default() };
