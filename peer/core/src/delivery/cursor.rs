@@ -1,7 +1,9 @@
-//! What a subscriber has acknowledged, in positions: the numbers of transactions in this peer's order of arrival. A cursor is this state,
-//! stored by the peer under a name. `feed.rs` resumes a subscription from it.
+//! The positions that a subscriber has acknowledged. A *position* is a transaction's number in this peer's
+//! order of arrival. A *cursor* is this state, stored by the peer under a name, so that a subscription can
+//! resume from it.
 //!
-//! Transactions may be delivered out of that order, so the state is everything up to one position, plus runs of positions beyond it.
+//! Transactions may be delivered out of that order, so the state is everything up to one position, plus runs
+//! of positions beyond it.
 
 /// A range of consecutive positions: the first and the last, both included.
 pub type Run = (u64, u64);
@@ -60,8 +62,9 @@ impl CursorState {
         self.ahead.iter().map(|(from, to)| to - from + 1).sum()
     }
 
-    /// Checks a state that a reader has kept itself against a store whose last position is `head`. `Err`: this store has not assigned
-    /// these positions. The reader is told that they are a gap, and begins at the earliest transaction held.
+    /// Checks a state that a subscriber has kept itself against a store whose last position is `head`. The
+    /// error has the positions that this store has not assigned. The subscriber then gets them as a gap, and
+    /// starts at the earliest stored transaction.
     pub fn resume(self, head: u64) -> Result<Self, Run> {
         let last = self.ahead.last().map_or(self.position, |(_, to)| *to).max(self.position);
         if last > head { Err((head.saturating_add(1), last)) } else { Ok(self) }
@@ -69,18 +72,18 @@ impl CursorState {
 
     /// The parts of this run that are not acknowledged.
     pub fn lacks(&self, (from, to): Run) -> Vec<Run> {
-        let mut left = Vec::new();
+        let mut unacknowledged = Vec::new();
         let mut next = from.max(self.position + 1);
         for (start, end) in self.ahead.iter().filter(|(start, end)| *end >= from && *start <= to) {
             if *start > next {
-                left.push((next, start - 1));
+                unacknowledged.push((next, start - 1));
             }
             next = end.saturating_add(1);
         }
         if next <= to {
-            left.push((next, to));
+            unacknowledged.push((next, to));
         }
-        left
+        unacknowledged
     }
 }
 

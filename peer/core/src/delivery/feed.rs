@@ -1,10 +1,16 @@
-//! Decides the next step of one subscription: read on, deliver, report a gap, or wait. The task that serves the subscriber calls
-//! `Feed::next_step` in a loop and does the reading and sending.
+//! Decides the next step of one subscription: read on, deliver, report a gap, or wait. The task that serves
+//! the subscriber calls `Feed::next_step` in a loop and does the reading and sending.
 //!
-//! The store numbers transactions by position, in the order of arrival. They are delivered in the order of the sequence numbers that their
-//! origin (the publishing peer) gave them, which [`super::order`] restores. This file tracks how far the store has been read and what was
-//! acknowledged when the subscription began. Transactions that a filter excludes take the same path, because later ones may wait for them;
-//! the caller skips them instead of sending them. Far behind the end of the log it passes only their numbers, see [`super::skipped`].
+//! The store numbers transactions by *position*, in the order of arrival. They are delivered in the order of
+//! the sequence numbers that their *origin* (the publishing peer) gave them, which [`super::order`] restores.
+//! This file tracks how far the store has been read, and what was acknowledged when the subscription began.
+//! Before the first delivery, the feed inspects the *start window*: the transactions around the start
+//! position.
+//!
+//! Transactions that a filter excludes go through the feed too, because later ones may wait for them. The
+//! caller skips them instead of sending them. Far behind the end of the log, the caller reads in *stretches*:
+//! ranges of positions in which it passes only the numbers of the excluded transactions; see
+//! [`super::skipped`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,13 +23,15 @@ use crate::config::INCARNATION_SPREAD_MS;
 use crate::data::envelope::Header;
 use crate::types::{Now, PeerId, Time, WallTime};
 
-/// Transactions inspected before the start position, to learn which sequence each origin has reached (guess: reordering is local).
+/// How many transactions before the start position are inspected, to learn which sequence number each origin
+/// has reached. Guess: reordering is local.
 pub const START_WINDOW_BEFORE: u64 = 1_024;
-/// Transactions inspected after the start position, to learn the lowest sequence of further origins (guess: few, because they are read
-/// twice).
+/// How many transactions after the start position are inspected, to learn the lowest sequence number of
+/// further origins. Guess: few, because they are read twice.
 const START_WINDOW_AFTER: usize = 256;
-/// A transaction that arrives this long after its publication came by reconciliation. Guess: pushes and announcements take a second or
-/// two.
+/// A transaction that arrives at least this long after its publication is assumed to have come by
+/// reconciliation, the periodic fetch of missed transactions. Guess: pushes and announcements take a second
+/// or two.
 const RECONCILED_AFTER_MS: u64 = 5_000;
 /// No peer removes a transaction that is younger than this: the lower bound of `retention.age`.
 const RETAINED_MS: u64 = 60_000;
@@ -63,7 +71,7 @@ pub enum FeedStep {
     Read(u64),
     /// Read these transactions, and pass them to [`Feed::look_back`].
     LookBack(StartWindow),
-    /// Deliver these.
+    /// Deliver these transactions and gaps, in this order.
     Deliver(Vec<FeedItem>),
     /// Wait until a transaction arrives, or until this time.
     Wait(Option<Time>),
@@ -73,28 +81,35 @@ pub enum FeedStep {
 #[derive(Debug, Default)]
 pub struct Feed {
     order: StreamOrder,
-    /// Acknowledged when the subscription began.
+    /// The positions that were acknowledged when the subscription began.
     state: CursorState,
-    /// Last position held when the subscription began.
+    /// The last position in the store when the subscription began.
     held_at_start: u64,
+    /// `FeedStep::CaughtUp` has been returned.
     is_caught_up: bool,
     /// Last position read.
     read_to: u64,
-    /// Arrival of the earliest transaction in the start window. An origin that started later is seen from its first sequence on.
+    /// When the earliest transaction of the start window arrived. If an origin started after this time, the
+    /// subscription sees all its sequence numbers.
     window_begin: WallTime,
+    /// Where to continue reading before the start window; `None` if nothing there can matter.
     look_back: Option<LookBack>,
-    /// The positions of the stretch that is being read, and its numbers that `order` has not got yet, by origin and first number.
+    /// The positions of the stretch that is being read.
     stretch: Run,
+    /// The excluded sequence numbers of the stretch that `order` has not been given yet, by origin,
+    /// incarnation and first number.
     skipped: BTreeMap<(PeerId, u64, u64), SequenceRun>,
 }
 
 impl Feed {
-    /// Begins after what is acknowledged. `head` is the last position in the store. Call [`Self::read_start_window`] next.
+    /// Begins after what is acknowledged. `head` is the last position in the store. Call
+    /// [`Self::read_start_window`] next.
     pub fn new(state: CursorState, head: u64) -> Self {
         Self { read_to: state.position, state, held_at_start: head, ..Self::default() }
     }
 
-    /// Orders open transactions within each register, for a peer that holds only some registers. Call it before anything is read.
+    /// Orders open transactions within each register, for a peer that holds only some registers. Call it
+    /// before anything is read.
     #[must_use]
     pub fn by_register(mut self) -> Self {
         self.order.order_by_register();
@@ -110,7 +125,8 @@ impl Feed {
         }
     }
 
-    /// Learns which sequence each origin has reached, and where origins that follow begin.
+    /// Takes the transactions of the start window. From them the feed learns which sequence number each
+    /// origin has reached, or with which number it begins.
     pub fn read_start_window<'a>(&mut self, window: impl Iterator<Item = Arrival<'a>>, now: WallTime) {
         let mut earliest = None;
         let mut before_start = Vec::new();
@@ -127,8 +143,8 @@ impl Feed {
         self.look_back = summarize(&before_start).and_then(LookBack::before);
     }
 
-    /// Whether this transaction has to be read again later, because its predecessor may lie before the start window. The caller then
-    /// drops the rest of its batch, and asks for the next step.
+    /// Whether this transaction has to be read again later, because its predecessor may lie before the start
+    /// window. The caller then drops the rest of its batch, and asks for the next step.
     pub fn postpones(&mut self, header: &Header) -> bool {
         let Some(look_back) = &mut self.look_back else { return false };
         look_back.is_needed |= self.order.lacks_predecessor(header);
@@ -143,7 +159,8 @@ impl Feed {
         self.look_back = self.look_back.and_then(|look_back| look_back.continue_before(summarize(window)?));
     }
 
-    /// Prolongs the waits for the origins in [`awaited_origins`](crate::peer::Views::awaited_origins). Call it before each step.
+    /// Extends the wait for origins whose earlier transactions are still on their way, as listed by
+    /// [`awaited_origins`](crate::peer::Views::awaited_origins). Call it before each step.
     pub fn hold(&mut self, is_awaited: impl Fn(&PeerId) -> bool, now: Time) {
         self.order.hold(is_awaited, now);
     }
@@ -171,13 +188,16 @@ impl Feed {
         if items.is_empty() { FeedStep::Wait(self.order.deadline()) } else { FeedStep::Deliver(items) }
     }
 
-    /// Prepares for a transaction of a cursor that other peers have served. `last` returns the highest number below its own that they have
-    /// acknowledged in its stream. The numbers in between are then reported as a gap if retention removed them before this peer got them.
+    /// Tells the feed where a transaction's series of sequence numbers continues, for a cursor that other
+    /// peers have served. `last` returns the highest number below the transaction's that was acknowledged
+    /// there. If retention removed the numbers in between before this peer got them, they are then reported
+    /// as a gap.
     pub fn continue_after(&mut self, header: &Header, last: impl FnOnce(Series) -> Option<u64>) {
         self.order.continue_after(header, last);
     }
 
-    /// Takes a transaction that was read; `following` are those read in the same batch after it. Returns what can be delivered now.
+    /// Takes a transaction that was read; `following` are those read in the same batch after it. Returns what
+    /// can be delivered now.
     pub fn accept<'a>(
         &mut self,
         stored: Arrival<'_>,
@@ -187,6 +207,8 @@ impl Feed {
         let Arrival { position, header, received } = stored;
         self.read_to = position;
         let mut items = Vec::new();
+        // In a stretch, the origin's excluded numbers below this one go first, so that the transaction does
+        // not wait for them.
         if header.private.is_none() {
             let earlier = (header.origin, 0, 0)..(header.origin, header.incarnation, header.sequence);
             for (_, run) in self.skipped.extract_if(earlier, |_, _| true) {
@@ -198,10 +220,11 @@ impl Feed {
         } else {
             let received = received.as_unix_ms();
             let age = now.wall.as_unix_ms().saturating_sub(received);
+            // The wait for predecessors counts from the transaction's arrival, not from this read.
             let until = now.time + PREDECESSOR_WAIT.saturating_sub(Duration::from_millis(age));
-            // An incarnation is the time at which the origin started, or up to INCARNATION_SPREAD_MS later. The subscription will see its
-            // sequence 1 if the origin started within the start window, and so recently that retention has removed none of its
-            // transactions.
+            // An incarnation is the time at which the origin started, or up to INCARNATION_SPREAD_MS later.
+            // The subscription will see its sequence 1 if the origin started within the start window, and so
+            // recently that retention has removed none of its transactions.
             let started = header.incarnation.saturating_sub(INCARNATION_SPREAD_MS);
             let is_from_first = started >= self.window_begin.as_unix_ms()
                 && received.saturating_sub(header.incarnation) <= RETAINED_MS;
@@ -215,14 +238,16 @@ impl Feed {
         items
     }
 
-    /// The last position of a stretch that may begin now; `None`: the log is read one transaction after another. A stretch ends so far
-    /// before `head` that the wait for its missing numbers is over when the end of the log is reached.
+    /// The highest position at which a stretch that begins now may end. `None`: the subscription is too close
+    /// to `head`, and has to read every transaction. A stretch ends at least `READ_AHEAD_MAX` positions
+    /// before `head`, so that the wait for its missing numbers is over by the end of the log.
     pub fn stretch_end_max(&self, head: u64) -> Option<u64> {
         head.checked_sub(READ_AHEAD_MAX).filter(|end| *end > self.read_to)
     }
 
-    /// Begins a stretch of the log up to position `to`, of which only the transactions with these headers are passed to [`Self::accept`].
-    /// Call [`Self::end_stretch`] after them.
+    /// Begins a stretch that ends at position `to`. `wanted` are the headers of the transactions that the
+    /// filter may select, and `skipped` has the numbers of the others. Pass each wanted transaction to
+    /// [`Self::accept`], and then call [`Self::end_stretch`].
     pub fn begin_stretch<'a>(
         &mut self,
         to: u64,
@@ -255,19 +280,21 @@ impl Feed {
         self.order.note_removed(to);
     }
 
-    /// Skips positions that were never assigned, because the store was opened after them. They are no gap.
+    /// Skips positions that were never assigned, because the store continued at a higher position when it was
+    /// opened. They are not a gap.
     pub fn skip_unassigned(&mut self, (from, to): Run) {
         self.read_to = to;
         self.order.skip_unassigned(to.saturating_sub(from) + 1);
     }
 
-    /// The positions of `run` that were not acknowledged when the subscription began. If retention has removed them, these are the gap to
-    /// report.
+    /// The positions of `run` that were not acknowledged when the subscription began. If retention has
+    /// removed them, these are the gap to report.
     pub fn unacknowledged_in(&self, run: Run) -> Vec<Run> {
         self.state.lacks(run)
     }
 }
 
+/// Extracts what the look-back needs to know about a window. `None` if the window is empty.
 fn summarize(window: &[Arrival<'_>]) -> Option<WindowSummary> {
     let first = window.first()?;
     let backlog = window.iter().filter(|stored| is_reconciled(stored.header, stored.received));
@@ -289,7 +316,8 @@ mod tests {
     use crate::testing::envelope;
     use crate::types::PeerId;
 
-    /// Two peers bring what five origins accepted during an outage, each in the order of time, one of them from the middle on.
+    /// Two peers bring what five origins accepted during an outage, each in the order of time, one of them
+    /// from the middle on.
     #[test]
     fn after_an_outage_each_origin_comes_in_order_though_its_later_half_arrives_first() {
         const EACH: u64 = 2_000;
@@ -390,7 +418,8 @@ mod tests {
 
     const WANTED: &str = "wanted";
 
-    /// A log of three origins that restart once each. Some numbers never arrive, and some arrive up to 40 positions early or late.
+    /// A log of three origins that restart once each. Some numbers never arrive, and some arrive up to 40
+    /// positions early or late.
     fn random_log(rng: &mut ChaCha8Rng) -> Vec<Header> {
         const COUNT: u64 = 3 * READ_AHEAD_MAX;
         let template = envelope(1, 0).header().clone();
@@ -424,7 +453,8 @@ mod tests {
         log.into_iter().map(|(_, header)| header).collect()
     }
 
-    /// What a subscriber of [`WANTED`] gets of each origin. Wherever the feed allows a stretch, `stretch_length` says how long; 0: none.
+    /// What a subscriber of [`WANTED`] gets of each origin. Wherever the feed allows a stretch,
+    /// `stretch_length` says how long; 0: none.
     fn subscribe(log: &[Header], mut stretch_length: impl FnMut() -> u64) -> BTreeMap<PeerId, Vec<FeedItem>> {
         let head = log.len() as u64;
         let mut now = Now { time: Time::from_micros(5), wall: RECEIVED };

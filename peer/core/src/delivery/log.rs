@@ -1,4 +1,7 @@
-//! What a subscription reads from a peer's store: transactions in their order of arrival, and erasures.
+//! The items that a subscription reads from a peer's store: transactions and erasures.
+//!
+//! The *log* is the store's list of transactions in their order of arrival, and a *position* is a place in
+//! it. An *erasure* is a signed request to delete the bodies of some transactions.
 
 use std::sync::Arc;
 
@@ -9,7 +12,7 @@ use crate::data::envelope::Envelope;
 use crate::data::erasure::SignedErasure;
 use crate::types::WallTime;
 
-/// A position of the log, or a run of positions without transactions.
+/// One transaction of the log, or a range of positions without transactions.
 #[derive(Debug, Clone)]
 pub enum LogItem {
     Transaction(StoredTransaction),
@@ -20,8 +23,8 @@ pub enum LogItem {
         /// The last position.
         to: u64,
     },
-    /// The positions `from..=to` were never assigned, because a later run began after them, or their transactions were set aside. No
-    /// reader misses a transaction.
+    /// The positions `from..=to` were never assigned, because the store continued after them when it was
+    /// opened, or their transactions were set aside. No subscriber misses a transaction.
     Unassigned {
         /// The first position.
         from: u64,
@@ -39,27 +42,29 @@ pub struct StoredTransaction {
     pub envelope: Arc<Envelope>,
     /// When the transaction arrived.
     pub received: WallTime,
-    /// The body, where it is small.
+    /// The body, if it is small.
     pub body: Option<Bytes>,
-    /// Only the header is left.
+    /// The body has been erased, and only the header is left.
     pub is_erased: bool,
 }
 
-/// A stretch of the log, of which a filter has left only some transactions.
+/// A range of the log from which the store has selected the transactions that may match a filter.
 #[derive(Debug)]
 pub struct FilteredLog {
-    /// The last position of the stretch. The filter matches nothing that was removed from it.
+    /// The last position of the range. The filter matches none of the transactions that retention has removed
+    /// from the range.
     pub to: u64,
-    /// Those that may match, by position. A name in the filter matches both the open and the private register that have it.
+    /// The transactions that may match, by position. A name in the filter matches both the open and the
+    /// private register of that name.
     pub transactions: Vec<StoredTransaction>,
-    /// The numbers of the others.
+    /// The sequence numbers of the transactions that were left out.
     pub skipped: SkippedNumbers,
 }
 
 /// An erasure in the store.
 #[derive(Debug, Clone)]
 pub struct StoredErasure {
-    /// Verified when it arrived.
+    /// The erasure, whose signature was verified when it arrived.
     pub signed: Arc<SignedErasure>,
     /// When it arrived.
     pub received: WallTime,

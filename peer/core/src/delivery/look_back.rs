@@ -1,11 +1,15 @@
-//! Decides how far a subscription reads the log before its start.
+//! Decides how far back a subscription reads the log before its start position, to avoid reporting a false
+//! gap. It reads backwards in *windows* of consecutive transactions.
 //!
-//! New transactions overtake a backlog, so a log may hold number 2,001 and after it the numbers 1 to 2,000. A subscription that starts
-//! after these sees only the last of them. When 2,002 arrives, it has to look further back, or it would report 2,001 as missing.
+//! A *backlog* is a publisher's older transactions, which this peer fetches late, for example after an
+//! outage. New transactions overtake a backlog, so a log may hold number 2,001 and after it the numbers 1 to
+//! 2,000. A subscription that starts after these sees only the last of them. When 2,002 arrives, the
+//! subscription has to look further back, or it would report 2,001 as missing.
 
 use crate::types::WallTime;
 
-/// Windows that one subscription reads at most. Guess: about a second, and more than a shop sells during an outage.
+/// The limit on windows that one subscription reads. Guess: they take about a second, and hold more
+/// transactions than a shop's sales during an outage.
 const WINDOWS_MAX: usize = 128;
 
 /// What a window of the log contained.
@@ -13,7 +17,7 @@ const WINDOWS_MAX: usize = 128;
 pub(super) struct WindowSummary {
     pub(super) first_position: u64,
     pub(super) first_received: WallTime,
-    /// When the oldest of its transactions that came in a backlog was published.
+    /// The earliest time of publication among the window's backlog transactions; `None` if it has none.
     pub(super) backlog_published: Option<WallTime>,
 }
 
@@ -22,7 +26,7 @@ pub(super) struct WindowSummary {
 pub(super) struct LookBack {
     /// The next window ends here.
     pub(super) position: u64,
-    /// Whether a number is missing. Until then nothing is read.
+    /// Whether the subscription has found a sequence number missing. No window is read until then.
     pub(super) is_needed: bool,
     /// Transactions that overtook the backlog arrived after this time.
     since: WallTime,
@@ -30,13 +34,15 @@ pub(super) struct LookBack {
 }
 
 impl LookBack {
-    /// `None` if the subscription's first window has no backlog, or nothing lies before it.
+    /// Begins a look-back before the subscription's first window. `None` if that window has no backlog, or
+    /// nothing lies before it.
     pub(super) fn before(window: WindowSummary) -> Option<Self> {
         let since = window.backlog_published?;
         Self { position: 0, is_needed: false, since, windows_left: WINDOWS_MAX }.continue_before(window)
     }
 
-    /// `None` if this window was the last one to read.
+    /// Moves on to the window before this one. `None` if the log or the allowed windows are used up, or if
+    /// this window has no backlog and begins before the backlog was published.
     pub(super) fn continue_before(self, window: WindowSummary) -> Option<Self> {
         let position = window.first_position - 1;
         let windows_left = self.windows_left.checked_sub(1)?;

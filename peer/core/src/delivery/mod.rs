@@ -1,8 +1,10 @@
-//! Subscriptions: what a subscriber gets next, in which order, which gaps are reported, and what is acknowledged.
+//! The logic of a subscription: what the subscriber gets next and in which order, which gaps are reported,
+//! and what is acknowledged.
 //!
-//! No I/O, and separate from the peer's state machine. The caller that serves a subscriber asks [`Feed::next_step`] what to do, reads the
-//! store accordingly, passes the result in, and delivers what comes out. [`Progress`] tracks acknowledgements, and [`CursorState`] is
-//! the part of them that is stored.
+//! This module does no I/O, and is separate from the peer's state machine. The caller that serves a
+//! subscriber asks [`Feed::next_step`] what to do, reads the store accordingly, passes the result in, and
+//! delivers what comes out. [`Progress`] tracks deliveries and acknowledgements, and [`CursorState`] is the
+//! part that is stored.
 
 mod cursor;
 mod feed;

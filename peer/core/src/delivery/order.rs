@@ -1,25 +1,31 @@
-//! Order within each stream: which transactions can be delivered now, and which wait for an earlier one.
+//! Restores the order in which transactions were published: decides which can be delivered now, and which
+//! wait for an earlier one.
 //!
-//! The peer that publishes a transaction is its *origin*. It numbers transactions from 1 after each start, and the *incarnation* names that
-//! start. A *position* is the place of a transaction in this peer's log, in the order of arrival.
+//! The peer that publishes a transaction is its *origin*. It numbers transactions from 1 after each start,
+//! and the *incarnation* names that start. A *position* is the place of a transaction in this peer's log, in
+//! the order of arrival.
 //!
-//! A *stream* is one series of sequence numbers of one origin: one for each private register, and one that all open (public) registers
-//! share. A peer that holds only some open registers would see holes in the shared series, and has a stream for each of them instead.
+//! A *stream* is one series of sequence numbers of one origin: one for each private register, and one that
+//! all open (public) registers share. A peer that holds only some open registers would see holes in the
+//! shared series, and has a stream for each of them instead.
 //!
-//! Transactions of one stream are delivered by (incarnation, sequence). One that arrives before its predecessor waits until
+//! Transactions of one stream are delivered by (incarnation, sequence). One that arrives before its
+//! predecessor waits until
 //! - the predecessor arrives,
 //! - `PREDECESSOR_WAIT` has passed and nothing is left to read,
 //! - `READ_AHEAD_MAX` further positions have been read, or
 //! - more than `WAITING_MAX` transactions wait.
 //!
-//! `PREDECESSOR_WAIT` and `READ_AHEAD_MAX` are extended while *reconciliation*, the periodic fetch of missed transactions from other peers,
-//! brings older ones. When the wait ends, the missing sequences are reported as a gap. Those that still arrive are delivered and marked as
-//! late, so nothing is lost.
+//! `PREDECESSOR_WAIT` and `READ_AHEAD_MAX` are extended while *reconciliation*, the periodic fetch of missed
+//! transactions from other peers, brings older ones. When the wait ends, the missing sequences are reported
+//! as a gap. Those that still arrive are delivered and marked as late, so nothing is lost.
 //!
-//! A transaction that has overtaken its origin's backlog waits for as long as that backlog is on its way.
+//! A *backlog* is an origin's older transactions, which reconciliation is still fetching. A transaction that
+//! has overtaken its origin's backlog waits for as long as that backlog is on its way.
 //!
-//! The next sequence of a stream is unknown before its first transaction, and after positions that retention has removed. The stream
-//! then begins with the lowest sequence at hand.
+//! The next sequence of a stream is unknown before its first transaction, and after positions that retention
+//! has removed. The stream then begins with the lowest sequence that has been read or announced with
+//! `note_upcoming`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,22 +38,28 @@ use crate::types::{PeerId, Time};
 
 /// How long a transaction waits for its predecessors after its arrival. Reconciliation runs every 10 s.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
-/// How long subscribers still wait for a backlog that has stopped arriving. Guess: an outage of a mobile line, and the next dial.
+/// How long subscribers still wait for a backlog that has stopped arriving. Guess: long enough for an outage
+/// of a mobile connection and the reconnect.
 pub const BACKLOG_PAUSE_MAX: Duration = Duration::from_secs(120);
-/// How long the first transaction of an incarnation waits for a sign that the previous one has a backlog. Guess.
+/// How long the first transaction of an incarnation waits for a sign that the previous one has a backlog.
+/// Guess.
 const INCARNATION_WAIT: Duration = Duration::from_millis(500);
 /// How often a waiting stream asks whether its backlog is still on its way. Guess.
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Positions read after a waiting transaction before its predecessors are given up. Guess: reordering in the store is local.
+/// A transaction stops waiting for its predecessors once this many further positions have been read. Guess:
+/// reordering in the store is local.
 pub(super) const READ_AHEAD_MAX: u64 = 4096;
-/// The same during reconciliation: after an outage several peers each send their own transactions first. Guess.
+/// The limit that replaces `READ_AHEAD_MAX` during reconciliation. After an outage, several peers each send
+/// their own transactions first, so predecessors can lie much further on. Guess.
 const READ_AHEAD_CATCHING_UP_MAX: u64 = 65_536;
-/// How much longer a transaction waits at most during reconciliation. Guess: tens of thousands arrive within a minute, and a sequence
-/// that never arrives must not block its origin for ever.
+/// How much longer a transaction waits at most during reconciliation. Guess: tens of thousands arrive within
+/// a minute, and a sequence that never arrives must not block its origin for ever.
 const CATCHING_UP_WAIT_MAX: Duration = Duration::from_secs(120);
-/// Waiting transactions in one subscription: 1.6 MB. Guess: as many as one origin accepts during an outage.
+/// The limit on waiting transactions in one subscription, 1.6 MB. Guess: as many as one origin accepts during
+/// an outage.
 const WAITING_MAX: usize = 16_384;
-/// Streams remembered in one subscription, a few MB. Beyond it a stream without waiting transactions is forgotten.
+/// The limit on streams that one subscription remembers, a few MB. Beyond it, a stream without waiting
+/// transactions is forgotten.
 const STREAMS_MAX: usize = 16_384;
 
 /// Something to deliver to the subscriber.
@@ -55,7 +67,7 @@ const STREAMS_MAX: usize = 16_384;
 pub enum FeedItem {
     /// The transaction at this position.
     Transaction {
-        /// In the order of arrival.
+        /// The transaction's place in this peer's order of arrival.
         position: u64,
         /// A later transaction of its stream was delivered before.
         late: bool,
@@ -74,22 +86,23 @@ pub enum FeedItem {
     },
 }
 
-/// Incarnation and sequence.
+/// A transaction's place in its stream: the origin's incarnation, and the sequence number.
 type Number = (u64, u64);
 
 /// One of an origin's series of sequence numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Series {
-    /// The one that all open registers share.
+    /// The series that all open registers share.
     AllOpen,
-    /// That of one open register.
+    /// The series of one open register.
     Open(RegisterId),
-    /// That of one private register.
+    /// The series of one private register.
     Private(RegisterId),
 }
 
 impl Series {
-    /// The series of a transaction and its sequence there. `None` if its origin has set no sequence for its register.
+    /// The series of a transaction and its sequence there. `None` if its origin has set no sequence for its
+    /// register. With `is_by_register`, an open transaction counts in the series of its own register.
     pub(crate) fn of(header: &Header, is_by_register: bool) -> Option<(Self, u64)> {
         match header.private {
             Some(id) => Some((Self::Private(id), header.sequence)),
@@ -103,49 +116,61 @@ impl Series {
 /// An origin and one of its series.
 type Stream = (PeerId, Series);
 
-/// The stream of a transaction and its number there. `None` if its origin has set no sequence for its register: it is delivered unordered.
+/// The stream of a transaction and its number there. `None` if its origin has set no sequence for its
+/// register: it is delivered unordered.
 fn locate(header: &Header, is_by_register: bool) -> Option<(Stream, Number)> {
     let (series, sequence) = Series::of(header, is_by_register)?;
     Some(((header.origin, series), (header.incarnation, sequence)))
 }
 
-/// A transaction that waits for its predecessors, or a run of transactions that are not read.
+/// A transaction that waits for its predecessors, or a waiting run of sequence numbers that the filter
+/// excludes.
 #[derive(Debug)]
 struct Waiting {
     position: u64,
-    /// The last sequence of a run. Nothing is delivered for a run.
+    /// For a run of excluded numbers, its last sequence. Nothing is delivered for such a run.
     skipped_to: Option<u64>,
-    /// `READ_AHEAD_MAX` counts from here: the position, plus later positions that the log skipped at a restart.
+    /// `READ_AHEAD_MAX` counts from here: the position, plus later positions that the log skipped at a
+    /// restart.
     counted_from: u64,
+    /// The end of the wait, unless `end_of_wait` extends it.
     until: Time,
-    /// It begins an incarnation, and may have overtaken the backlog of the previous one.
+    /// The transaction is the first of an incarnation, and may have overtaken the backlog of the previous
+    /// incarnation.
     has_overtaken: bool,
 }
 
-/// One stream.
+/// The state of one stream: the number to deliver next, and the transactions that wait for it.
 #[derive(Debug, Default)]
 struct StreamQueue {
     /// The register that [`FeedItem::Gap`] reports.
     register: Option<String>,
+    /// The incarnation to which `next` belongs.
     incarnation: u64,
     /// Sequence to deliver next.
     next: u64,
     /// Position from which `next` was learned; 0 if it is unknown.
     learned_at: u64,
     waiting: BTreeMap<Number, Waiting>,
-    /// Numbers that overtook a backlog before the subscription started. They are neither delivered nor missing.
+    /// Numbers that overtook a backlog before the subscription started. They are neither delivered nor
+    /// missing.
     before_start: BTreeSet<Number>,
-    /// The last position that continued the stream while later transactions waited, and until when those wait for the next one.
+    /// The position of the last transaction that let the stream advance. The read-ahead limit counts from
+    /// here at the earliest.
     advanced_at: u64,
+    /// The deadline of that transaction. While a stream advances, its waiting transactions wait at least
+    /// until then.
     advances_until: Time,
-    /// Until then, the peer says that earlier transactions of the origin are on their way.
+    /// The stream is held until this time, because the peer has said that earlier transactions of the origin
+    /// are on their way. Only `WAITING_MAX` ends a wait sooner.
     held_until: Time,
     /// The last transaction in order came by reconciliation, so the end of its incarnation may still follow.
     is_catching_up: bool,
 }
 
 impl StreamQueue {
-    /// The sequences of its incarnation that a transaction has to wait for.
+    /// The missing sequences that a transaction has to wait for, within its own incarnation. Those in
+    /// `before_start` are not missing.
     fn missing_before(&self, (incarnation, sequence): Number) -> impl Iterator<Item = Run> {
         let mut next =
             if incarnation == self.incarnation { self.next.min(sequence) } else { sequence.min(1) };
@@ -156,14 +181,15 @@ impl StreamQueue {
         })
     }
 
-    /// Continues with the lowest of the sequences at hand. Returns the gap before it, if the previous sequence is known.
+    /// Continues the stream at the lowest of the `candidates` that it has not passed. Returns the gap before
+    /// that number, if the previous sequence is known.
     fn continue_at_lowest(
         &mut self,
         origin: PeerId,
-        at_hand: impl Iterator<Item = Number>,
+        candidates: impl Iterator<Item = Number>,
     ) -> Option<FeedItem> {
         let next = (self.incarnation, self.next);
-        let (incarnation, sequence) = at_hand.filter(|number| *number >= next).min()?;
+        let (incarnation, sequence) = candidates.filter(|number| *number >= next).min()?;
         self.incarnation = incarnation;
         self.next = sequence;
         let is_gap = self.learned_at > 0 && incarnation == next.0 && sequence > next.1;
@@ -205,7 +231,7 @@ pub(super) struct StreamOrder {
     /// Each open register has streams of its own.
     is_by_register: bool,
     streams: BTreeMap<Stream, StreamQueue>,
-    /// Waiting transactions of all streams.
+    /// The number of waiting entries in all streams.
     waiting: usize,
     /// A stream was evicted, so a stream that seems new may have had transactions before.
     has_evicted: bool,
@@ -215,7 +241,7 @@ pub(super) struct StreamOrder {
     removed_to: u64,
     /// Last position that reconciliation has filled.
     reconciled_to: u64,
-    /// Until when waiting transactions wait for more from reconciliation.
+    /// Until this time, reconciliation may bring more transactions, so waiting transactions keep waiting.
     reconciles_until: Time,
 }
 
@@ -225,7 +251,8 @@ impl StreamOrder {
         self.is_by_register = true;
     }
 
-    /// Records a transaction that was delivered or acknowledged before this subscription. Returns those that waited for it.
+    /// Records a transaction that was delivered or acknowledged before this subscription. Returns those that
+    /// waited for it.
     pub(super) fn mark_delivered(&mut self, header: &Header, position: u64) -> Vec<FeedItem> {
         let mut items = Vec::new();
         let Some((stream, (incarnation, sequence))) = locate(header, self.is_by_register) else {
@@ -249,7 +276,8 @@ impl StreamOrder {
         })
     }
 
-    /// Records a transaction that lies long before the start of the subscription.
+    /// Records a transaction that lies before the start of the subscription but is ahead of its stream, so
+    /// that its number is not reported as missing.
     pub(super) fn note_before_start(&mut self, header: &Header) {
         if let Some((stream, number)) = locate(header, self.is_by_register)
             && let Some(queue) = self.streams.get_mut(&stream)
@@ -259,7 +287,8 @@ impl StreamOrder {
         }
     }
 
-    /// Lets a stream of which nothing is known continue after a number that was acknowledged at another peer.
+    /// If the transaction's stream is new, lets it continue after the number that `last` returns, which was
+    /// acknowledged at another peer.
     pub(super) fn continue_after(&mut self, header: &Header, last: impl FnOnce(Series) -> Option<u64>) {
         let Some((stream, (incarnation, _))) = locate(header, self.is_by_register) else { return };
         if let Some(last) = (!self.streams.contains_key(&stream)).then(|| last(stream.1)).flatten() {
@@ -278,18 +307,21 @@ impl StreamOrder {
         *lowest = number.min(*lowest);
     }
 
-    /// Retention has removed transactions up to this position, of any origin.
+    /// Records that retention has removed transactions up to this position. They may be of any origin, so
+    /// every stream has to learn its next sequence again.
     pub(super) fn note_removed(&mut self, to: u64) {
         self.removed_to = to;
     }
 
-    /// Reconciliation has brought the transaction at this position, and may bring more until then.
+    /// Records that reconciliation has brought the transaction at this position, and may bring more until
+    /// `until`.
     pub(super) fn note_reconciled(&mut self, position: u64, until: Time) {
         self.reconciled_to = self.reconciled_to.max(position);
         self.reconciles_until = self.reconciles_until.max(until);
     }
 
-    /// Keeps the streams of the origins waiting whose earlier transactions are on their way.
+    /// Extends the wait of the streams whose origin `is_awaited`, which means that its earlier transactions
+    /// are on their way.
     pub(super) fn hold(&mut self, is_awaited: impl Fn(&PeerId) -> bool, now: Time) {
         if self.waiting == 0 {
             return;
@@ -306,7 +338,8 @@ impl StreamOrder {
         if waiting.has_overtaken
             && queue.waiting.values().next().is_some_and(|first| first.position == waiting.position)
         {
-            // No number shows that anything is missing before a new incarnation.
+            // No sequence number shows whether the previous incarnation is complete, so the wait is only
+            // `INCARNATION_WAIT` from the arrival, unless the stream is held.
             return (waiting.until + INCARNATION_WAIT).before(PREDECESSOR_WAIT).max(queue.held_until);
         }
         waiting
@@ -316,14 +349,16 @@ impl StreamOrder {
             .max(self.reconciles_until.min(waiting.until + CATCHING_UP_WAIT_MAX))
     }
 
-    /// Whether so many positions were read after it that its predecessors are not expected any more.
+    /// Whether so many positions have been read after a waiting transaction that its predecessors are no
+    /// longer expected.
     fn is_far_behind(&self, queue: &StreamQueue, waiting: &Waiting, read_to: u64) -> bool {
         let from = waiting.counted_from.max(queue.advanced_at);
         self.reconciled_to.max(from) + READ_AHEAD_MAX <= read_to
             || from + READ_AHEAD_CATCHING_UP_MAX <= read_to
     }
 
-    /// The next `count` positions were never assigned.
+    /// Records that the next `count` positions were never assigned, so that they do not count towards the
+    /// read-ahead limit.
     pub(super) fn skip_unassigned(&mut self, count: u64) {
         for waiting in self.streams.values_mut().flat_map(|queue| queue.waiting.values_mut()) {
             waiting.counted_from = waiting.counted_from.saturating_add(count);
@@ -354,6 +389,8 @@ impl StreamOrder {
         let is_reconciled = self.reconciled_to == position;
         let is_in_backlog = until <= self.reconciles_until + CATCHING_UP_WAIT_MAX;
         let upcoming = self.upcoming.remove(&stream);
+        // If the subscription will see sequence 1, the stream waits for it instead of starting at the lowest
+        // number seen so far.
         let expects_sequence_one = is_from_first && removed_to == 0 && !self.has_evicted;
         let queue = self.queue(stream, &header.register);
         if number < (queue.incarnation, queue.next) {
@@ -367,9 +404,9 @@ impl StreamOrder {
                 .filter_map(|other| locate(other, is_by_register))
                 .filter_map(|(other, number)| (other == stream).then_some(number));
             let waiting = queue.waiting.keys().next().copied();
-            let at_hand = following.chain(upcoming).chain(waiting).chain([number]);
+            let candidates = following.chain(upcoming).chain(waiting).chain([number]);
             if !expects_sequence_one {
-                items.extend(queue.continue_at_lowest(origin, at_hand));
+                items.extend(queue.continue_at_lowest(origin, candidates));
             }
             queue.learned_at = position;
         }
@@ -381,7 +418,8 @@ impl StreamOrder {
 
         let waiting = Waiting { position, skipped_to: None, counted_from: position, until, has_overtaken };
         let replaced = queue.waiting.insert(number, waiting);
-        // Only a faulty origin gives two transactions one number. The first is delivered at once, so that neither is lost.
+        // Only a faulty origin gives two transactions one number. The first is delivered at once, so that
+        // neither is lost.
         let first = replaced.as_ref().filter(|first| first.skipped_to.is_none());
         items.extend(first.map(|first| FeedItem::Transaction { position: first.position, late: false }));
         let released = queue.release(&mut items);
@@ -397,8 +435,8 @@ impl StreamOrder {
         items
     }
 
-    /// Adds the numbers of open transactions that lie between the positions `from` and `to` and are not read. Returns what waited for
-    /// them.
+    /// Adds a run of sequence numbers that the filter excludes. Their transactions are open ones that lie
+    /// between the positions `from` and `to`, and are not read. Returns what can be delivered now.
     pub(super) fn accept_skipped(
         &mut self,
         run: SequenceRun,
@@ -417,8 +455,8 @@ impl StreamOrder {
         }
         if queue.learned_at <= removed_to {
             let first = number.max((queue.incarnation, queue.next));
-            let at_hand = upcoming.into_iter().chain(queue.waiting.keys().next().copied()).chain([first]);
-            items.extend(queue.continue_at_lowest(run.origin, at_hand));
+            let candidates = upcoming.into_iter().chain(queue.waiting.keys().next().copied()).chain([first]);
+            items.extend(queue.continue_at_lowest(run.origin, candidates));
             queue.learned_at = from;
         }
         queue.waiting.insert(
@@ -439,7 +477,9 @@ impl StreamOrder {
         items
     }
 
-    /// Releases transactions that have waited long enough: by the positions read since or, if the whole log `is_read`, by their deadline.
+    /// Releases the transactions that have waited long enough, with gaps for their missing predecessors. The
+    /// read-ahead limit always applies. Deadlines apply only if `is_read`, which means that the whole log has
+    /// been read.
     pub(super) fn take_overdue(&mut self, read_to: u64, is_read: bool, now: Time) -> Vec<FeedItem> {
         let mut items = Vec::new();
         while self.waiting > 0 {
@@ -458,7 +498,7 @@ impl StreamOrder {
         items
     }
 
-    /// When the first waiting transaction has waited long enough.
+    /// The earliest time at which the wait of a transaction ends.
     pub(super) fn deadline(&self) -> Option<Time> {
         self.all_waiting().map(|(queue, waiting)| self.end_of_wait(queue, waiting)).min()
     }
@@ -477,6 +517,8 @@ impl StreamOrder {
             .flat_map(|queue| queue.waiting.values().map(move |waiting| (queue, waiting)))
     }
 
+    /// The queue of a stream, which is created if necessary. At `STREAMS_MAX`, a stream without waiting
+    /// transactions is evicted first.
     fn queue(&mut self, stream: Stream, register: &str) -> &mut StreamQueue {
         if self.streams.len() >= STREAMS_MAX && !self.streams.contains_key(&stream) {
             let idle = self.streams.iter().find(|(_, queue)| queue.waiting.is_empty());
@@ -492,6 +534,7 @@ impl StreamOrder {
         })
     }
 
+    /// Ends the wait in the stream that has the lowest waiting position.
     fn skip_missing_of_oldest(&mut self, items: &mut Vec<FeedItem>) {
         let first = |queue: &StreamQueue| queue.waiting.values().map(|waiting| waiting.position).min();
         let positions = self.streams.iter().filter_map(|(stream, queue)| Some((first(queue)?, *stream)));

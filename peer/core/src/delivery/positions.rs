@@ -1,30 +1,33 @@
-//! Positions: the numbers that a store assigns to transactions in the order of arrival. This file chooses where the numbering continues
-//! when a store is opened.
+//! Positions: the numbers that a store assigns to transactions in the order of arrival. This file chooses
+//! where the numbering continues when a store is opened.
 //!
-//! Subscribers keep positions as plain numbers. When one resumes, the peer may have the same store, a new one after a disk was replaced, or
-//! a restored older copy. So no position is ever assigned twice: each time a store is opened (a start), its positions continue from the
-//! clock, above all earlier ones. A subscriber's position between two starts belonged to a store that is gone, and is reported as a gap.
+//! Subscribers keep positions as plain numbers. When one resumes, the peer may have the same store, a new one
+//! after a disk was replaced, or a restored older copy. So no position is ever assigned twice: each time a
+//! store is opened (a start), its positions continue from the clock, above all earlier ones. A subscriber's
+//! position between two starts belonged to a store that is gone, and is reported as a gap.
 //!
-//! Once a wrong clock has put the positions ahead of the time, the clock no longer tells a copy from its original. Each start then skips a
-//! random distance, so that the two continue far apart, in either order.
+//! Once a wrong clock has put the positions ahead of the time, the clock no longer tells a copy from its
+//! original. Each start then skips a random distance, so that the two continue far apart, in either order.
 
 use crate::types::WallTime;
 
-/// The first position of a start is its Unix time in microseconds: no disk takes a million transactions a second, and every JSON reader
-/// takes numbers up to 2^53 exactly, which is the year 2255.
+/// When a store is opened, its positions continue at the Unix time in microseconds. They do not overtake the
+/// clock, because no disk takes a million transactions a second. They stay below 2^53, which every JSON
+/// reader takes exactly, until the year 2255.
 const POSITIONS_PER_MS: u64 = 1_000;
-/// Positions skipped at least if the clock is not ahead of the last position: more than a store assigns in one run (guess: a day at
-/// 10,000 transactions a second).
+/// The minimum number of positions to skip if the clock is not ahead of the last position. It is more than a
+/// store assigns between two starts. Guess: a day at 10,000 transactions a second.
 const START_DISTANCE: u64 = 1 << 30;
 /// Positions stay below this, so that JSON readers take them exactly.
 const POSITIONS_END: u64 = 1 << 53;
-/// The random distance is at most this part of the positions that are left: about 2^38, and enough for 100,000 such starts.
+/// The random distance is at most the remaining positions divided by this. That is about 2^38, and leaves
+/// room for 100,000 such starts.
 const RANDOM_DISTANCE_DIVISOR: u64 = 1 << 14;
-/// Stores that are created without a clock begin at random in the upper half of 2^52.
+/// A store that is created while the clock is unset begins at a random position between 2^51 and 2^52.
 const RANDOM_START_MIN: u64 = 1 << 51;
 
-/// The position before the first one of a store that is opened now. `last`: the last position that it holds, 0 if it is new. `random` is
-/// for a clock that is unset, or behind the positions.
+/// The position after which a store continues when it is opened. `last` is the last position that it holds,
+/// or 0 if it is new. `random` is used only if the clock is unset or behind the positions.
 pub fn position_before_start(last: u64, wall: WallTime, random: u64) -> u64 {
     let by_clock = wall.as_unix_ms().saturating_mul(POSITIONS_PER_MS);
     match last {
@@ -37,7 +40,8 @@ pub fn position_before_start(last: u64, wall: WallTime, random: u64) -> u64 {
     }
 }
 
-/// Whether a store with this last position may have continued below the positions of its original, although it was opened later.
+/// Whether a store's last position, `head`, is far ahead of the clock. If such a store is a restored copy, it
+/// may have continued below the positions of its original, although it was opened later.
 pub fn is_ahead_of_clock(head: u64, wall: WallTime) -> bool {
     head.saturating_sub(START_DISTANCE / 2) > wall.as_unix_ms().saturating_mul(POSITIONS_PER_MS)
 }
@@ -53,7 +57,8 @@ mod tests {
     #[test]
     fn each_start_begins_above_all_positions_that_were_ever_given() {
         let first = position_before_start(0, at(0), 7);
-        // One run of a minute with 100,000 transactions, then a new disk, a copy from before them, or the same disk.
+        // One run of a minute with 100,000 transactions, then a new disk, a copy from before them, or the
+        // same disk.
         let last = first + 100_000;
         for known in [0, first + 10, last] {
             assert!(position_before_start(known, at(60_000), 7) > last, "{known}");

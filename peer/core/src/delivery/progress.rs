@@ -1,21 +1,24 @@
-//! Acknowledgements of one subscription: which positions were delivered, in which order, and which of them are acknowledged. A position is
-//! a transaction's place in this peer's order of arrival, and a run is a range of consecutive positions.
+//! Acknowledgements of one subscription: which positions were delivered, in which order, and which of them
+//! are acknowledged. A position is a transaction's place in this peer's order of arrival, and a run is a
+//! range of consecutive positions.
 //!
-//! Usually, acknowledging one delivery acknowledges all earlier ones, and the positions that a filter skipped between them. Consumers that
-//! share a cursor (a named subscription that the peer stores) acknowledge each delivery separately.
+//! Usually, acknowledging one delivery acknowledges all earlier ones, and the positions that a filter skipped
+//! between them. Consumers that share a cursor (a named subscription that the peer stores) acknowledge each
+//! delivery separately.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
 use super::cursor::{CursorState, Run};
 
-/// Runs of unacknowledged deliveries, 256 KiB. Deliveries in the order of arrival form a single run.
+/// The limit on runs of unacknowledged deliveries, 256 KiB. Deliveries in the order of arrival form a single
+/// run.
 const RUNS_MAX: usize = 16_384;
 
 /// What counts as an acknowledgement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AckMode {
-    /// Each delivery: the subscriber sends no acknowledgements.
+    /// A delivery counts as acknowledged at once. The subscriber sends no acknowledgements.
     Automatic,
     /// An acknowledgement covers all earlier deliveries.
     Cumulative,
@@ -27,7 +30,7 @@ pub enum AckMode {
 #[derive(Debug)]
 pub struct Progress {
     acknowledged: CursorState,
-    /// Unacknowledged, in the order of delivery.
+    /// The positions that are delivered and not acknowledged, in the order of delivery.
     delivered: VecDeque<Run>,
     last_delivered: u64,
     mode: AckMode,
@@ -53,7 +56,8 @@ impl Progress {
         self.last_delivered
     }
 
-    /// Records positions that are not delivered: a filter excludes them, or they are gone.
+    /// Records positions that are not delivered: a filter excludes them, or they are gone. In cumulative mode
+    /// they are acknowledged together with a later delivery, and otherwise at once.
     pub fn add_skipped(&mut self, run: Run) -> Result<(), TooManyUnacknowledged> {
         if self.mode == AckMode::Cumulative {
             return self.add_unacknowledged(run);
@@ -62,7 +66,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Records positions that were reported to the subscriber as a gap (no longer available). They are acknowledged like deliveries.
+    /// Records positions that were reported to the subscriber as a gap (no longer available). They are
+    /// acknowledged like deliveries.
     pub fn add_gap(&mut self, run: Run) -> Result<(), TooManyUnacknowledged> {
         if self.mode == AckMode::Automatic {
             self.acknowledged.add(run);
@@ -91,11 +96,12 @@ impl Progress {
         Ok(())
     }
 
-    /// Acknowledges the delivery of this position and all deliveries before it. `None`: it was not delivered yet.
+    /// Acknowledges the delivery of this position and all deliveries before it. `None`: it was not delivered
+    /// yet.
     pub fn acknowledge(&mut self, position: u64) -> Option<&CursorState> {
         let found = self.delivered.iter().position(|(from, to)| (*from..=*to).contains(&position));
         let Some(found) = found else {
-            // Acknowledged before.
+            // The position is either acknowledged already, or was never delivered.
             return self.acknowledged.has(position).then_some(&self.acknowledged);
         };
         for run in self.delivered.drain(..found) {
@@ -126,7 +132,8 @@ impl Progress {
         &self.acknowledged
     }
 
-    /// Lets a client without a cursor continue after its last delivery: `12`, or `12+15-20,22-22`.
+    /// A token with which a client without a cursor continues after its last delivery. `12+15-20,22-22`
+    /// stands for all positions up to 12, and 15 to 20, and 22. Without further runs, the token is just `12`.
     pub fn resume_token(&self) -> String {
         let mut state = self.acknowledged.clone();
         for run in &self.delivered {

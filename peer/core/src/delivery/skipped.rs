@@ -1,9 +1,9 @@
 //! Tracks the sequence numbers of the transactions that a subscription's filter excludes.
 //!
-//! A publishing peer (the *origin*) uses one series of numbers for all open registers. If a subscriber of one register gets
-//! numbers 1 and 3, number 2 may be missing, or may just belong to another register. So the subscription needs the excluded
-//! numbers too. When it is far behind the end of the log, it gets them as ranges from the store's index, and reads only the
-//! transactions that match.
+//! A publishing peer (the *origin*) uses one series of numbers for all open registers. If a subscriber of one
+//! register gets numbers 1 and 3, number 2 may be missing, or may just belong to another register. So the
+//! subscription needs the excluded numbers too. When it is far behind the end of the log, it gets them as
+//! ranges from the store's index, and reads only the transactions that match.
 
 use std::collections::BTreeMap;
 
@@ -15,9 +15,11 @@ use crate::types::PeerId;
 pub struct SequenceRun {
     /// The publishing peer.
     pub origin: PeerId,
-    /// The number of its start.
+    /// The number that identifies one start of the origin. Sequence numbers begin at 1 in each incarnation.
     pub incarnation: u64,
+    /// The first sequence number.
     pub from: u64,
+    /// The last sequence number, included.
     pub to: u64,
 }
 
@@ -26,7 +28,8 @@ pub struct SequenceRun {
 pub struct SequenceSet(BTreeMap<(PeerId, u64), Vec<Run>>);
 
 impl SequenceSet {
-    /// Adds numbers. Those that continue the last ones of their origin take no memory.
+    /// Adds a run of numbers. A run that continues the last one of its origin and incarnation takes no
+    /// further memory.
     pub fn add(&mut self, SequenceRun { origin, incarnation, from, to }: SequenceRun) {
         let runs = self.0.entry((origin, incarnation)).or_default();
         match runs.last_mut() {
@@ -52,11 +55,12 @@ impl SequenceSet {
     }
 }
 
-/// What a filter leaves out of a stretch of the log.
+/// The sequence numbers that a filter has excluded from a range of the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SkippedNumbers {
     /// The numbers of the open transactions.
     pub numbers: SequenceSet,
-    /// Reconciliation has brought some of them, so missing ones may follow much later.
+    /// Some of the excluded transactions came by reconciliation (the periodic fetch of missed transactions),
+    /// so missing numbers may still arrive much later.
     pub has_reconciled: bool,
 }
