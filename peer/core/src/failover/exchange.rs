@@ -1,10 +1,16 @@
-//! Replicates cursors between peers, detects which of those peers are alive, and decides which one serves each cursor.
+//! Replicates cursors between peers, detects which of those peers are alive, and decides which one serves
+//! each cursor.
 //!
-//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a *replica*), so that the
-//! subscriber can fail over between them.
+//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a
+//! *replica*), so that the subscriber can fail over between them.
 //!
-//! A keeper sends every other keeper the changes that it lacks, one message at a time, and resends until the message is
-//! confirmed. The protocol tolerates lost, duplicated and reordered messages.
+//! A keeper sends every other keeper the changes that it lacks, one message at a time, and resends until the
+//! message is confirmed. The protocol tolerates lost, duplicated and reordered messages. Messages also serve
+//! as heartbeats.
+//!
+//! A keeper *claims* a cursor by recording in the replica that it serves the cursor. Before a keeper stops,
+//! it *hands over*: it sends its last changes, and then tells the other keepers to take over. An
+//! *incarnation* is a number that identifies one start of a keeper.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,17 +21,20 @@ use crate::data::register::RegisterId;
 use crate::sha256::sha256;
 use crate::types::{PeerId, Time};
 
-/// A keeper sends at least this often.
+/// A keeper sends each other keeper a message at least this often.
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// A keeper that is silent for so long is gone. Guess: longer than a busy machine stalls, and a mistake only repeats deliveries.
+/// A keeper that is silent for this long counts as gone. Guess: longer than a busy machine stalls, and a
+/// mistake only repeats deliveries.
 pub const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// Updates that are not confirmed in this time are sent again.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
-/// Confirmations count for so many of the last messages with updates, because a slow keeper confirms after the next was sent.
+/// How many unconfirmed messages with updates are remembered. A slow keeper may confirm a message only after
+/// the next one was sent.
 const IN_FLIGHT_MAX: usize = 4;
-/// How long a keeper that expects others waits for the first of them, before it serves what it knows. Guess: DNS and a few dials.
+/// How long a starting keeper waits for the first message from the keepers that it expects, and then for all
+/// their replicas, before it serves with what it has. Guess: enough for DNS and a few connection attempts.
 const FIRST_CONTACT_WAIT: Duration = Duration::from_secs(15);
-/// Bytes of the updates in a message, which has to fit into a frame of 64 KiB.
+/// The limit on the bytes of the updates in one message, which has to fit into a frame of 64 KiB.
 const MESSAGE_BYTES_MAX: usize = 56 * 1024;
 
 /// The stored replicas, by the name of the cursor. A replica that has not changed keeps its allocation.
@@ -34,32 +43,33 @@ pub type Replicas = BTreeMap<String, Arc<CursorReplica>>;
 /// Whether a keeper serves cursors.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Phase {
-    /// It has not heard all that the others know.
+    /// The keeper has not yet received the other keepers' replicas, and serves no cursor.
     #[default]
     Starting,
-    /// It lacks transactions, and takes a cursor over only if no other keeper can.
+    /// The keeper lacks transactions, and takes a cursor over only if no other keeper can.
     CatchingUp,
     Serving,
-    /// It has handed its cursors over.
+    /// The keeper has handed its cursors over.
     Leaving,
 }
 
 /// What one keeper sends another.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExchangeMessage {
-    /// Of the sender.
+    /// The sender's incarnation.
     pub incarnation: u64,
     /// Increases with each message of an incarnation.
     pub number: u64,
-    /// As the sender knows it. The updates assume what that incarnation has confirmed.
+    /// The receiver's incarnation, as far as the sender knows. The updates build on what that incarnation has
+    /// confirmed, so another incarnation ignores them.
     pub receiver_incarnation: u64,
-    /// The number of the receiver's last message with updates that the sender has stored.
+    /// The confirmation: the number of the receiver's last message whose updates the sender has stored.
     pub stored: u64,
-    /// Of the sender.
+    /// The sender's phase.
     pub phase: Phase,
     /// With these updates the receiver has all that the sender knows.
     pub is_complete: bool,
-    /// By the name of the cursor.
+    /// The changed parts of replicas, each with the name of its cursor.
     pub updates: Vec<(String, CursorReplica)>,
     /// Hashes of the names of the cursors that have consumers at the sender.
     pub in_use: Vec<u64>,
@@ -68,7 +78,7 @@ pub struct ExchangeMessage {
 /// Where a cursor is served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
-    /// At this peer, which must store a claim first unless it has the last one.
+    /// At this peer. Unless the last claim is its own, it must first store a claim.
     Here,
     /// At that keeper.
     Elsewhere(PeerId),
@@ -89,22 +99,22 @@ struct InFlight {
 #[derive(Debug, Default)]
 struct Remote {
     incarnation: u64,
-    /// The time and the number of its latest message.
+    /// When its latest message arrived, and that message's number.
     heard: Option<(Time, u64)>,
     phase: Phase,
-    /// It has sent all that it knew at some time.
+    /// It has sent a complete set of its replicas at least once, and this peer has stored them.
     has_sent_all: bool,
     /// The number of its last message that is stored here.
     stored: u64,
-    /// It waits for a message: a confirmation, or the first one.
+    /// It needs a message at once: a confirmation, or the first message to its new incarnation.
     is_owed_answer: bool,
     /// The private registers that both peers are members of.
     shared: BTreeSet<RegisterId>,
-    /// What it has confirmed.
+    /// The replicas that it has confirmed. Updates are computed against these.
     known: Replicas,
-    /// In the order of sending.
+    /// The unconfirmed messages with updates, in the order of sending.
     in_flight: Vec<InFlight>,
-    /// The time and the phase of the last message to it.
+    /// When the last message was sent to it, and the phase that the message announced.
     sent: Option<(Time, Phase)>,
 }
 
@@ -113,7 +123,8 @@ impl Remote {
         self.heard.is_some_and(|(heard, _)| now.since(heard) < SILENCE_MAX)
     }
 
-    /// Adds what the remote keeper lacks to a message. Returns what it will then have.
+    /// Adds the changes that the remote keeper lacks to a message, as far as they fit. Returns the replicas
+    /// as that keeper will have them once it has stored the message.
     fn add_updates(&self, replicas: &Replicas, message: &mut ExchangeMessage) -> Replicas {
         let mut room = MESSAGE_BYTES_MAX;
         let mut known_after = Replicas::new();
@@ -125,19 +136,19 @@ impl Remote {
             if known.is_some_and(|known| Arc::ptr_eq(known, replica)) {
                 continue;
             }
-            let news = replica.news_for(known.map(Arc::as_ref), &self.shared, &mut room);
-            if news.is_complete {
+            let diff = replica.diff_for(known.map(Arc::as_ref), &self.shared, &mut room);
+            if diff.is_complete {
                 known_after.insert(name.clone(), Arc::clone(replica));
-            } else if let Some(update) = &news.update {
+            } else if let Some(update) = &diff.update {
                 let mut known = known.cloned().unwrap_or_default();
                 Arc::make_mut(&mut known).note_sent(update);
                 known_after.insert(name.clone(), known);
             }
-            if let Some(update) = news.update {
+            if let Some(update) = diff.update {
                 room = room.saturating_sub(name.len());
                 message.updates.push((name.clone(), update));
             }
-            if !news.is_complete {
+            if !diff.is_complete {
                 message.is_complete = false;
                 break;
             }
@@ -152,11 +163,13 @@ pub struct CursorExchange {
     me: PeerId,
     incarnation: u64,
     started: Time,
-    /// When the first other keeper was heard. The rest get [`SILENCE_MAX`] from then on.
+    /// When the first message from any other keeper arrived. The remaining keepers get [`SILENCE_MAX`] from
+    /// then on to make contact.
     first_heard: Option<Time>,
-    /// Any but `Leaving`.
+    /// Never `Leaving`, which `is_leaving` stands for.
     phase: Phase,
     is_leaving: bool,
+    /// The number of the last message that was sent, to any keeper.
     last_number: u64,
     remotes: BTreeMap<PeerId, Remote>,
 }
@@ -193,9 +206,11 @@ impl CursorExchange {
         self.remotes.keys().copied()
     }
 
-    /// Sets the private registers that a remote keeper may learn of. Call it before [`Self::poll_message`], for the same replicas.
+    /// Sets the private registers that a remote keeper may learn of. Call it before [`Self::poll_message`],
+    /// for the same replicas.
     pub fn set_shared(&mut self, keeper: &PeerId, shared: BTreeSet<RegisterId>) {
         let Some(remote) = self.remotes.get_mut(keeper) else { return };
+        // Earlier updates have left out the newly shared registers, so everything is sent again.
         if !shared.is_subset(&remote.shared) {
             remote.known = Replicas::new();
             remote.in_flight = Vec::new();
@@ -203,7 +218,8 @@ impl CursorExchange {
         remote.shared = shared;
     }
 
-    /// Moves on from `Starting` and `CatchingUp`. `is_caught_up`: reconciliation has found nothing missing. `expects_others`: another
+    /// Advances the phase from `Starting` to `CatchingUp` to `Serving`, as far as possible. `is_caught_up`:
+    /// this peer has compared its transactions with other peers and lacks none. `expects_others`: another
     /// keeper probably exists.
     pub fn advance(&mut self, is_caught_up: bool, expects_others: bool, now: Time) {
         if self.phase == Phase::Starting && self.has_heard_all(expects_others, now) {
@@ -214,7 +230,7 @@ impl CursorExchange {
         }
     }
 
-    /// Whether [`Self::advance`] has nothing left to do.
+    /// Whether the start is over, so that [`Self::advance`] has nothing left to do.
     pub fn is_settled(&self) -> bool {
         self.phase == Phase::Serving
     }
@@ -224,6 +240,8 @@ impl CursorExchange {
         self.first_heard.is_some()
     }
 
+    /// Whether this keeper can leave `Starting`: the live keepers have sent all their replicas, or it has
+    /// waited long enough.
     fn has_heard_all(&self, expects_others: bool, now: Time) -> bool {
         let Some(first_heard) = self.first_heard else {
             return now.since(self.started) >= if expects_others { FIRST_CONTACT_WAIT } else { SILENCE_MAX };
@@ -236,12 +254,13 @@ impl CursorExchange {
             || waited >= FIRST_CONTACT_WAIT
     }
 
-    /// Begins to hand all cursors over, or serves again. Before it begins, the replicas must have all that was acknowledged here.
+    /// Begins to hand all cursors over, or with `false` serves again. Before a hand-over begins, the replicas
+    /// must contain everything that was acknowledged at this peer.
     pub fn set_leaving(&mut self, is_leaving: bool) {
         self.is_leaving = is_leaving;
     }
 
-    /// Whether every keeper that is there has all replicas, and was told to take over.
+    /// Whether every live keeper has confirmed all replicas, and has been told to take over.
     pub fn has_handed_over(&self, now: Time) -> bool {
         let was_told = |remote: &Remote| matches!(remote.sent, Some((_, Phase::Leaving)));
         self.remotes.values().filter(|remote| remote.is_alive(now)).all(was_told)
@@ -257,7 +276,8 @@ impl CursorExchange {
         self.remotes.values().any(|remote| remote.is_alive(now) && remote.phase == Phase::Serving)
     }
 
-    /// Whether this keeper hears no other, although it should: one has fallen silent without handing over, or the peer has no link at all.
+    /// Whether this keeper is cut off: it hears no other keeper, and either one has fallen silent without
+    /// handing over, or this peer has no connection at all.
     pub fn is_alone(&self, has_links: bool, now: Time) -> bool {
         let is_missed =
             |remote: &Remote| !has_links || remote.heard.is_some() && remote.phase != Phase::Leaving;
@@ -266,18 +286,21 @@ impl CursorExchange {
             && self.remotes.values().any(is_missed)
     }
 
-    /// Whether another keeper has confirmed that it knows this cursor, or none is there.
+    /// Whether another keeper has confirmed this cursor or one that replaces it. Also `true` if no other
+    /// keeper is alive.
     pub fn is_known_elsewhere(&self, name: &str, identity: CursorIdentity, now: Time) -> bool {
         let knows = |remote: &Remote| remote.known.get(name).is_some_and(|known| known.identity >= identity);
         self.remotes.values().any(knows) || !self.remotes.values().any(|remote| remote.is_alive(now))
     }
 
-    /// Whether the updates of a message are to be stored.
+    /// Whether the caller should store the updates of a message. They must come from a keeper, and be meant
+    /// for this incarnation.
     pub fn accepts(&self, from: &PeerId, message: &ExchangeMessage) -> bool {
         self.remotes.contains_key(from) && message.receiver_incarnation == self.incarnation
     }
 
-    /// Takes a message. `is_stored`: its updates were accepted, and are durable.
+    /// Processes the heartbeat and the confirmation in a message. `is_stored`: its updates were accepted, and
+    /// are already durable. If they become durable later, call `confirm`.
     pub fn receive(&mut self, from: &PeerId, message: &ExchangeMessage, is_stored: bool, now: Time) {
         let Some(remote) = self.remotes.get_mut(from) else { return };
         self.first_heard.get_or_insert(now);
@@ -305,9 +328,10 @@ impl CursorExchange {
         }
     }
 
-    /// Records that the updates of a received message have become durable, so that the next message to its sender says so.
+    /// Records that the updates of a received message have become durable, so that the next message to its
+    /// sender says so.
     pub fn confirm(&mut self, from: &PeerId, message: &ExchangeMessage) {
-        let Some(remote) = self.remotes.get_mut(from).filter(|it| it.incarnation == message.incarnation)
+        let Some(remote) = self.remotes.get_mut(from).filter(|remote| remote.incarnation == message.incarnation)
         else {
             return;
         };
@@ -318,8 +342,8 @@ impl CursorExchange {
         }
     }
 
-    /// The message for a remote keeper, if one is due. Call it for each after [`Self::receive`], when the replicas have changed, and a few
-    /// times a second.
+    /// The message for a remote keeper, if one is due. Call it for each keeper after [`Self::receive`], when
+    /// the replicas have changed, and a few times a second.
     pub fn poll_message(&mut self, to: &PeerId, replicas: &Replicas, now: Time) -> Option<ExchangeMessage> {
         let remote = self.remotes.get_mut(to)?;
         remote.known.retain(|name, _| replicas.contains_key(name));
@@ -341,7 +365,8 @@ impl CursorExchange {
                 remote.in_flight.push(InFlight { number: message.number, sent: now, known });
             }
         }
-        // The remote keeper takes over when it reads `Leaving`, so it must have confirmed all progress by then.
+        // The remote keeper takes over when it reads `Leaving`, so it must have confirmed all progress by
+        // then.
         let has_all = message.is_complete && message.updates.is_empty();
         if self.is_leaving && (has_all || matches!(remote.sent, Some((_, Phase::Leaving)))) {
             message.phase = Phase::Leaving;
@@ -356,7 +381,7 @@ impl CursorExchange {
         Some(message)
     }
 
-    /// The phase of a keeper; `None`: it is not there.
+    /// The phase of a keeper; `None` if it is not alive.
     fn phase_of(&self, keeper: &PeerId, now: Time) -> Option<Phase> {
         if *keeper == self.me {
             return Some(if self.is_leaving { Phase::Leaving } else { self.phase });
@@ -364,13 +389,17 @@ impl CursorExchange {
         self.remotes.get(keeper).filter(|remote| remote.is_alive(now)).map(|remote| remote.phase)
     }
 
-    /// Decides where a cursor is served: by the keeper with the last claim while that one serves, and otherwise by the one that ranks
-    /// highest for this name, so that all keepers choose the same. `takes_over`: the client cannot reach another keeper.
+    /// Decides where a cursor is served. The keeper with the last claim keeps the cursor while it can serve.
+    /// Otherwise the cursor goes to the keeper that ranks highest by a hash of its id and the cursor's name,
+    /// so all keepers choose the same one.
+    ///
+    /// `takes_over`: the client cannot reach another keeper, so this peer serves the cursor if it can.
     pub fn route(&self, name: &str, claim: Option<Claim>, takes_over: bool, now: Time) -> Route {
         self.route_among(name, claim, takes_over, |_| true, now)
     }
 
-    /// As [`Self::route`], for a cursor that only some keepers can serve, such as the members of a private register.
+    /// As [`Self::route`], for a cursor that only some keepers can serve, such as the members of a private
+    /// register.
     pub fn route_among(
         &self,
         name: &str,
@@ -383,7 +412,8 @@ impl CursorExchange {
             is_eligible(keeper)
                 && matches!(self.phase_of(keeper, now), Some(Phase::CatchingUp | Phase::Serving))
         };
-        // A peer that has just started has not heard every keeper yet.
+        // A peer that has just started has not heard every keeper yet, so it respects the claim of a keeper
+        // that may still be connecting.
         let may_be_linking = |keeper: &PeerId| {
             is_eligible(keeper)
                 && self.remotes.get(keeper).is_some_and(|remote| remote.heard.is_none())

@@ -1,9 +1,12 @@
-//! Remembers the filters with which a cursor was read, so that it never silently passes transactions that it wanted before.
+//! Remembers the filters with which a cursor (a subscriber's stored progress) was read, so that the cursor
+//! never silently *passes* (skips) transactions that an earlier filter selects.
 //!
-//! Say that a cursor reads `orders`, and a second job uses its name for `refunds`. The cursor then holds the orders back instead of
-//! passing them. If it has to pass them after all, it records that here, and the next subscriber of `orders` gets a gap.
+//! Say that a cursor reads `orders`, and a second job uses its name for `refunds`. The cursor then holds the
+//! orders back instead of passing them. If it has to pass them after all, it records that here, and the next
+//! subscriber of `orders` gets a gap.
 //!
-//! Events are ordered by *stamps*: Unix times in milliseconds, each of which is higher than all stamps that the history already has.
+//! Events are ordered by *stamps*: Unix times in milliseconds, each of which is higher than all stamps that
+//! the history already has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,33 +14,39 @@ use super::selection::{RegisterLabel, Selection};
 use crate::data::register::RegisterId;
 use crate::types::WallTime;
 
-/// Beyond so many filters or bytes, the filters that were used longest ago are forgotten. A history travels in one message.
+/// The limit on remembered filters. Beyond it, the filter that was adopted longest ago is forgotten.
 const USES_MAX: usize = 16;
+/// The limit on the encoded size of a history, which has to fit into one message. Old filters are forgotten
+/// to meet it.
 const BYTES_MAX: usize = 16 * 1024;
-/// Upper bounds of the encoded size of a use, and of a label or origin, without texts.
+/// An upper bound of the encoded size of a `FilterUse`, without its labels and origins.
 const USE_BYTES: usize = 56;
+/// An upper bound of the encoded size of a label or an origin, without the label's text.
 const ITEM_BYTES: usize = 36;
 
 /// One filter of a cursor. Each stamp only grows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FilterUse {
     pub selection: Selection,
-    /// How many private registers the filter names, including those that are hidden from this peer's `selection`.
+    /// How many private registers the filter names, including those that are hidden from this peer's
+    /// `selection`.
     pub private_count: u32,
     /// When the cursor last changed to this filter.
     pub adopted: u64,
-    /// When the cursor, with this filter, last began to pass transactions that another filter selects; 0: never.
+    /// When the cursor, with this filter, last began to pass transactions that another filter selects; 0:
+    /// never.
     pub passed: u64,
-    /// The subscribers with this filter know of everything that was passed up to this stamp.
+    /// Subscribers with this filter have acknowledged a gap for everything that was passed up to this stamp.
     pub reported: u64,
 }
 
 /// The filters of one cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FilterHistory {
-    /// Differs between histories that two peers have begun independently.
+    /// Identifies the peer and start that began the history, so that a merge can detect histories that were
+    /// begun independently.
     pub creator: u64,
-    /// By an arbitrary id.
+    /// The filters, by an arbitrary id that is the same at all peers.
     pub uses: BTreeMap<u64, FilterUse>,
 }
 
@@ -51,6 +60,7 @@ impl FilterHistory {
         self.uses.values_mut().max_by_key(|filter| filter.adopted)
     }
 
+    /// The current time as a stamp, raised if necessary above all stamps in the history.
     fn next_stamp(&self, now: WallTime) -> u64 {
         let stamps = self.uses.values().map(|filter| filter.adopted.max(filter.passed).saturating_add(1));
         stamps.fold(now.as_unix_ms(), u64::max)
@@ -64,11 +74,12 @@ impl FilterHistory {
             None => self.creator = author,
         }
         let adopted = self.next_stamp(now);
-        if let Some(known) = self.uses.values_mut().find(|it| it.selection.is_equivalent(selection)) {
+        if let Some(known) = self.uses.values_mut().find(|filter| filter.selection.is_equivalent(selection)) {
             known.adopted = adopted;
             return;
         }
-        // What was passed before this filter existed must not count as missed only because this filter selects it.
+        // A new filter gets no gap for what was passed before it existed, unless an earlier filter had
+        // selected those transactions too.
         let reported = if self.has_missed(selection) { 0 } else { self.last_passed() };
         self.uses.insert(
             adopted ^ author,
@@ -77,9 +88,10 @@ impl FilterHistory {
         self.forget_excess();
     }
 
-    /// The earlier filters whose transactions the cursor holds back.
+    /// The earlier filters whose transactions the cursor holds back. Empty once the cursor has begun to pass
+    /// them.
     pub fn protected(&self) -> Vec<Selection> {
-        let Some(current) = self.current().filter(|it| it.passed < it.adopted) else { return Vec::new() };
+        let Some(current) = self.current().filter(|current| current.passed < current.adopted) else { return Vec::new() };
         let all = self.uses.values().map(|filter| &filter.selection);
         all.filter(|selection| !current.selection.covers(selection)).cloned().collect()
     }
@@ -104,12 +116,15 @@ impl FilterHistory {
         self.uses.values().map(|filter| filter.passed).max().unwrap_or(0)
     }
 
-    /// Whether a subscriber with this filter must get a gap: the cursor may have passed transactions that it selects, and had wanted.
+    /// Whether a subscriber with this filter must get a gap, because the cursor may have passed transactions
+    /// that both this filter and an earlier one select.
     pub fn has_missed(&self, selection: &Selection) -> bool {
         let mut passing = self.uses.values().filter(|filter| filter.passed > 0);
         passing.any(|passing| selection.labels.keys().any(|label| self.has_passed(passing, selection, label)))
     }
 
+    /// Whether the cursor, while it had the filter `passing`, may have passed transactions of `label` that
+    /// `selection` and a remembered filter select, and no gap has been acknowledged for them.
     fn has_passed(&self, passing: &FilterUse, selection: &Selection, label: &RegisterLabel) -> bool {
         let covers = |filter: &FilterUse| filter.selection.covers_label(label, &selection.origins);
         let was_wanted = |FilterUse { selection: earlier, .. }: &FilterUse| {
@@ -147,7 +162,9 @@ impl FilterHistory {
         self.forget_excess();
     }
 
-    /// A peer that created the cursor again, for example on a new disk, has held nothing back for the filters that it did not know.
+    /// Marks each filter as having passed transactions unless it covers all filters of `other`. A peer that
+    /// created the cursor again, for example on a new disk, did not know those filters and has held nothing
+    /// back for them.
     fn mark_passed_unless_aware(&mut self, other: &Self, stamp: u64) {
         for own in self.uses.values_mut() {
             if other.uses.values().any(|theirs| !own.selection.covers(&theirs.selection)) {
@@ -176,9 +193,10 @@ impl FilterHistory {
         self.uses.values().flat_map(|filter| filter.selection.labels.values().flatten().copied())
     }
 
-    /// The history for a peer that may learn of only these private registers.
+    /// A copy of the history for a peer that may learn of only the private registers in `shared`.
     pub(super) fn limited_to(&self, shared: &BTreeSet<RegisterId>) -> Self {
-        // Only a single filter can be so large, and it must not keep the progress from fitting into a message.
+        // A history exceeds the limit only if its single filter does. It is then left out, so that the
+        // progress still fits into a message.
         let mut limited = if self.encoded_bytes_max() > BYTES_MAX { Self::default() } else { self.clone() };
         for filter in limited.uses.values_mut() {
             filter.selection.labels.retain(|_, private| private.is_none_or(|id| shared.contains(&id)));

@@ -1,9 +1,10 @@
-//! Represents a subscriber's progress in a form that is valid at every peer, so that the subscriber can fail over.
+//! Represents a subscriber's progress in a form that is valid at every peer, so that the subscriber can fail
+//! over.
 //!
-//! Locally, progress is a set of *positions* in this peer's log. Positions differ between peers, because transactions arrive in
-//! different orders. The sequence number that the publishing peer (the *origin*) gave a transaction is the same everywhere. So a
-//! peer converts acknowledged positions to sequence numbers for other peers, and converts the numbers that it receives back to
-//! positions.
+//! Locally, progress is a set of *positions* in this peer's log. Positions differ between peers, because
+//! transactions arrive in different orders. The sequence number that the publishing peer (the *origin*) gave
+//! a transaction is the same everywhere. So a peer converts acknowledged positions to sequence numbers for
+//! other peers, and converts the numbers that it receives back to positions.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +13,22 @@ use crate::data::register::RegisterId;
 use crate::delivery::{Run, Series};
 use crate::types::PeerId;
 
-/// Streams of one cursor, about 1 MB. Beyond it those of the earliest incarnations are forgotten.
+/// The limit on streams of one cursor, about 1 MB. Beyond it, the streams of the earliest incarnations are
+/// forgotten.
 const STREAMS_MAX: usize = 8_192;
-/// Ranges of one stream, a third of a message. Beyond it the earliest are forgotten, except the first, which is usually long.
+/// The limit on ranges of one stream, which then fill a third of a message. Beyond it, the earliest ranges
+/// are forgotten, except the first, which is usually long.
 const RANGES_MAX: usize = 1_024;
 
 /// One series of sequence numbers of one start of an origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stream {
-    /// The origin's start. First, so that the oldest streams sort first.
+    /// The number that identifies the origin's start. It is the first field, so that the oldest streams sort
+    /// first.
     pub incarnation: u64,
     /// The publishing peer.
     pub origin: PeerId,
-    /// Which of its series.
+    /// Which of the origin's series of numbers this is.
     pub series: Series,
 }
 
@@ -38,18 +42,20 @@ impl Stream {
     }
 }
 
-/// A transaction's position at this peer, and its number everywhere.
+/// A transaction's position at this peer, and its sequence number, which is the same at every peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Numbered {
-    /// In this peer's order of arrival.
+    /// The transaction's place in this peer's order of arrival.
     pub position: u64,
     pub stream: Stream,
-    /// Its number there.
+    /// The transaction's number within the stream.
     pub sequence: u64,
 }
 
 impl Numbered {
-    /// `is_by_register`: the peer holds only some open registers, so the series that they all share would have holes.
+    /// Takes the stream and the number from a header. With `is_by_register`, an open transaction is numbered
+    /// within its own register. A peer that holds only some open registers needs that, because it would see
+    /// holes in the series that they all share.
     pub fn new(position: u64, header: &Header, is_by_register: bool) -> Self {
         let (series, sequence) =
             Series::of(header, is_by_register).unwrap_or((Series::AllOpen, header.sequence));
@@ -61,7 +67,8 @@ impl Numbered {
     }
 }
 
-/// The acknowledged numbers of each stream. At its bounds it forgets numbers, whose transactions may then be delivered again.
+/// The acknowledged sequence numbers of each stream. At its size limits the set forgets numbers, whose
+/// transactions may then be delivered again.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AcknowledgedNumbers(BTreeMap<Stream, Vec<Run>>);
 
@@ -101,20 +108,23 @@ impl AcknowledgedNumbers {
         self.replace(stream, ranges);
     }
 
+    /// Replaces the ranges of a stream, unless `ranges` is empty. They must be ascending, and neither touch
+    /// nor overlap.
     pub(super) fn replace(&mut self, stream: Stream, ranges: Vec<Run>) {
         if !ranges.is_empty() {
             self.0.insert(stream, ranges);
         }
     }
 
-    /// First the earliest of origins that have started again, because one that still runs may publish more.
-    /// No more than necessary, so that replicas keep the same streams in whatever order they merge.
+    /// Forgets the streams beyond `STREAMS_MAX`, the earliest first. Streams of ended incarnations go before
+    /// those of running ones, which may publish more. No more than the excess is removed, so that replicas
+    /// keep the same streams in whatever order they merge.
     fn forget_excess(&mut self) {
         let excess = self.0.len().saturating_sub(STREAMS_MAX);
         if excess == 0 {
             return;
         }
-        let latest: BTreeMap<PeerId, u64> = self.0.keys().map(|it| (it.origin, it.incarnation)).collect();
+        let latest: BTreeMap<PeerId, u64> = self.0.keys().map(|stream| (stream.origin, stream.incarnation)).collect();
         let (ended, running): (Vec<Stream>, Vec<Stream>) =
             self.0.keys().partition(|stream| stream.incarnation < latest[&stream.origin]);
         for stream in ended.iter().chain(&running).take(excess) {
@@ -122,7 +132,7 @@ impl AcknowledgedNumbers {
         }
     }
 
-    /// The union.
+    /// Adds all numbers of `other`.
     pub fn merge(&mut self, other: &Self) {
         for (stream, ranges) in other.iter() {
             self.add_ranges(*stream, ranges);
@@ -141,7 +151,8 @@ impl AcknowledgedNumbers {
         self.find_range_end(&numbered.stream, numbered.sequence).is_some()
     }
 
-    /// Whether the transaction is acknowledged, by either of its numbers.
+    /// Whether the transaction is acknowledged. An open transaction has two numbers, one among all open
+    /// registers and one within its own, and either counts.
     pub fn covers(&self, header: &Header) -> bool {
         [false, true]
             .into_iter()
@@ -161,10 +172,12 @@ impl AcknowledgedNumbers {
         Some((*to).min(sequence - 1))
     }
 
-    /// The positions to acknowledge at this peer. `unacknowledged` lists the next transactions after the position `after` that it holds and
-    /// has not acknowledged, without leaving one out.
+    /// Converts these numbers to the positions that this peer can acknowledge. `unacknowledged` must list the
+    /// next stored transactions after the position `after` that are not acknowledged here, without leaving
+    /// one out.
     ///
-    /// Empty positions before an acknowledged transaction are included: the peer that served the cursor has reported what was missing.
+    /// Empty positions before an acknowledged transaction are included: the peer that served the cursor has
+    /// reported what was missing.
     pub fn find_positions(&self, mut after: u64, unacknowledged: &[Numbered]) -> Vec<Run> {
         let mut runs: Vec<Run> = Vec::new();
         for numbered in unacknowledged {
@@ -212,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_hole_stays_open_when_later_numbers_are_acknowledged() {
-        let mut numbers: AcknowledgedNumbers = [5, 1, 2, 9].into_iter().map(|it| numbered(0, it)).collect();
+        let mut numbers: AcknowledgedNumbers = [5, 1, 2, 9].into_iter().map(|sequence| numbered(0, sequence)).collect();
         numbers.add(stream(1), &[(6, 7), (4, 3), (u64::MAX, u64::MAX)]);
         assert_eq!(numbers.ranges(&stream(1)), [(1, 2), (5, 7), (9, 9), (u64::MAX, u64::MAX)]);
         // This peer has received them in another order, and has started again before position 100.
@@ -224,7 +237,7 @@ mod tests {
     #[test]
     fn at_its_bounds_it_forgets_numbers_and_invents_none() {
         let mut numbers: AcknowledgedNumbers =
-            (0..2 * RANGES_MAX as u64).map(|it| numbered(0, 2 * it + 1)).collect();
+            (0..2 * RANGES_MAX as u64).map(|index| numbered(0, 2 * index + 1)).collect();
         let ranges = numbers.ranges(&stream(1));
         assert_eq!((ranges.len(), ranges[0]), (RANGES_MAX, (1, 1)));
         assert!(ranges.iter().all(|(from, to)| from == to && from % 2 == 1));

@@ -1,39 +1,42 @@
-//! The dead-letter list of a cursor (a named subscription that the peer stores). A transaction is *parked* here when its
-//! consumers keep failing to process it. The cursor treats a parked transaction as acknowledged, so only this list shows that it
-//! is unprocessed.
+//! The dead-letter list of a cursor (a named subscription that the peer stores). A transaction is *parked*
+//! here when its consumers keep failing to process it. The cursor treats a parked transaction as
+//! acknowledged, so only this list shows that it is unprocessed.
 
 use std::collections::BTreeMap;
 
 use crate::data::register::RegisterId;
 use crate::types::{TxId, WallTime};
 
-/// A cursor with so many parked transactions parks no more (guess: more than a person looks through).
+/// A cursor with this many parked transactions parks no more. Guess: more than a person looks through.
 pub const PARKED_MAX: usize = 1_000;
-/// Entries of transactions that have left the list. Without its entry, another peer's older one would park a transaction again.
+/// The limit on tombstones: entries of transactions that have left the list. Without the tombstone, an older
+/// entry from another peer would park the transaction again.
 const GONE_MAX: usize = 1_000;
-/// Characters of a reason.
+/// The limit on the characters of a failure's reason.
 pub const REASON_CHARS_MAX: usize = 200;
 
 /// What is to happen with a transaction that was parked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ParkedState {
-    /// It waits for a person.
+    /// The transaction waits for an administrator to retry or drop it.
     Parked,
-    /// It is to be delivered again.
+    /// An administrator has asked for the transaction to be delivered again.
     Retrying,
-    /// It was processed or dropped.
+    /// The transaction was processed or dropped. The entry remains as a tombstone.
     Gone,
 }
 
-/// Of two entries for one transaction, the greater wins.
+/// The state of one transaction in the list. When peers merge their lists, the greater entry wins, so
+/// `changed` must be the first field.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ParkedEntry {
-    /// When it got this state; later than the entry that it replaces, whatever the clock says.
+    /// When the transaction got this state. It is always later than in the entry that this one replaces, even
+    /// if the clock is behind.
     pub changed: WallTime,
     pub state: ParkedState,
-    /// Failed attempts.
+    /// The number of failed attempts.
     pub attempts: u32,
-    /// What the last consumer said.
+    /// The reason that the last consumer gave for the failure.
     pub reason: String,
     /// The transaction's register, if that is private.
     pub private: Option<RegisterId>,
@@ -59,20 +62,23 @@ impl ParkedSet {
         self.0.get(id)
     }
 
-    /// `entry`, changed so that it wins against the present one of this transaction.
+    /// Returns `entry` with its time raised, if necessary, so that it wins against the transaction's present
+    /// entry. The set does not change.
     pub fn succeed(&self, id: &TxId, entry: ParkedEntry) -> ParkedEntry {
         let after = self.get(id).map_or(0, |present| present.changed.as_unix_ms().saturating_add(1));
         ParkedEntry { changed: entry.changed.max(WallTime::from_unix_ms(after)), ..entry }
     }
 
-    /// The private transactions that have a reason, which may quote their bodies.
+    /// The private transactions whose entry has a reason. A reason may quote the body, so it has to be erased
+    /// with the body.
     pub fn with_private_reason(&self) -> impl Iterator<Item = (RegisterId, &TxId)> {
         self.iter()
             .filter(|(_, entry)| !entry.reason.is_empty())
             .filter_map(|(id, entry)| Some((entry.private?, id)))
     }
 
-    /// Removes the reasons of erased transactions. Each changed entry wins against the one before, also at the other keepers.
+    /// Removes the reasons of erased transactions. Each changed entry gets a later time, so that it also
+    /// replaces the old entry at other peers.
     pub fn erase_reasons(&mut self, is_erased: impl Fn(RegisterId, &TxId) -> bool) {
         for (id, entry) in &mut self.0 {
             if !entry.reason.is_empty() && entry.private.is_some_and(|register| is_erased(register, id)) {
@@ -82,7 +88,8 @@ impl ParkedSet {
         }
     }
 
-    /// Keeps the greater entry of each transaction. No parked transaction is forgotten, also beyond [`PARKED_MAX`].
+    /// Keeps the greater entry of each transaction. No parked transaction is forgotten, also beyond
+    /// [`PARKED_MAX`].
     pub fn merge(&mut self, other: &Self) {
         self.extend(other.iter().map(|(id, entry)| (*id, entry.clone())));
         let gone = self.iter().filter(|(_, entry)| entry.state == ParkedState::Gone);

@@ -1,10 +1,10 @@
 //! The replicated state of one cursor, and the rules for merging it.
 //!
-//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a *replica*), so that the
-//! subscriber can fail over between them.
+//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a
+//! *replica*), so that the subscriber can fail over between them.
 //!
-//! Merging replicas gives the same result in any order. A partial update has the same type as a whole replica, and is merged the
-//! same way.
+//! Merging replicas gives the same result in any order. A partial update has the same type as a whole
+//! replica, and is merged the same way.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeSet;
@@ -18,18 +18,23 @@ use crate::data::register::RegisterId;
 use crate::delivery::Run;
 use crate::types::PeerId;
 
-/// Upper bounds of the encoded size of a replica's parts, without their texts and lists.
+/// An upper bound of the encoded size of a replica's head (its identity and claim), without texts and lists.
 const HEAD_BYTES: usize = 108;
+/// An upper bound of the encoded size of a parked entry or a stream, without its reason or ranges.
 const ENTRY_BYTES: usize = 80;
+/// An upper bound of the encoded size of a range of numbers, or of a register's id.
 const RANGE_BYTES: usize = 20;
 
-/// Tells a cursor from others that have had its name. The greater identity replaces the other with all its progress.
+/// Distinguishes a cursor from earlier or concurrently created cursors of the same name. In a merge, the
+/// cursor with the greater identity replaces the other, including its progress. A higher `life` is greater,
+/// and within one life an earlier start is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CursorIdentity {
-    /// Deletions and creations of the name so far: odd while it is deleted.
+    /// Increases with each deletion and each new creation of the name. It is odd while the cursor is deleted.
     pub life: u64,
-    /// When it was created, unless it began at the earliest transaction. What a cursor has left out at its start counts as acknowledged,
-    /// so a peer that creates it again without knowing of it must not add to the progress of the earlier one.
+    /// The time at which the cursor starts, or 0 if it starts at the earliest transaction. Everything before
+    /// the start counts as acknowledged. So if a peer creates the cursor again without knowing of it, the
+    /// later cursor's progress must not be merged into the earlier one's.
     pub started_unix_ms: u64,
 }
 
@@ -45,7 +50,7 @@ impl CursorIdentity {
         Self { life: self.life | 1, started_unix_ms: 0 }
     }
 
-    /// The identity of a new cursor, whose name was last known with `before`.
+    /// The identity of a new cursor. `before` is the last known identity of its name, if there is one.
     pub fn created(before: Option<Self>, started_unix_ms: u64) -> Self {
         Self { life: before.map_or(0, |before| before.life.saturating_add(1) & !1), started_unix_ms }
     }
@@ -63,48 +68,53 @@ impl PartialOrd for CursorIdentity {
     }
 }
 
-/// A peer's statement that it serves a cursor. The greater one wins. Two peers that serve at once repeat deliveries, and lose none.
+/// A peer's statement that it serves a cursor. In a merge, the greater claim wins. If two peers serve at
+/// once, they repeat deliveries but lose none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
     /// One more than that of the last claim that the peer knew.
     pub number: u64,
-    /// The peer.
+    /// The peer that serves the cursor.
     pub server: PeerId,
 }
 
-/// What the subscriber of a cursor asks for, so that every keeper can count how far it is behind.
+/// The filter of a cursor's subscriber, shared so that every keeper can count the cursor's lag.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SharedFilter {
-    /// In the encoding of the store.
+    /// The filter in the store's encoding.
     pub encoded: Bytes,
     /// The private registers that it names.
     pub private: Vec<RegisterId>,
 }
 
-/// The state of one cursor that does not depend on positions.
+/// The state of one cursor that is valid at every keeper. It has no positions, which are places in one peer's
+/// log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorReplica {
     /// Which cursor of this name it is.
     pub identity: CursorIdentity,
-    /// `None`: no peer has served it.
+    /// The last claim; `None` if no peer has served the cursor.
     pub claim: Option<Claim>,
-    /// Belongs to the claim.
+    /// The filter of the subscriber for which the claim was made. A keeper is not sent a filter that names a
+    /// private register of which it is no member.
     pub filter: Option<SharedFilter>,
     /// All filters with which it was read. An update has either the whole history or none of it.
     pub history: FilterHistory,
     /// The transactions that kept failing.
     pub parked: ParkedSet,
-    /// The progress.
+    /// The progress: the sequence numbers of the acknowledged transactions.
     pub acknowledged: AcknowledgedNumbers,
-    /// What the cursor has passed after retention had removed it. No keeper reports a gap for these numbers again, but their transactions
-    /// are delivered if they return, for example from a backup.
+    /// The numbers of transactions that the cursor has passed after retention had removed them. No keeper
+    /// reports a gap for these numbers again, but their transactions are delivered if they return, for
+    /// example from a backup.
     pub missed: AcknowledgedNumbers,
 }
 
-/// What a remote peer lacks of a replica.
-pub(super) struct News {
+/// The part of a replica that a remote peer lacks.
+pub(super) struct ReplicaDiff {
+    /// What to send; `None` if the peer lacks nothing, or if nothing fits into the message.
     pub(super) update: Option<CursorReplica>,
-    /// The update has all of it.
+    /// Whether the update has everything that the peer lacks. `false`: the message was too full.
     pub(super) is_complete: bool,
 }
 
@@ -149,7 +159,7 @@ impl CursorReplica {
         }
     }
 
-    /// The private registers of which it says something. An id may come several times.
+    /// The private registers that the replica mentions. An id may occur several times.
     pub fn private_registers(&self) -> impl Iterator<Item = RegisterId> {
         let of_filter = self.filter.iter().flat_map(|filter| filter.private.iter().copied());
         let of_parked = self.parked.iter().filter_map(|(_, entry)| entry.private);
@@ -162,19 +172,21 @@ impl CursorReplica {
     #[must_use]
     pub fn limited_to(&self, shared: &BTreeSet<RegisterId>) -> Self {
         let mut room = usize::MAX;
-        self.news_for(None, shared, &mut room).update.unwrap_or_default()
+        self.diff_for(None, shared, &mut room).update.unwrap_or_default()
     }
 
-    /// What a remote peer lacks that has been sent `known`, is a member of the private registers `shared`, and has `room` bytes left in
-    /// its message.
+    /// Computes the update for a remote peer that already has `known`, and is a member of the private
+    /// registers `shared`. `room` is the number of bytes left in the message, and is reduced by the size of
+    /// the update.
     ///
-    /// Parked transactions go first: their numbers are acknowledged, so a peer that got only those would skip them.
-    pub(super) fn news_for(
+    /// Parked transactions go first. Their numbers count as acknowledged, so a peer that got only the numbers
+    /// would skip them.
+    pub(super) fn diff_for(
         &self,
         known: Option<&Self>,
         shared: &BTreeSet<RegisterId>,
         room: &mut usize,
-    ) -> News {
+    ) -> ReplicaDiff {
         let known = known.filter(|known| known.identity == self.identity);
         let is_shared = |private: Option<RegisterId>| private.is_none_or(|id| shared.contains(&id));
         let filter =
@@ -199,15 +211,16 @@ impl CursorReplica {
             .map_or(0, |filter| filter.encoded.len() + RANGE_BYTES * filter.private.len());
         let mut left = room.checked_sub(HEAD_BYTES + filter_bytes + update.history.encoded_bytes_max());
         let has_room_for_head = left.is_some();
+        // Once something has not fitted, `left` stays `None`, so nothing after it is added.
         let mut fits = |bytes: usize| {
             left = left.and_then(|left| left.checked_sub(bytes));
             left.is_some()
         };
-        let mut has_news = has_new_head;
+        let mut has_changes = has_new_head;
         let mut is_complete = has_room_for_head;
         for (id, entry) in self.parked.iter().filter(|(_, entry)| is_shared(entry.private)) {
             if known.and_then(|known| known.parked.get(id)) != Some(entry) {
-                has_news = true;
+                has_changes = true;
                 is_complete = fits(ENTRY_BYTES + entry.reason.len());
                 update.parked.extend(is_complete.then(|| (*id, entry.clone())));
             }
@@ -218,7 +231,7 @@ impl CursorReplica {
         ] {
             for (stream, ranges) in own.iter().filter(|(stream, _)| is_shared(stream.private())) {
                 if sent.is_none_or(|sent| sent.ranges(stream) != ranges) {
-                    has_news = true;
+                    has_changes = true;
                     is_complete = fits(ENTRY_BYTES + RANGE_BYTES * ranges.len());
                     if is_complete {
                         new.replace(*stream, ranges.to_vec());
@@ -226,14 +239,15 @@ impl CursorReplica {
                 }
             }
         }
-        if !has_news {
-            return News { update: None, is_complete: true };
+        if !has_changes {
+            return ReplicaDiff { update: None, is_complete: true };
         }
         *room = left.unwrap_or(0);
-        News { update: has_room_for_head.then_some(update), is_complete }
+        ReplicaDiff { update: has_room_for_head.then_some(update), is_complete }
     }
 
-    /// Records that a remote peer, which had been sent this replica, now has an update too.
+    /// Applies an update to this copy of what a remote peer has been sent. Unlike `merge`, it replaces ranges
+    /// and the history, so that they compare equal to the sender's afterwards.
     pub(super) fn note_sent(&mut self, update: &Self) {
         if self.identity != update.identity {
             *self = Self::empty(update.identity);

@@ -1,4 +1,8 @@
-//! The registers and origins that a subscriber reads, in a form that can be compared with what the cursor's earlier subscribers read.
+//! The registers and origins that a subscriber reads, in a form that can be compared with the filters of the
+//! cursor's earlier subscribers.
+//!
+//! A *register* is a named group of transactions, and an *origin* is the peer that published a transaction.
+//! In this file, a *label* is a register's name or a pattern of names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -35,7 +39,8 @@ impl RegisterLabel {
         }
     }
 
-    /// Whether this matches every register that `other` matches. Only a `*` of this pattern can match a `*` in the other's text.
+    /// Whether this label matches every register that `other` matches. It is enough to match the text of
+    /// `other`, because only a `*` in this pattern can match a `*` in that text.
     fn covers(&self, other: &Self) -> bool {
         !matches!((self, other), (Self::Name(_), Self::Pattern(_))) && self.matches(other.text())
     }
@@ -45,6 +50,8 @@ impl RegisterLabel {
         let (Self::Pattern(first), Self::Pattern(second)) = (self, other) else {
             return self.covers(other) || other.covers(self);
         };
+        // Each `*` matches any text, so only the parts before the first `*` and after the last one can
+        // conflict.
         let [start, other_start] = [first, second].map(|text| text.split('*').next().unwrap_or_default());
         let [end, other_end] = [first, second].map(|text| text.rsplit('*').next().unwrap_or_default());
         (start.starts_with(other_start) || other_start.starts_with(start))
@@ -87,11 +94,14 @@ impl Selection {
         self == other || self.covers(other) && other.covers(self)
     }
 
+    /// Whether this selection includes all transactions of `label` from `origins`. An empty set stands for
+    /// all origins.
     pub(super) fn covers_label(&self, label: &RegisterLabel, origins: &BTreeSet<PeerId>) -> bool {
         (self.origins.is_empty() || !origins.is_empty() && origins.is_subset(&self.origins))
             && self.labels.keys().any(|own| own.covers(label))
     }
 
+    /// Whether some origin is selected by both.
     pub(super) fn shares_origin(&self, other: &Self) -> bool {
         other.origins.is_empty() || other.origins.iter().any(|origin| self.matches_origin(origin))
     }

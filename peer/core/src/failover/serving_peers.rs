@@ -1,4 +1,8 @@
-//! Parses and validates the setting `failover.peers`. It lists the *serving peers*, between which an application can fail over.
+//! Parses and validates the setting `failover.peers`. It lists the *serving peers*, between which an
+//! application can fail over.
+//!
+//! The first `KEEPERS_MAX` of them are the *keepers*, which each store a copy of every cursor. An entry whose
+//! name contains `{ordinal}` stands for a whole pool of numbered peers.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -8,9 +12,10 @@ use sorcha_text::excerpt;
 use crate::data::shared_key::{ORDINAL, SharedKey};
 use crate::types::PeerId;
 
-/// The peers that keep cursors. Each tells every other of each change, so the traffic grows with the square of this.
+/// The limit on keepers. Each keeper sends every change to every other, so the traffic grows with the square
+/// of their number.
 pub const KEEPERS_MAX: usize = 8;
-/// `{ordinal}` stands for the numbers below this (more than a pool of the operator has peers).
+/// `{ordinal}` stands for the numbers below this, which is more than the peers in any pool of the operator.
 const ORDINALS_MAX: usize = 4_096;
 
 /// A peer that keeps cursors.
@@ -26,11 +31,13 @@ struct Keeper {
 pub struct ServingPeers {
     /// A peer's URI without its name.
     network: String,
-    /// Name and address, by name, so that the order in a file does not matter.
+    /// The name and the address of each entry, sorted by name, so that the order in the file does not matter.
     entries: Vec<(String, String)>,
+    /// The names of all entries, joined by commas, as they appear in a transaction's header.
     names: Arc<str>,
     keepers: Vec<Keeper>,
-    /// Computed on first use: the file is read often and changes seldom.
+    /// The ids of all serving peers. They are computed on first use, because the setting is read often and
+    /// seldom changes.
     ids: OnceLock<BTreeSet<PeerId>>,
 }
 
@@ -43,7 +50,8 @@ impl PartialEq for ServingPeers {
 impl Eq for ServingPeers {}
 
 impl ServingPeers {
-    /// `entries`: the name of each peer, and the address of its port for applications. The error says what to change.
+    /// `entries`: the name of each peer, and the address of its port for applications. The error says what to
+    /// change.
     pub fn new(own_uri: &str, mut entries: Vec<(String, String)>) -> Result<Self, String> {
         entries.sort();
         entries.iter().try_for_each(|(name, address)| check_entry(name, address))?;
@@ -60,13 +68,16 @@ impl ServingPeers {
         let names = names.into();
         let mut peers = Self { network, entries, names, keepers: Vec::new(), ids: OnceLock::new() };
         peers.keepers = peers.expand().take(KEEPERS_MAX).collect();
+        // A shared key has a duplicate mark only for an origin that it lists, so this checks that the own
+        // peer is listed.
         if peers.shared_key([0; 16]).duplicate_mark(own_uri, "").is_none() {
             return Err(format!("this peer, '{own_name}', is not listed: add it"));
         }
         Ok(peers)
     }
 
-    /// All peers, the lowest ordinals first: scaling down removes those last.
+    /// All serving peers, with `{ordinal}` filled in. The lowest ordinals come first, because scaling down
+    /// removes those last.
     fn expand(&self) -> impl Iterator<Item = Keeper> {
         (0..ORDINALS_MAX).flat_map(move |ordinal| {
             let entries = self.entries.iter().filter(move |(name, _)| ordinal == 0 || name.contains(ORDINAL));
@@ -77,12 +88,12 @@ impl ServingPeers {
         })
     }
 
-    /// Whether idempotency keys from this origin count.
+    /// Whether this peer is a serving peer, whose idempotency keys are honoured.
     pub fn contains(&self, peer: &PeerId) -> bool {
         self.ids.get_or_init(|| self.expand().map(|peer| peer.id).collect()).contains(peer)
     }
 
-    /// The peers that keep cursors. Some may not exist.
+    /// The keepers. Some may not exist, because a pool may have fewer peers.
     pub fn keepers(&self) -> impl Iterator<Item = PeerId> {
         self.keepers.iter().map(|keeper| keeper.id)
     }
@@ -93,7 +104,8 @@ impl ServingPeers {
         Some((&keeper.name, &keeper.address))
     }
 
-    /// The key for the header of a transaction that is submitted here.
+    /// The idempotency key with this hash, as it goes into the header of a transaction that is submitted at
+    /// this peer.
     pub fn shared_key(&self, hash: [u8; 16]) -> SharedKey {
         SharedKey { hash, peers: Arc::clone(&self.names), submitted: None }
     }

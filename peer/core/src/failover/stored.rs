@@ -1,18 +1,23 @@
-//! A cursor as one peer stores it, and a change to it. Both combine the replica with positions, which are valid only at that peer.
+//! A cursor (a subscriber's stored progress) as one peer stores it, and a change to it.
+//!
+//! Both combine the *replica*, which is valid at every peer and lists acknowledged sequence numbers, with
+//! *positions*, which are places in this peer's log. To *export* positions is to add their sequence numbers
+//! to the replica.
 
 use std::sync::Arc;
 
 use super::replica::CursorReplica;
 use crate::delivery::CursorState;
 
-/// A change of a cursor that has a replica. Nothing of it applies if a cursor of a greater identity has taken the name.
+/// A change to a cursor that has a replica. The store ignores the whole change if a cursor with a greater
+/// identity has taken the name.
 #[derive(Debug, Clone, Default)]
 pub struct CursorChange {
-    /// Is merged into the replica. A greater identity replaces the cursor.
+    /// The update that is merged into the replica. If its identity is greater, it replaces the cursor.
     pub update: CursorReplica,
     /// The position of the cursor, if this change creates it.
     pub start: u64,
-    /// Are acknowledged.
+    /// The positions to acknowledge.
     pub positions: CursorState,
     /// With `update`, the replica has the numbers of all transactions up to this position.
     pub exported_to: u64,
@@ -24,13 +29,13 @@ impl From<CursorReplica> for CursorChange {
     }
 }
 
-/// A cursor that has a replica, at one moment.
+/// A snapshot of a cursor that has a replica.
 #[derive(Debug, Clone)]
 pub struct ReplicatedCursor {
-    /// What does not depend on positions.
+    /// The state that is valid at every peer.
     pub replica: Arc<CursorReplica>,
     /// The acknowledged positions.
     pub state: CursorState,
-    /// See [`CursorChange::exported_to`].
+    /// The replica has the numbers of all transactions up to this position.
     pub exported_to: u64,
 }
