@@ -594,7 +594,14 @@ impl Store {
     /// block.
     pub fn is_repeat_for(&self, cursor: &str, position: u64) -> bool {
         self.shared.damage.returned() > 0
-            && self.shared.contents.lock().state.cursors.get(cursor).is_some_and(|stored| stored.state.has(position))
+            && self
+                .shared
+                .contents
+                .lock()
+                .state
+                .cursors
+                .get(cursor)
+                .is_some_and(|stored| stored.state.has(position))
     }
 
     /// The replica of a cursor. A deleted cursor may still have one, which records the deletion. Does not

@@ -116,8 +116,10 @@ impl WriteOperation {
             Self::RemoveFromOutbox(keys) => 48 * keys.len() + 64,
             Self::ApplyRetention { private, .. } => 24 * private.len() + 64,
             Self::SaveRegister { update, .. } => {
-                let declarations =
-                    update.declarations.iter().map(|declaration| declaration.signed.len() + declaration.certificate.len() + 256);
+                let declarations = update
+                    .declarations
+                    .iter()
+                    .map(|declaration| declaration.signed.len() + declaration.certificate.len() + 256);
                 declarations.sum::<usize>() + 64 * update.last_valid.len() + 256
             }
             // The size of these need not be exact: their callers send few, or wait for each before they send

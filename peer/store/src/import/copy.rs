@@ -1,5 +1,6 @@
-//! Copies an old store into a new one that is open, through its writer: first the transactions at their old positions, then the rest of the
-//! database, and last the groups of the journal, which the writer applies as a released peer would have.
+//! Copies an old store into a new one that is open, through its writer: first the transactions at their old
+//! positions, then the rest of the database, and last the groups of the journal, which the writer applies as
+//! a released peer would have.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,14 +26,15 @@ const GROUP_RECORDS: usize = 2048;
 /// More than fit into a frame of an old journal, and more frames than that journal had room for.
 const JOURNAL_GROUP_TRANSACTIONS_MAX: u64 = 8192;
 const LOST_GROUPS_MAX: u64 = 65_536;
-/// No key expires during an import. This is the most that `retention.idempotencyKeys` allows; the next start sets the real lifetime.
+/// No key expires during an import. This is the most that `retention.idempotencyKeys` allows; the next start
+/// sets the real lifetime.
 const KEY_AGE_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
 /// Room for what follows the keys: cursors, registers, snapshots and the marker (guess).
 const STATE_BYTES: u64 = 4 * MIB;
 
-/// What the log of an import takes behind the transactions of the database. Indices are written only as far as they leave that free, and
-/// otherwise when the old store is gone.
+/// What the log of an import takes behind the transactions of the database. Indices are written only as far
+/// as they leave that free, and otherwise when the old store is gone.
 pub(super) fn estimate_rest_bytes(old: &OldStore) -> u64 {
     let journal = old.journal.iter().flat_map(|group| group.operations.iter().flatten());
     let journal_bytes: usize = journal.map(WriteOperation::bytes).sum();
@@ -53,7 +55,8 @@ impl<'a> Copier<'a> {
         Self { shared, directory, records: Vec::new(), bytes: 0, in_flight: Vec::new() }
     }
 
-    /// Waits for the operations that the writer has. It refuses in the journal only what the released peer has refused too.
+    /// Waits for the operations that the writer has. It refuses in the journal only what the released peer
+    /// has refused too.
     fn wait(&mut self) -> Result<(), OpenError> {
         let failure = self
             .in_flight
@@ -97,8 +100,8 @@ impl<'a> Copier<'a> {
         self.wait()
     }
 
-    /// Copies the transactions that the new store lacks, and the idempotency keys. May be repeated after a kill. `on_transaction` gets
-    /// the number copied so far, and whether damage has been found.
+    /// Copies the transactions that the new store lacks, and the idempotency keys. May be repeated after a
+    /// kill. `on_transaction` gets the number copied so far, and whether damage has been found.
     pub(super) fn copy_transactions(
         &mut self,
         old: &mut OldStore,
@@ -164,7 +167,8 @@ impl<'a> Copier<'a> {
         let mut last_intact = state.group;
         for group in std::mem::take(&mut old.journal) {
             self.wait()?;
-            // Without heads, the lost groups may have taken any number of positions, which subscribers may have acknowledged.
+            // Without heads, the lost groups may have taken any number of positions, which subscribers may
+            // have acknowledged.
             let lost_groups =
                 if has_heads { 0 } else { (group.number - last_intact - 1).min(LOST_GROUPS_MAX) };
             last_intact = group.number - u64::from(!group.is_intact);

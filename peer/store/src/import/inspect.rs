@@ -1,4 +1,5 @@
-//! `store check` and `store stats` for a store that is not imported yet. Both read all of it, and change nothing.
+//! `store check` and `store stats` for a store that is not imported yet. Both read all of it, and change
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! The file `store.redb` beside a store of this format. It is a database that has nothing but the format's number, so that a released peer
-//! refuses the state directory instead of starting with an empty store.
+//! The file `store.redb` beside a store of this format. It is a database that has nothing but the format's
+//! number, so that a released peer refuses the state directory instead of starting with an empty store.
 
 use std::io;
 use std::path::Path;

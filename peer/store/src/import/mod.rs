@@ -1,7 +1,7 @@
 //! Imports a store of formats 3 to 6. This is the only module that knows redb.
 //!
-//! The new store is written beside the old one, verified, and renamed; only then is the old one deleted. A kill leaves one of these states,
-//! and the next start continues from each:
+//! The new store is written beside the old one, verified, and renamed; only then is the old one deleted. A
+//! kill leaves one of these states, and the next start continues from each:
 //!
 //! | in the state directory | next step |
 //! |---|---|
@@ -37,7 +37,8 @@ use crate::verify::verify_folder;
 
 const COPYING_FILE: &str = "copying";
 const COPIED_FILE: &str = "copied";
-/// The least free space that an import needs beside the size of the transactions. The operator and the Debian package check for the same.
+/// The least free space that an import needs beside the size of the transactions. The operator and the Debian
+/// package check for the same.
 const ROOM_MARGIN_BYTES: u64 = 16 * 1024 * 1024;
 /// Transactions between two reports of progress.
 const PROGRESS_INTERVAL: u64 = 4096;
@@ -93,16 +94,16 @@ pub(crate) fn needed_bytes(old: &OldStore) -> u64 {
     old.state.live_bytes + ROOM_MARGIN_BYTES.max(estimate_rest_bytes(old))
 }
 
-/// The most free space that the first start needs to import the store of a state directory; `None`: there is nothing to import. Reads no
-/// file, so the released peer may be running.
+/// The most free space that the first start needs to import the store of a state directory; `None`: there is
+/// nothing to import. Reads no file, so the released peer may be running.
 pub fn estimate_import_bytes(directory: &Path) -> Option<u64> {
     let database =
         directory.join(DATABASE_FILE).metadata().ok().filter(|_| !directory.join(STORE_FOLDER).exists())?;
     Some(ROOM_MARGIN_BYTES + database.len())
 }
 
-/// Makes sure that a locked state directory has a store of this format: imports an old one, or creates an empty one. Returns the damage
-/// that it has found.
+/// Makes sure that a locked state directory has a store of this format: imports an old one, or creates an
+/// empty one. Returns the damage that it has found.
 pub(crate) fn prepare(
     directory: &Path,
     settings: &Settings,
@@ -116,7 +117,8 @@ pub(crate) fn prepare(
         return if store.join(COPIED_FILE).exists() { remove_old(directory).map_err(failed) } else { Ok(()) }
             .map(|()| Findings::default());
     }
-    // Without a journal, a file beside the store that cannot be read is the marker: damaged, or restored by root.
+    // Without a journal, a file beside the store that cannot be read is the marker: damaged, or restored by
+    // root.
     let may_be_marker = store.exists() && !directory.join(JOURNAL_FILE).exists();
     let old = match has_database.then(|| OldStore::open(directory)) {
         Some(Err(OpenError::Foreign { .. })) if may_be_marker => None,
@@ -292,7 +294,8 @@ fn remove_old(directory: &Path) -> io::Result<()> {
     sync_directory(&directory.join(STORE_FOLDER))
 }
 
-/// Gives the damaged database and its journal second names, with the first number that is free. Returns those.
+/// Gives the damaged database and its journal second names, with the first number that is free. Returns
+/// those.
 fn keep_damaged(directory: &Path) -> io::Result<[Option<PathBuf>; 2]> {
     let path_of = |file: &str, number: u32| directory.join(format!("{file}.damaged-{number}"));
     let is_free = |number: &u32| {

@@ -1,5 +1,6 @@
-//! Makes room for an import on a disk that cannot hold both stores: the old files move to a folder on another disk, and links take their
-//! place. Each file is replaced in one step after its copy was compared, so that a released peer can run at any point.
+//! Makes room for an import on a disk that cannot hold both stores: the old files move to a folder on another
+//! disk, and links take their place. Each file is replaced in one step after its copy was compared, so that a
+//! released peer can run at any point.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -130,8 +131,8 @@ impl Detour {
         targets.filter(|target| target.starts_with(&self.folder)).collect()
     }
 
-    /// Deletes the files that were imported, unless a link still leads to them, as that of a damaged store does. Returns a note if the
-    /// folder has other files.
+    /// Deletes the files that were imported, unless a link still leads to them, as that of a damaged store
+    /// does. Returns a note if the folder has other files.
     pub(crate) fn remove_imported(&self, imported: &BTreeSet<PathBuf>) -> Option<String> {
         let linked = self.linked_files();
         for file in imported.difference(&linked) {

@@ -1,4 +1,9 @@
-//! What the indices know of a transaction, and of the records of a segment.
+//! The index entries of a log segment, and how they are made: from records as they are written
+//! (`EntryMaker`), or from a scan of the segment's file (`EntryCollector`).
+//!
+//! A transaction's `Entry` has two halves. The `Label` is what many transactions have in common: register,
+//! origin and incarnation. The `Row` is the rest. A *position* is a transaction's number in the order of
+//! arrival.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,7 +20,8 @@ use crate::log::record::{IdempotencyKey, Transaction, counted_bytes, key_accepte
 use crate::log::scan::{ScanResult, Scanned, ScannedTransaction};
 use crate::log::segment::Extent;
 
-/// An open or a private register. The two never mix: a remote peer chooses the ids of its open registers, and could name a private one.
+/// Identifies an open or a private register. The id alone is not enough: a remote peer chooses the ids of its
+/// open registers, and could choose the id of a private one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RegisterKey {
     pub(crate) is_private: bool,
@@ -28,29 +34,33 @@ impl RegisterKey {
     }
 }
 
-/// What the transactions have in common that one run of an origin (the publishing peer) has published in one register.
+/// The fields shared by all transactions that one origin (publishing peer) has published in one register
+/// during one incarnation (start of that peer).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Label {
     pub(crate) register: RegisterKey,
     pub(crate) origin: PeerId,
     pub(crate) incarnation: u64,
-    /// Of the register.
+    /// The name of the register.
     pub(crate) name: String,
 }
 
-/// What is particular to one transaction.
+/// The indexed fields that differ from one transaction to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Row {
     pub(crate) position: u64,
+    /// The publication time and id, by which reconciliation orders transactions.
     pub(crate) key: SyncKey,
     pub(crate) sequence: u64,
+    /// Where the transaction's record lies in its segment.
     pub(crate) extent: Extent,
-    /// See [`counted_bytes`].
+    /// The size that counts towards the retention limit ([`counted_bytes`]).
     pub(crate) bytes: u32,
-    /// It arrived long after its publication.
+    /// Whether the transaction arrived long after its publication.
     pub(crate) is_reconciled: bool,
 }
 
+/// What the index knows about one transaction.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) row: Row,
@@ -62,7 +72,8 @@ impl Entry {
         self.label.register.is_private.then_some(self.label.register.id)
     }
 
-    /// The index lacks the numbers within open registers, so this is in the series that they share.
+    /// The transaction's position and sequence number. The index has no numbers within single open registers,
+    /// so an open transaction gets its number in the series that all open registers share.
     pub(crate) fn to_numbered(&self) -> Numbered {
         let series = self.private_register().map_or(Series::AllOpen, Series::Private);
         let stream = Stream { incarnation: self.label.incarnation, origin: self.label.origin, series };
@@ -76,7 +87,8 @@ impl Entry {
 
 type LabelsByName = HashMap<String, Arc<Label>>;
 
-/// Makes the entries of one segment, so that they share their labels.
+/// Makes the entries of one segment, and lets entries with equal labels share one allocation. The labels are
+/// cached by origin, incarnation and private register, and then by register name.
 #[derive(Default)]
 pub(crate) struct EntryMaker(HashMap<(PeerId, u64, Option<RegisterId>), LabelsByName>);
 
@@ -96,7 +108,8 @@ impl EntryMaker {
         Entry { row, label: self.label(header) }
     }
 
-    /// The entry of a record. Its bytes lack those of a shared end of the signature.
+    /// The entry of a scanned record. If the end of the signature lies in a shared frame, `row.bytes` does
+    /// not include that end yet; `EntryCollector::finish` adds it.
     fn scanned(&mut self, ScannedTransaction { record, header, extent, .. }: &ScannedTransaction) -> Entry {
         let row = Row {
             position: record.position,
@@ -128,17 +141,17 @@ impl EntryMaker {
     }
 }
 
-/// The records of a segment, or of a part of it.
+/// The index data of a segment, or of a stretch of it.
 #[derive(Clone, Default)]
 pub(crate) struct Entries {
-    /// By position. Of several records for one position, the last.
+    /// Sorted by position. If several records have the same position, only the last one is listed.
     pub(crate) transactions: Vec<Entry>,
     pub(crate) keys: Vec<IdempotencyKey>,
-    /// The counted bytes of all transactions, also of those that a later record has replaced.
+    /// The sum of `Row::bytes` of all transactions, including those that a later record has replaced.
     pub(crate) transaction_bytes: u64,
-    /// Bytes of the changes, which no snapshot needs.
+    /// The bytes of the records of state changes. They are obsolete once a snapshot covers them.
     pub(crate) change_bytes: u64,
-    /// A hash of each certificate, to count them.
+    /// A hash of each distinct certificate, used to count the certificates.
     pub(crate) certificates: BTreeSet<u64>,
 }
 
@@ -149,7 +162,8 @@ impl Entries {
         &rest[..rest.partition_point(|entry| entry.row.position <= to)]
     }
 
-    /// Adds a transaction. A position below the last one takes time for each entry after it.
+    /// Adds a transaction, or replaces the entry at its position. Inserting before the end is slow, because
+    /// all later entries move.
     pub(crate) fn insert(&mut self, entry: Entry) {
         self.transaction_bytes += u64::from(entry.row.bytes);
         match self.find(entry.row.position) {
@@ -181,16 +195,19 @@ impl Entries {
         all
     }
 
-    /// Sorts transactions that are in the order of the log.
+    /// Sorts by position, and keeps only the last record of each position. The transactions must be in the
+    /// order of the log.
     fn sort(&mut self) {
         self.transactions.sort_by_key(|entry| entry.row.position);
+        // `dedup` keeps the first of equal items, so reverse the list to keep the last.
         self.transactions.reverse();
         self.transactions.dedup_by_key(|entry| entry.row.position);
         self.transactions.reverse();
     }
 }
 
-/// A scanned transaction. Whether it is whole is known only at the end of the scan: the intact copy of a shared frame may come later.
+/// A scanned transaction that may be incomplete. That is known only at the end of the scan, because the
+/// intact copy of its certificate or signature end may come later in the file.
 struct Candidate {
     entry: Entry,
     key: Option<IdempotencyKey>,
@@ -231,7 +248,8 @@ impl EntryCollector {
         }
     }
 
-    /// The entries of the whole transactions, and the rows of those whose body, certificate or signature is damaged.
+    /// Returns the entries of the intact transactions, and the rows of those whose body, certificate or
+    /// signature is damaged.
     pub(crate) fn finish(self, scan: &ScanResult) -> (Entries, Vec<Row>) {
         let mut entries = self.entries;
         let mut incomplete = Vec::new();

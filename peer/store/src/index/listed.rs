@@ -1,16 +1,20 @@
-//! Remembers the positions of the ids that reconciliation has listed last. A peer that catches up asks for just these next, and finding each in
-//! the lookup's tree would take longer than reading and sending it.
+//! A cache of the positions of the ids that this peer has most recently listed to other peers during
+//! reconciliation. A peer that catches up requests exactly these transactions next. Finding each id in the
+//! index on disk (the *lookup*) would take longer than reading and sending the transaction.
 //!
-//! A position from here is a hint, as one from the lookup: the transaction may have moved or left since.
+//! A cached position is only a hint, which the caller must check: the transaction may have moved or been
+//! removed since.
 
 use foldhash::HashMap;
 use parking_lot::Mutex;
 use sorcha_peer_core::types::TxId;
 
-/// The last ids that are always remembered; at most twice as many, in 1 MiB. More than one peer lists ahead of its requests.
+/// The cache always has the last this many ids, and at most twice as many, in 1 MiB. That is more than one
+/// peer lists ahead of its requests.
 const IDS_PER_GENERATION: usize = 28_672;
 
-/// The young and the old generation, by the first bytes of the id.
+/// Two generations of positions, the young and the old, keyed by the first bytes of the id. When the young
+/// generation is full, it replaces the old one.
 #[derive(Default)]
 pub(crate) struct ListedPositions(Mutex<[HashMap<[u8; 8], u64>; 2]>);
 

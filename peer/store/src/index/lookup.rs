@@ -1,10 +1,13 @@
-//! Finds a transaction by its id, and an idempotency key by its digest.
+//! The *lookup* finds a transaction's position by its id, and an idempotency key by its digest.
 //!
-//! Both are random, so every segment has some of every range. New ones are collected in memory. Those of sealed segments are written as one
-//! sorted run into an LSM tree, which merges its runs in the background and has a filter for each.
+//! Ids and digests are random, so any segment of the log could have a given one. The lookup therefore covers
+//! all segments. New entries are collected in memory. Those of sealed (completed) segments are then written
+//! to an LSM tree as one sorted batch, called a *run*. The tree has a filter for each run, and its runs are
+//! merged in the background. A *table* here is one file of that tree.
 //!
-//! A position from here is a hint: the caller checks it against the row at that position. So nothing is ever deleted. A merge drops what
-//! has become stale.
+//! A position from the lookup is only a hint, which the caller checks against the index row at that position.
+//! Removing a transaction therefore needs no write to the lookup. Merges drop the entries that have become
+//! stale.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -27,31 +30,37 @@ use crate::folder::{inherit_owner_of_tree, sync_directory};
 use crate::log::record::{IdempotencyKey, KeyDigest};
 use crate::room::{MIB, Purpose, Room};
 
-/// The first byte of a key of the tree. The beginning of an id leads to a position.
+/// The first byte of a tree key that maps a `ShortId` to a position.
 const ID: u8 = b'i';
-/// A digest leads to the rest of an [`IdempotencyKey`].
+/// The first byte of a tree key that maps a digest to the other fields of its [`IdempotencyKey`].
 const KEY: u8 = b'k';
-/// The only key of its kind. It leads to the number of the store, and of the last segment that the tree covers.
+/// The tree key whose value is the number of the store, followed by the number of the last segment that the
+/// tree covers.
 const COVERED: &[u8] = b"s";
 
-/// Runs that wait for their first merge. A lookup asks the filter of each.
+/// Merging begins when this many runs wait for their first merge. Each search has to check the filter of
+/// every such run.
 const UNMERGED_RUNS: u8 = 8;
-/// With so many runs, a merge precedes the next one. A rebuild merges no sooner, because that is quicker (guess).
+/// With this many unmerged runs, `write_run` merges before it adds another. A rebuild of the lookup merges no
+/// sooner, because that is quicker (guess).
 const RUNS_BEFORE_FORCED_MERGE: usize = 32;
 /// The tree stores the number of a level's runs in one byte, and could not be opened again with more.
 const RUNS_MAX: usize = u8::MAX as usize;
-/// Room for one step of merging: twice what a step was measured to write.
+/// The free space that one step of merging asks for: twice what a step was measured to write.
 const MERGE_STEP_BYTES_MAX: u64 = 96 * MIB;
-/// What an id and an idempotency key take in the tree, with their shares of filters and block indices (rounded up).
+/// The bytes that an id and an idempotency key take in the tree, with their shares of filters and block
+/// indices (rounded up).
 const ID_ENTRY_BYTES: u64 = 36;
 const KEY_ENTRY_BYTES: u64 = 76;
 /// The folder in which the tree has a file for each table, named by its number.
 const TABLES_FOLDER: &str = "tables";
-/// Small tables make each merge small, so that the writes of merging are spread evenly (measured: about 45 MB in one step).
+/// Small tables make each merge small, so that the writes of merging are spread evenly (measured: about 45 MB
+/// in one step).
 const TABLE_BYTES: u64 = 4 * 1024 * 1024;
 const OPEN_FILES_MAX: usize = 128;
 
-/// The beginning of an id. It is so long that a hostile peer cannot make another transaction whose id begins the same.
+/// The beginning of an id. It is so long that a hostile peer cannot make another transaction whose id begins
+/// the same.
 type ShortId = [u8; 16];
 
 fn shorten(id: &TxId) -> ShortId {
@@ -62,16 +71,18 @@ fn tree_key(kind: u8, rest: &[u8]) -> Vec<u8> {
     [&[kind], rest].concat()
 }
 
-/// What a merge keeps.
+/// Says which entries a merge keeps.
 #[derive(Clone, Default)]
 pub(crate) struct Needed {
+    /// Ids are kept only if they lead to one of these positions.
     pub(crate) positions: RoaringTreemap,
     /// Idempotency keys that were accepted before this time have expired.
     pub(crate) keys_from: WallTime,
-    /// Ends the merge.
+    /// Setting this flag aborts the merge with an error.
     pub(crate) is_cancelled: Arc<AtomicBool>,
 }
 
+/// Drops the entries that are not `Needed` during a merge.
 struct StaleFilter(Arc<Needed>);
 
 impl CompactionFilter for StaleFilter {
@@ -86,7 +97,8 @@ impl CompactionFilter for StaleFilter {
             Some((&KEY, _)) => read_number(&item.value()?) >= Some(self.0.keys_from.as_unix_ms()),
             _ => true,
         };
-        // An earlier value that this uncovers is stale too.
+        // `Destroy` leaves no tombstone, so an older value of the same key may become visible again. That is
+        // harmless, because the older value is stale too.
         Ok(if is_needed { Verdict::Keep } else { Verdict::Destroy })
     }
 }
@@ -128,7 +140,8 @@ impl Tree {
         let next = SequenceNumberCounter::default();
         let visible = SequenceNumberCounter::default();
         let filter = Arc::new(StaleFilterFactory::default());
-        // Filters and block indices are read in small parts through the cache, so that memory does not grow with the store.
+        // Filters and block indices are read in small parts through the cache, so that memory does not grow
+        // with the store.
         let config = Config::new(&path, next.clone(), visible.clone())
             .use_cache(Arc::new(Cache::with_capacity_bytes(cache_bytes)))
             .use_descriptor_table(Some(Arc::new(DescriptorTable::new(OPEN_FILES_MAX))))
@@ -143,7 +156,8 @@ impl Tree {
         Ok(Self { path, tables, filter })
     }
 
-    /// Runs a call that writes tables. If it fails, deletes them: the library does so only when it opens the tree.
+    /// Runs `work`, which writes tables. If it fails, deletes the new tables that the tree does not use,
+    /// because the library would delete them only when it next opens the tree.
     fn write(&self, work: impl FnOnce() -> lsm_tree::Result<()>) -> Result<(), StoreError> {
         let first_new = self.tables.next_table_id();
         let written = call(&self.path, work);
@@ -160,7 +174,7 @@ impl Tree {
         written
     }
 
-    /// Runs a merge that keeps what is needed.
+    /// Runs `work`, a merge, with a filter that keeps only the `needed` entries.
     fn merge(&self, needed: Needed, work: impl FnOnce() -> lsm_tree::Result<()>) -> Result<(), StoreError> {
         self.filter.set(needed);
         let merged = self.write(work);
@@ -173,7 +187,8 @@ impl Tree {
     }
 }
 
-/// Calls the tree's library. What it cannot read counts as damage.
+/// Calls the tree's library and classifies its errors. A panic, or an error that means missing, unreadable or
+/// invalid data, counts as damage. Other I/O errors, such as a full disk, do not.
 fn call<T>(path: &std::path::Path, work: impl FnOnce() -> lsm_tree::Result<T>) -> Result<T, StoreError> {
     use std::io::ErrorKind::{InvalidData, InvalidInput, NotFound, Other, UnexpectedEof};
     match catch_panic(work) {
@@ -189,10 +204,13 @@ fn call<T>(path: &std::path::Path, work: impl FnOnce() -> lsm_tree::Result<T>) -
     }
 }
 
-/// What the tree does not cover yet, each with the number of its segment. Bounded by `Limits::run_entries` and one segment.
+/// The entries that are not in the tree yet, and the tree itself. The entries are bounded by
+/// `Limits::run_entries` plus those of one segment.
 #[derive(Default)]
 struct Recent {
+    /// For each id: its position, and the number of its segment.
     ids: HashMap<ShortId, (u64, u64)>,
+    /// For each digest: the key, and the number of its segment.
     keys: HashMap<KeyDigest, (IdempotencyKey, u64)>,
     /// `None` until the first run: a small store needs no tree.
     tree: Option<Arc<Tree>>,
@@ -200,7 +218,9 @@ struct Recent {
     covered: u64,
 }
 
+/// The index of ids and idempotency keys over all segments.
 pub(crate) struct Lookup {
+    /// The random number that identifies the store.
     store: u64,
     path: PathBuf,
     cache_bytes: u64,
@@ -209,7 +229,8 @@ pub(crate) struct Lookup {
 }
 
 impl Lookup {
-    /// Opens the tree in a folder, if that exists. One of another store counts as damaged.
+    /// Opens the tree at `path` if that folder exists, and otherwise starts empty. A tree that belongs to
+    /// another store counts as damaged.
     pub(crate) fn open(
         store: u64,
         path: PathBuf,
@@ -247,18 +268,19 @@ impl Lookup {
         &self.path
     }
 
-    /// The last segment that need not be added after a start.
+    /// The number of the last segment whose entries are in the tree. After a start, the caller must add the
+    /// entries of all later segments.
     pub(crate) fn covered(&self) -> u64 {
         self.recent.lock().covered
     }
 
-    /// The ids and keys that are in memory.
+    /// The number of ids and keys that are only in memory.
     pub(crate) fn recent_len(&self) -> usize {
         let recent = self.recent.lock();
         recent.ids.len() + recent.keys.len()
     }
 
-    /// The entries of the tree, also stale ones.
+    /// The approximate number of entries in the tree, including stale ones.
     pub(crate) fn tree_len(&self) -> u64 {
         self.recent.lock().tree.as_ref().map_or(0, |tree| tree.tables.approximate_len() as u64)
     }
@@ -275,7 +297,7 @@ impl Lookup {
         recent.keys.extend(keys.map(|key| (key.digest, (key, segment))));
     }
 
-    /// Adds what another lookup has of the segments after `segment`.
+    /// Copies the in-memory entries of the segments after `segment` from another lookup.
     pub(crate) fn add_later(&self, other: &Self, segment: u64) {
         let other = other.recent.lock();
         let mut recent = self.recent.lock();
@@ -283,7 +305,8 @@ impl Lookup {
         recent.keys.extend(other.keys.iter().filter(|(_, (_, number))| *number > segment));
     }
 
-    /// Where a transaction probably is. Without `in_tree` only the segments after [`Self::covered`] are asked.
+    /// The probable position of a transaction. If `in_tree` is false, searches only the entries in memory,
+    /// which are those of the segments after [`Self::covered`].
     pub(crate) fn position_of(&self, id: &TxId, in_tree: bool) -> Result<Option<u64>, StoreError> {
         let short = shorten(id);
         let recent = self.recent.lock();
@@ -295,7 +318,8 @@ impl Lookup {
         Ok(tree.get(&tree_key(ID, &short))?.as_deref().and_then(read_number))
     }
 
-    /// Calls `visit` with the probable position of each id that begins with a prefix, until it returns `false`.
+    /// Calls `visit` with the probable position of each id that begins with a prefix, until it returns
+    /// `false`.
     pub(crate) fn visit_prefix(
         &self,
         prefix: &[u8],
@@ -324,7 +348,8 @@ impl Lookup {
         Ok(())
     }
 
-    /// The last key with this digest, which may have expired. Without `in_tree` only the recent ones are asked.
+    /// The latest key with this digest, which may have expired. If `in_tree` is false, searches only the
+    /// entries in memory.
     pub(crate) fn find_key(
         &self,
         digest: &KeyDigest,
@@ -340,7 +365,8 @@ impl Lookup {
         Ok(rest.and_then(|rest| IdempotencyKey::from_bytes(&[&digest[..], &rest].concat())))
     }
 
-    /// Moves what is in memory of the segments up to `segment` into the tree. One thread at a time may write runs and merge.
+    /// Moves the in-memory entries of the segments up to `segment` into the tree, leaving out those that are
+    /// not `needed`. Only one thread at a time may write runs and merge.
     pub(crate) fn write_run(&self, segment: u64, needed: &Needed) -> Result<(), StoreError> {
         let runs = self.recent.lock().tree.as_ref().map_or(0, |tree| tree.tables.l0_run_count());
         if runs >= RUNS_MAX {
@@ -390,7 +416,7 @@ impl Lookup {
         Ok(())
     }
 
-    /// Merges the tables that need it most. One step for each run keeps up with the runs.
+    /// Merges the tables that need it most. Calling this once for each written run is enough to keep up.
     pub(crate) fn merge_step(&self, needed: Needed) -> Result<(), StoreError> {
         let Some(tree) = self.recent.lock().tree.clone() else { return Ok(()) };
         self.room.check(Purpose::Index, tree.tables.disk_space().min(MERGE_STEP_BYTES_MAX))?;
@@ -404,7 +430,8 @@ impl Lookup {
         })
     }
 
-    /// Merges all tables, of whose entries so many are needed. It writes only those, so the room that it asks for does not grow while it waits.
+    /// Merges all tables. `entries` is the number of entries that are still needed. The merge asks for free
+    /// space only for those, so its demand does not grow with the stale entries while it waits for space.
     pub(crate) fn merge_all(&self, needed: Needed, entries: u64) -> Result<(), StoreError> {
         let Some(tree) = self.recent.lock().tree.clone() else { return Ok(()) };
         let bytes = entries * tree.tables.disk_space().div_ceil(self.tree_len().max(1));

@@ -1,6 +1,12 @@
-//! Finds and counts the transactions that match a subscriber's filter, from the labels of each segment and without reading a record.
+//! Finds and counts the transactions that match a subscriber's filter, using only the index.
 //!
-//! The entries of the open segment are matched one by one, which is quicker than sorting them into a table.
+//! A filter selects by origin (publishing peer) and register. The index stores these once in a *label*, to
+//! which the *row* of each transaction refers. For the index table of a sealed segment, the filter is
+//! therefore evaluated once for each label, and not for each row. A `Run` is an inclusive range of positions,
+//! and a `Part` is the index of one segment or of a stretch of it.
+//!
+//! The entries of the open segment, which are in memory, are matched one by one. That is quicker than sorting
+//! them into a table.
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::delivery::{CursorState, Run, SkippedNumbers};
@@ -17,13 +23,15 @@ use super::view::View;
 use crate::error::StoreError;
 use crate::filter::CursorFilter;
 
-/// With more labels than this in a table, a pattern is matched only against those of the rows that are read. A reader would otherwise match
-/// all of them for each of its batches (guess: as many as a scan reads rows at a time).
+/// If a table has more labels than this, and the filter does not just name registers, only the labels of the
+/// rows that are read are matched. A reader would otherwise match all labels for each of its batches (guess:
+/// as many as a scan reads rows at a time).
 const LABELS_AT_ONCE_MAX: u32 = 1024;
 
 /// A filter whose names are resolved to registers.
 pub(crate) struct Matcher<'a> {
     filter: &'a CursorFilter,
+    /// The registers that the filter names exactly, without a pattern.
     named: Vec<RegisterKey>,
 }
 
@@ -31,11 +39,12 @@ pub(crate) struct Matcher<'a> {
 struct MatchingLabels {
     /// By the index of a label.
     is_match: Vec<bool>,
-    /// The rows that have one of them.
+    /// The number of rows that have a matching label.
     rows: u64,
 }
 
-/// What has been concluded from the labels of one table, each when a row first named it.
+/// Caches a value for each label of one table. The value is computed when the first row with that label is
+/// read.
 struct LabelCache<'a, T> {
     table: &'a Table,
     /// By the index of a label.
@@ -60,26 +69,30 @@ impl<'a, T: Copy> LabelCache<'a, T> {
 }
 
 impl<'a> Matcher<'a> {
-    /// A name means the private register that `private_id` finds for it, and otherwise the open one.
+    /// Resolves each name to the private register that `private_id` finds for it, or else to the open
+    /// register of that name.
     pub(crate) fn exact(filter: &'a CursorFilter, private_id: impl Fn(&str) -> Option<RegisterId>) -> Self {
         let resolve =
             |name: &String| private_id(name).map_or_else(|| open_register(name), RegisterKey::private);
         Self { filter, named: filter.registers.iter().map(resolve).collect() }
     }
 
-    /// A name means both: transactions that were stored under it before a private register took it stay readable.
+    /// Resolves each name to both its private and its open register. Transactions that were stored under a
+    /// name before a private register took that name then stay readable.
     pub(crate) fn wide(filter: &'a CursorFilter, private_id: impl Fn(&str) -> Option<RegisterId>) -> Self {
         let mut matcher = Self::exact(filter, private_id);
         matcher.named.extend(filter.registers.iter().map(|name| open_register(name)));
         matcher
     }
 
-    /// Whether a table's index finds the labels that may match.
+    /// Whether the filter only names registers exactly. The candidate labels can then be found by binary
+    /// search.
     fn is_by_name(&self) -> bool {
         !self.filter.matches_all_registers() && self.filter.patterns.is_empty()
     }
 
-    /// Whether a label with this origin and register matches; `None`: that depends on the register's name.
+    /// Whether a label with this origin and register matches. Returns `None` if the caller must still match
+    /// the register's name against the patterns.
     fn matches_key(&self, origin: &PeerId, register: RegisterKey) -> Option<bool> {
         if !self.filter.matches_origin(origin) {
             return Some(false);
@@ -100,12 +113,14 @@ impl<'a> Matcher<'a> {
             .unwrap_or_else(|| matches_any(&self.filter.patterns, &label.name))
     }
 
-    /// The positions of the matching entries in a run of a part in memory; `None`: the part is sealed.
+    /// The positions of the matching entries within `run`, including removed ones. Returns `None` if the part
+    /// is sealed, and so has no entries in memory.
     fn match_entries(&self, part: &Part, run: Run) -> Option<impl Iterator<Item = u64>> {
         let matching = part.entries()?.within(run).iter().filter(|entry| self.matches_entry(entry));
         Some(matching.map(|entry| entry.row.position))
     }
 
+    /// Finds all labels of a table that match.
     fn labels(&self, table: &Table) -> Result<MatchingLabels, StoreError> {
         let mut matching = MatchingLabels { is_match: vec![false; table.label_count() as usize], rows: 0 };
         let mut candidates = Vec::new();
@@ -140,6 +155,7 @@ impl<'a> Matcher<'a> {
             }
             let table = part.table();
             let labels = self.labels(part.table())?;
+            // If all rows match, none match, or all are unread, the count needs no scan of the rows.
             if labels.rows == table.positions.len() {
                 count += unread.len();
             } else if labels.rows == 0 || unread.len() == table.positions.len() {
@@ -153,7 +169,8 @@ impl<'a> Matcher<'a> {
         Ok(count)
     }
 
-    /// The first `limit` matching positions of a run, ascending; or with `is_backward` the last ones, descending.
+    /// The first `limit` matching positions in `from..=to`, ascending. With `is_backward`, the last `limit`
+    /// positions, descending.
     pub(crate) fn find(
         &self,
         view: &View,
@@ -173,7 +190,8 @@ impl<'a> Matcher<'a> {
             found.extend(self.find_in(part, (from, to), limit, is_backward)?);
             found.sort_unstable_by(|one, other| if is_backward { other.cmp(one) } else { one.cmp(other) });
             found.truncate(limit);
-            // Other parts may still have positions in between, whose records were replaced.
+            // The search cannot stop at the limit: a replaced record lies in a later part, so other parts may
+            // have positions between those found. Narrow the range instead.
             if let Some(last) = found.last().filter(|_| found.len() == limit) {
                 *if is_backward { &mut from } else { &mut to } = *last;
             }
@@ -213,7 +231,9 @@ impl<'a> Matcher<'a> {
         Ok(found)
     }
 
-    /// The sequence numbers of the open transactions in a run that the filter leaves out because of their register.
+    /// The sequence numbers of the open transactions in `from..=to` that the filter skips because of their
+    /// register. All open registers share one series of numbers, so the skipped numbers would otherwise look
+    /// like missing transactions.
     pub(crate) fn skipped_numbers(&self, view: &View, (from, to): Run) -> Result<SkippedNumbers, StoreError> {
         if self.filter.matches_all_registers() {
             return Ok(SkippedNumbers::default());
@@ -241,6 +261,7 @@ impl<'a> Matcher<'a> {
         runs: &mut SkippedRuns,
     ) -> Result<(), StoreError> {
         let table = part.table();
+        // If the filter skips the whole table, use the ranges of sequence numbers that it has stored.
         if table.header.has_runs && from <= part.first && part.last <= to && self.labels(table)?.rows == 0 {
             let all = table.sequence_runs()?.into_iter();
             runs.add_runs(
@@ -265,7 +286,8 @@ impl<'a> Matcher<'a> {
         Ok(())
     }
 
-    /// Whether such transactions share a series of sequence numbers with those that the filter may want.
+    /// Whether the transactions of this origin and register are numbered in the same series as transactions
+    /// that the filter may want.
     fn is_numbered_with(&self, origin: &PeerId, register: RegisterKey) -> bool {
         !register.is_private && self.filter.matches_origin(origin)
     }

@@ -1,10 +1,17 @@
-//! The indices of the log. All of them are computed from the segments, and can be thrown away.
+//! The indices of the log. All of them are computed from the log's files (*segments*), and can be deleted and
+//! rebuilt.
 //!
-//! Each sealed segment has a `table`: a file that lists its transactions by position, by publication time and by register, with the sums
-//! that reconciliation compares. It never changes, and is deleted with its segment. The open segment's `entry`s are in memory. Either is
-//! a `part`, which also knows the transactions that are still in the store, and a `view` is all parts at one moment. `ranges` and
-//! `matching` answer queries over a view. Ids and idempotency keys have no order that segments share, so `lookup` merges them;
-//! `listed` saves it the ids that another peer is about to ask for.
+//! - `entry` defines what the index knows about one transaction. The entries of the open (last) segment are
+//!   in memory.
+//! - Each sealed (completed) segment has a `table`: a file that lists its transactions by position, by
+//!   publication time and by register, with the sums of ids that reconciliation compares. A table never
+//!   changes, and is deleted with its segment.
+//! - A `part` is a table or a list of entries in memory, together with the set of its transactions that are
+//!   still in the store. A `view` is all parts at one moment.
+//! - `ranges` answers reconciliation's queries over a view, and `matching` those of subscribers.
+//! - `open_totals` and `private_totals` keep totals for each register over all segments.
+//! - `lookup` finds ids and idempotency keys. These are random, so one index covers all segments. `listed`
+//!   caches the positions of the ids that another peer is about to request.
 
 pub(crate) mod entry;
 pub(crate) mod listed;

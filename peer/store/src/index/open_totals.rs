@@ -1,5 +1,8 @@
-//! The totals of each open register over all segments. They are counted from the index when a reader first asks, so that they cost a start
-//! nothing. From then on the writer keeps them current.
+//! The totals (count, bytes, last publication) of each open register over all segments of the log. An open
+//! register is one that every peer may read.
+//!
+//! The totals are counted from the index when a reader first asks for them, so that they do not slow down a
+//! start. From then on, the store's writer updates them with each added or removed transaction.
 
 use std::sync::Arc;
 
@@ -13,18 +16,21 @@ use super::table::Table;
 use super::view::View;
 use crate::error::StoreError;
 
-/// Open registers that are listed, in about 10 MB. Any publisher can invent further ones, which are left out.
+/// The most open registers that are listed; they take about 10 MB. A limit is needed because any publisher
+/// can invent registers. Further ones are left out.
 pub const OPEN_REGISTERS_MAX: usize = 100_000;
-/// Changes that wait for the end of a count, in 23 MB. With more, the next reader counts again (guess: seconds of the highest load).
+/// The most changes that are queued while a count runs; they take 23 MB. With more, the count is discarded
+/// and the next reader counts again (guess: seconds of the highest load).
 const PENDING_CHANGES_MAX: usize = 262_144;
 
 /// What the store holds of one open register.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct OpenTotal {
     pub transactions: u64,
-    /// As `retention.bytes` counts them.
+    /// The size of the transactions, as `retention.bytes` counts it.
     pub bytes: u64,
-    /// Removals do not lower it. Retention takes a register's newest transaction last, unless an older one waits in the outbox.
+    /// The latest publication time. Removals do not lower it. That rarely matters: retention removes a
+    /// register's newest transaction last, unless an older one waits in the outbox.
     pub last_published: WallTime,
 }
 
@@ -43,7 +49,7 @@ impl OpenTotal {
 /// The open registers of which the store holds a transaction.
 #[derive(Debug, Clone)]
 pub struct OpenRegisterList {
-    /// Each with its name, in no order.
+    /// The name and total of each register, in no particular order.
     pub registers: Vec<(Arc<str>, OpenTotal)>,
     /// Registers beyond [`OPEN_REGISTERS_MAX`] were left out. The totals of the listed ones are still exact.
     pub is_incomplete: bool,
@@ -56,7 +62,7 @@ pub(crate) enum EntryChange {
     Removed,
 }
 
-/// Only registers that have transactions.
+/// The name and total of each open register that has transactions.
 #[derive(Default)]
 pub(crate) struct OpenTotals {
     registers: HashMap<RegisterId, (Arc<str>, OpenTotal)>,
@@ -64,7 +70,7 @@ pub(crate) struct OpenTotals {
 }
 
 impl OpenTotals {
-    /// Reads the index rows of all open transactions.
+    /// Computes the totals by reading the index rows of all open transactions.
     pub(crate) fn count(view: &View) -> Result<Self, StoreError> {
         let mut totals = Self::default();
         for part in view.open_parts() {
@@ -90,7 +96,8 @@ impl OpenTotals {
         Ok(())
     }
 
-    /// Once a register has been left out, no further one is admitted: its earlier transactions might be missing from its total.
+    /// Adds a register unless the list is full. Once any register has been left out, none is added any more,
+    /// because its earlier transactions might be missing from its total.
     fn insert(&mut self, register: RegisterId, name: &str, total: OpenTotal) {
         self.is_incomplete |= self.registers.len() >= OPEN_REGISTERS_MAX;
         if !self.is_incomplete {
@@ -124,16 +131,18 @@ impl OpenTotals {
     }
 }
 
-/// The totals, as far as a reader has asked for them.
+/// Caches the totals once a reader has asked for them.
 pub(crate) enum OpenTotalsCache {
+    /// No reader has asked yet, or the last count was discarded.
     Empty,
-    /// A reader counts a view without a lock. These changes have come since that view.
+    /// A reader is counting a snapshot of the index without a lock. These changes have happened since the
+    /// snapshot, and are applied when the count ends.
     Counting(Vec<(Entry, EntryChange)>),
     Current(OpenTotals),
 }
 
 impl OpenTotalsCache {
-    /// Follows a change of an open transaction.
+    /// Records that an open transaction was added or removed.
     pub(crate) fn apply(&mut self, entry: &Entry, change: EntryChange) {
         match self {
             Self::Empty => {}
@@ -145,7 +154,7 @@ impl OpenTotalsCache {
         }
     }
 
-    /// `None`: the caller has to count.
+    /// Returns `None` if the caller has to count the totals first.
     pub(crate) fn list(&self) -> Option<OpenRegisterList> {
         match self {
             Self::Current(totals) if !totals.needs_recount() => Some(totals.list()),

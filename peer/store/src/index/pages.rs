@@ -1,7 +1,8 @@
-//! The bytes of an index table: in memory, or in a file of pages that each have a checksum.
+//! Stores the bytes of a log segment's index table, either in memory or in a file of 4 KiB pages. Each page
+//! begins with its checksum. Callers see only the *content*, which is the pages without their checksums.
 //!
-//! The content begins with a hash of the rest, its id, which seeds the checksums. So pages of another table never verify, not even those of
-//! an earlier table of the same segment.
+//! The content begins with the table's *id*, a hash of the remaining content. The id is part of every page's
+//! checksum, so pages of another table never verify, not even those of an earlier table of the same segment.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -31,14 +32,15 @@ pub(super) struct PageFile {
 }
 
 impl Pages {
-    /// Takes content whose first [`ID_BYTES`] are free for its id.
+    /// Creates pages in memory. Overwrites the first [`ID_BYTES`] of `content` with the id.
     pub(super) fn new(mut content: Vec<u8>) -> Self {
         let id = XxHash3_64::oneshot(&content[ID_BYTES..]);
         content[..ID_BYTES].copy_from_slice(&id.to_le_bytes());
         Self::Memory(content.into())
     }
 
-    /// Opens the table of a segment. The first read verifies it.
+    /// Opens the table of a segment. The id is read unverified: if it is damaged, the first read of a page
+    /// fails.
     pub(super) fn open(folder: &Arc<Folder>, name: FileName) -> Result<Self, StoreError> {
         let file = folder.reader(name.with_extension(TABLE));
         let id = file
@@ -55,7 +57,7 @@ impl Pages {
         }
     }
 
-    /// Writes the first `length` bytes as the table of a segment, and returns that.
+    /// Writes the first `length` bytes as the table file of a segment, and returns pages that read that file.
     pub(super) fn write(
         &self,
         folder: &Arc<Folder>,
@@ -77,7 +79,8 @@ impl Pages {
         Ok(Self::File(written))
     }
 
-    /// Reads a range of the content. A long one bypasses the cache, so that a scan does not empty that.
+    /// Reads a range of the content. A range of more than two pages bypasses the cache, so that a scan does
+    /// not evict everything else.
     pub(super) fn read(&self, range: Range<usize>) -> Result<Bytes, StoreError> {
         let file = match self {
             _ if range.is_empty() => return Ok(Bytes::new()),

@@ -1,6 +1,14 @@
-//! A part of the index: the transactions of a sealed segment or of a stretch of the open one, and which of them are still in the store.
+//! A *part* is the index of one sealed (completed) log segment, or of a stretch of the open segment. It
+//! combines the rows of the transactions that were written there with the set of those that are still in the
+//! store.
 //!
-//! A position has its current record in exactly one part. A part is changed only while no reader shares it, and is copied otherwise.
+//! A part *keeps* a transaction that is either *held* (visible to readers) or *set aside* (hidden, because
+//! its private register does not allow it). Each position is kept by at most one part, the one with its
+//! current record. A part that a reader shares is copied before it is changed.
+//!
+//! A *slot* is the index of a row in the part's table, and a *rank* is its index in one of the table's sort
+//! orders. A *fingerprint* is the count and sum of a set of ids. An *open transaction* is one of an open (not
+//! private) register.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry as MapEntry;
@@ -18,7 +26,7 @@ use super::table_format::{LabelRow, SUM_INTERVAL, Times, Totals};
 use crate::error::StoreError;
 use crate::log::segment::Segment;
 
-/// Entries in memory. Their table is built when a query first needs an order.
+/// The entries of a part of the open segment. Their table is built when a query first needs them sorted.
 #[derive(Default)]
 struct MemoryRows {
     entries: Entries,
@@ -26,7 +34,7 @@ struct MemoryRows {
 }
 
 impl Clone for MemoryRows {
-    // A copy is made in order to be changed.
+    // The table is not copied: a part is cloned only to be changed, which makes the table stale.
     fn clone(&self) -> Self {
         Self { entries: self.entries.clone(), table: OnceLock::new() }
     }
@@ -44,15 +52,18 @@ pub(crate) struct Part {
     rows: Rows,
     /// The positions whose transactions readers get from here.
     pub(crate) held: RoaringTreemap,
+    /// The positions whose transactions are here, but hidden from readers.
     pub(crate) set_aside: RoaringTreemap,
-    /// Of both.
+    /// The totals of the transactions that are held or set aside.
     pub(crate) totals: Totals,
-    /// Bounds that removals do not narrow, except `oldest_open`.
+    /// Bounds of the publication times. Removals do not narrow them, except for `oldest_open`.
     pub(crate) times: Times,
-    /// The lowest and highest position of its rows.
+    /// The lowest position among the rows, including those of removed transactions.
     pub(crate) first: u64,
+    /// The highest position among the rows, including those of removed transactions.
     pub(crate) last: u64,
-    /// In place of the table's sums once a transaction has left: those of `held`, by [`Order`].
+    /// The running sums of the ids in `held`, for each [`Order`], computed on demand. They replace the
+    /// table's sums once a transaction has been removed or set aside.
     held_sums: [OnceLock<Arc<[Fingerprint]>>; 2],
 }
 
@@ -77,7 +88,8 @@ impl Part {
         }
     }
 
-    /// The open segment as a start has read it. Takes its positions out of `held` and `set_aside`.
+    /// The part for the open segment, from the entries that a start has scanned. `held` and `set_aside` are
+    /// the positions that no part has claimed yet; this part takes its own out of them.
     pub(crate) fn open(
         segment: Arc<Segment>,
         entries: Entries,
@@ -86,7 +98,7 @@ impl Part {
     ) -> Self {
         let mut part = Self::empty(segment);
         for entry in &entries.transactions {
-            part.widen(entry);
+            part.extend_position_range(entry);
             let is_set_aside = set_aside.remove(entry.row.position);
             if is_set_aside || held.remove(entry.row.position) {
                 part.keep(entry, is_set_aside);
@@ -95,7 +107,8 @@ impl Part {
         Self { rows: Rows::Memory(Arc::new(MemoryRows { entries, table: OnceLock::new() })), ..part }
     }
 
-    /// A sealed segment. Takes its positions out of `held` and `set_aside`.
+    /// The part for a sealed segment. `held` and `set_aside` are the positions that no part has claimed yet;
+    /// this part takes its own out of them.
     pub(crate) fn sealed(
         segment: Arc<Segment>,
         table: &Arc<Table>,
@@ -118,6 +131,7 @@ impl Part {
             rows: Rows::Sealed(Arc::clone(table)),
             ..Self::empty(segment)
         };
+        // The table's totals and times include transactions that have been removed since.
         if !part.is_whole() {
             let mut totals = Totals::default();
             let mut times = Times::EMPTY;
@@ -132,7 +146,7 @@ impl Part {
         Ok(part)
     }
 
-    fn widen(&mut self, Entry { row, .. }: &Entry) {
+    fn extend_position_range(&mut self, Entry { row, .. }: &Entry) {
         self.first = self.first.min(row.position);
         self.last = self.last.max(row.position);
     }
@@ -143,7 +157,8 @@ impl Part {
         self.times.add(row.key.published, label.register.is_private);
     }
 
-    /// The entries of a part in memory, for a change.
+    /// The entries of a part in memory, for the caller to change. Discards the table and sums that were
+    /// computed from them.
     pub(super) fn entries_mut(&mut self) -> &mut Entries {
         let Rows::Memory(rows) = &mut self.rows else { unreachable!("a sealed segment is not appended to") };
         let rows = Arc::make_mut(rows);
@@ -152,16 +167,16 @@ impl Part {
     }
 
     pub(super) fn append(&mut self, entry: Entry, is_set_aside: bool) {
-        self.widen(&entry);
+        self.extend_position_range(&entry);
         self.keep(&entry, is_set_aside);
         self.entries_mut().insert(entry);
     }
 
-    /// Takes out a transaction that this part [keeps](Self::keeps). Returns whether it was set aside.
+    /// Removes a transaction that this part [keeps](Self::keeps). Returns whether it was set aside.
     pub(super) fn remove(&mut self, Entry { row, label }: &Entry) -> bool {
         self.totals.remove(row, label.register.is_private);
         if self.totals.open.count == 0 {
-            // The open segment may get more.
+            // Reset the bound, because a part of the open segment may get further open transactions.
             self.times.oldest_open = Times::NEVER;
         }
         self.held_sums = Default::default();
@@ -180,7 +195,7 @@ impl Part {
             && (self.held.contains(position) || self.set_aside.contains(position))
     }
 
-    /// Whether readers get all transactions of its table.
+    /// Whether every row is held: no transaction of this part has been removed or set aside.
     pub(crate) fn is_whole(&self) -> bool {
         self.held.len()
             == match &self.rows {
@@ -189,16 +204,17 @@ impl Part {
             }
     }
 
-    /// `None`: the part is sealed.
+    /// The entries in memory, or `None` if the part is sealed.
     pub(crate) fn entries(&self) -> Option<&Entries> {
         if let Rows::Memory(rows) = &self.rows { Some(&rows.entries) } else { None }
     }
 
-    /// Its idempotency keys, also expired ones.
+    /// The number of idempotency keys in this part, including expired ones.
     pub(crate) fn key_count(&self) -> u64 {
         self.entries().map_or_else(|| self.table().key_count(), |entries| entries.keys.len() as u64)
     }
 
+    /// The part's table. For a part in memory, the first call after a change builds it.
     pub(crate) fn table(&self) -> &Table {
         match &self.rows {
             Rows::Memory(rows) => {
@@ -256,7 +272,8 @@ impl Part {
         self.table().label_rows(self.table().labels_of(register)?)
     }
 
-    /// The ranks of the open transactions in [`Order::Time`], without the first ones that have left.
+    /// The ranks of the open transactions in [`Order::Time`], without those before `times.oldest_open`, which
+    /// have all been removed.
     pub(crate) fn open_ranks(&self) -> Result<Range<u32>, StoreError> {
         let table = self.table();
         let oldest = first_key_at(self.times.oldest_open);
@@ -268,7 +285,8 @@ impl Part {
         })
     }
 
-    /// The first row among these ranks for whose position `is_wanted` holds. Moves the start of the ranks behind it.
+    /// Finds the first row in `ranks` whose position `is_wanted`, and returns it with the index of its label.
+    /// Advances `ranks` past that row.
     pub(crate) fn next_row(
         &self,
         order: Order,
@@ -294,6 +312,8 @@ impl Part {
         Ok(fingerprint)
     }
 
+    /// The fingerprint of the held transactions before `rank`: the nearest running sum plus the rows after
+    /// it.
     fn fingerprint_below(&self, order: Order, rank: u32) -> Result<Fingerprint, StoreError> {
         let intervals = rank / SUM_INTERVAL;
         let mut fingerprint = if self.is_whole() {
@@ -305,6 +325,7 @@ impl Part {
         Ok(fingerprint)
     }
 
+    /// Computes the fingerprint of the held transactions in `ranks` by reading every row.
     fn add_up(&self, order: Order, ranks: Range<u32>) -> Result<Fingerprint, StoreError> {
         let table = self.table();
         let mut fingerprint = Fingerprint::default();

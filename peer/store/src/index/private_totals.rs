@@ -1,5 +1,9 @@
-//! The totals of each private register over all segments. Members compare their registers every few seconds and retention looks at them as
-//! often, so neither may have to ask each segment about each register.
+//! The totals of each private register over all segments of the log, kept in memory. Members compare their
+//! registers every few seconds, and retention checks them as often. Without these totals, both would have to
+//! query every segment for every register.
+//!
+//! A transaction is *held* if readers get it, and *set aside* if it is hidden because the register's
+//! declarations do not allow it.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +16,12 @@ use super::table_format::Times;
 use super::view::View;
 use crate::error::StoreError;
 
+/// What the store has of one private register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PrivateTotal {
+    /// The count and sum of the ids of the held transactions.
     pub(crate) held: Fingerprint,
+    /// The number of transactions that are set aside.
     pub(crate) set_aside: u64,
     /// No transaction that is held or set aside was published before this time.
     pub(crate) oldest: WallTime,
@@ -32,16 +39,18 @@ impl PrivateTotal {
     }
 }
 
-/// Only registers that have transactions.
+/// The total of each private register that has transactions.
 #[derive(Default, PartialEq, Eq)]
 pub(crate) struct PrivateTotals(BTreeMap<RegisterId, PrivateTotal>);
 
 impl PrivateTotals {
+    /// Computes the totals from the index.
     pub(crate) fn count(view: &View) -> Result<Self, StoreError> {
         let mut totals = Self::default();
         for part in view.parts().iter().filter(|part| part.totals.private_bytes > 0) {
             let indices = part.table().private_labels()?;
             let labels = part.table().label_rows(indices.clone())?;
+            // If readers get all rows of a part, the totals in its labels are exact and no row is read.
             if part.is_whole() {
                 for label in labels {
                     let total = totals.0.entry(label.register.id).or_default();

@@ -1,8 +1,15 @@
-//! Answers the queries of reconciliation, in which two peers compare ranges of their transactions, list small ones and split large ones.
+//! Answers the queries of reconciliation, in which two peers compare ranges of their transactions, list small
+//! ones and split large ones.
 //!
-//! A query covers *spans*: one over all open transactions by (publication time, id), or one for each selected register. In each part of the
-//! index a span is a *slice* of sorted rows. A part that lies wholly in a span is answered from its totals, and a slice from two sums, so
-//! the cost grows with the number of segments that a bound cuts and not with the number of transactions.
+//! A query covers *spans*: one over all open transactions by (publication time, id), or one for each selected
+//! register. The index consists of `Part`s, about one for each log segment. The rows of a span in one `Part`
+//! are a *slice*, given as a range of *ranks* (indices in the sort order).
+//!
+//! Peers compare *fingerprints*: the count and sum of the ids in a range. The fingerprint of a `Part` that
+//! lies wholly in a span comes from its totals, and that of a slice from two running sums. The cost therefore
+//! grows with the number of segments that a bound cuts, and not with the number of transactions.
+//!
+//! In `split` and `RangeDetail::Parts`, a "part" is not a `Part` but a subrange of the query.
 
 use std::ops::Range;
 
@@ -20,7 +27,7 @@ use super::table::{Order, Table};
 use super::view::View;
 use crate::error::StoreError;
 
-/// Parts of one answer, whatever the query asks for.
+/// The most subranges in one answer, however many the query asks for.
 const PARTS_MAX: u32 = 1024;
 
 /// A register that a query selects.
@@ -28,11 +35,11 @@ pub(crate) struct Selected {
     pub(crate) register: RegisterKey,
     /// Its transactions before this time are left out.
     pub(crate) floor: WallTime,
-    /// Of a private register, if it is known.
+    /// The register's cached totals, if it is private and they are known. They can save reading the index.
     pub(crate) total: Option<PrivateTotal>,
 }
 
-/// The transactions from `from` on and before `to`.
+/// The transactions whose keys are at least `from` and less than `to`.
 #[derive(Clone, Copy)]
 struct Span {
     /// `None`: all open registers.
@@ -42,18 +49,20 @@ struct Span {
     to: Option<SyncKey>,
 }
 
-/// The rows of a span in one part. Some may have left the store.
+/// The rows of a span in one `Part`. Some may belong to transactions that are no longer held (removed or
+/// hidden).
 struct Slice<'a> {
     part: &'a Part,
     order: Order,
     ranks: Range<u32>,
-    /// No held transaction of it was published earlier.
+    /// No held transaction of the slice was published before this time.
     oldest: WallTime,
-    /// Of the held transactions.
+    /// The fingerprint of the slice's held transactions.
     fingerprint: Fingerprint,
 }
 
-/// Answers a query about the open transactions, or about registers that are sorted by id. Adds the ids that it lists to `listed`.
+/// Answers a query about the registers in `selection`, which must be sorted by id, or about all open
+/// transactions if `selection` is `None`. Caches the positions of the ids that it lists in `listed`.
 pub(crate) fn inspect(
     view: &View,
     query: &RangeQuery,
@@ -62,8 +71,8 @@ pub(crate) fn inspect(
 ) -> Result<RangeView, StoreError> {
     let spans = find_spans(view, query, selection)?;
     let mut fingerprint = Fingerprint::default();
-    for (_, part) in &spans {
-        fingerprint.merge(part);
+    for (_, span_fingerprint) in &spans {
+        fingerprint.merge(span_fingerprint);
     }
     let list = |rows: &[(Span, Row)]| {
         listed.add(rows.iter().map(|(_, row)| (row.key.id, row.position)));
@@ -74,6 +83,7 @@ pub(crate) fn inspect(
     } else if fingerprint.count <= u64::from(query.ids_max) {
         RangeDetail::Ids(list(&first_rows(view, &spans, query.ids_max as usize)?))
     } else if query.parts == 0 {
+        // Read one more row than is listed, to find the bound at which the list ends.
         let mut rows = first_rows(view, &spans, query.ids_max as usize + 1)?;
         let until = rows.pop().map_or(query.upper, |(span, next)| {
             let previous = rows.last().filter(|(other, _)| other.register == span.register);
@@ -90,7 +100,8 @@ fn key_of(bound: SyncBound) -> SyncKey {
     SyncKey { published: bound.published, id: TxId::from_bytes(bound.id) }
 }
 
-/// The spans of a query that have transactions, ascending, each with its fingerprint.
+/// The spans of a query, ascending, each with its fingerprint. Selected registers without transactions in the
+/// range are left out.
 fn find_spans(
     view: &View,
     query: &RangeQuery,
@@ -109,7 +120,7 @@ fn find_spans(
     let first = selection.partition_point(|selected| selected.register.id < lower.register);
     let mut spans = Vec::new();
     for Selected { register, floor, total } in
-        selection[first..].iter().take_while(|it| it.register.id <= upper.register)
+        selection[first..].iter().take_while(|selected| selected.register.id <= upper.register)
     {
         let from = if register.id == lower.register {
             key_of(lower).max(first_key_at(*floor))
@@ -140,12 +151,12 @@ impl Span {
         SyncBound { register, published: key.published, id: *key.id.as_bytes() }
     }
 
-    /// Whether the span begins before all transactions of this time.
+    /// Whether the span begins at or before the first transaction that could be published at `oldest`.
     fn covers_from(&self, oldest: WallTime) -> bool {
         self.from <= first_key_at(oldest)
     }
 
-    /// Whether the span ends after all transactions of this time.
+    /// Whether the span ends after every transaction that is published at `newest`.
     fn covers_until(&self, newest: WallTime) -> bool {
         self.to.is_none_or(|to| newest < to.published)
     }
@@ -160,7 +171,7 @@ impl Span {
     fn fingerprint(&self, view: &View) -> Result<Fingerprint, StoreError> {
         let mut fingerprint = Fingerprint::default();
         for part in view.parts().iter().filter(|part| self.may_overlap(part)) {
-            // Without a slice, a part in memory need not be sorted.
+            // Use the totals where possible: making a slice would force a part in memory to sort its entries.
             if self.register.is_none()
                 && self.covers_from(part.times.oldest_open)
                 && self.covers_until(part.times.newest)
@@ -183,6 +194,8 @@ impl Span {
     }
 
     fn slice<'a>(&self, part: &'a Part) -> Result<Slice<'a>, StoreError> {
+        // `total` is the fingerprint of the held transactions in all of `ranks`, if it is known without
+        // reading rows.
         let (order, mut ranks, oldest, total) = match self.register {
             None => (Order::Time, part.open_ranks()?, part.times.oldest_open, Some(part.totals.open)),
             Some(register) => {
@@ -262,7 +275,8 @@ fn first_rows(
     Ok(all)
 }
 
-/// Splits spans of `count` transactions into parts of about equal size. No part is empty.
+/// Splits spans that have `count` transactions in all into subranges of about equal count. Returns the upper
+/// bound and the fingerprint of each. No subrange is empty.
 fn split(
     view: &View,
     query: &RangeQuery,
@@ -270,10 +284,11 @@ fn split(
     count: u64,
 ) -> Result<Vec<(SyncBound, Fingerprint)>, StoreError> {
     let wanted = u64::from(query.parts.clamp(1, PARTS_MAX)).min(count);
-    // A part may end this far from its exact end, which saves most steps of the search.
+    // A subrange may end this many transactions away from its exact end, which saves most steps of the
+    // search.
     let tolerance = count / (4 * wanted);
     let mut ends = (1..wanted).map(|part| count * part / wanted).peekable();
-    // `before`: the transactions in `parts` and `part`.
+    // `part` is the subrange being filled. `before` counts the transactions in `parts` and in `part`.
     let mut parts = Vec::new();
     let mut part = Fingerprint::default();
     let mut before = 0;
@@ -303,13 +318,16 @@ fn split(
     Ok(parts)
 }
 
-/// Takes about the first `count` transactions off the slices, which have more. Returns a bound after them, and their fingerprint.
+/// Removes the first `count` transactions, give or take `tolerance`, from the slices, which must have more
+/// than that. Returns a bound after the removed transactions, and their fingerprint.
 fn take_first(
     slices: &mut Vec<Slice<'_>>,
     count: u64,
     tolerance: u64,
 ) -> Result<(SyncKey, Fingerprint), StoreError> {
-    // The cut of each slice lies within its window. Each step halves at least half of the windows.
+    // A binary search in all slices at once, for a pivot key with about `count` transactions below it. A
+    // slice's window is the range of ranks in which its cut may still lie. The pivot is the median of the
+    // windows' middle keys, so each step halves at least half of the windows.
     let mut windows: Vec<Range<u32>> = slices.iter().map(|slice| slice.ranks.clone()).collect();
     let (pivot, cuts) = loop {
         let open = slices.iter().zip(&windows).filter(|(_, window)| !window.is_empty());
@@ -331,7 +349,8 @@ fn take_first(
             if below > count {
                 window.end = cut;
             } else {
-                // A transaction that was restored at a new position has two rows with one key.
+                // Skip every row with the pivot's key: a transaction that was restored at a new position has
+                // two.
                 window.start = cut;
                 while window.start < window.end && slice.key_at(window.start)? == pivot {
                     window.start += 1;
@@ -352,7 +371,8 @@ fn take_first(
     Ok((separator(last, pivot), taken))
 }
 
-/// The shortest key above `left` and not above `right`. The rest of its id is zero, which is short on the wire.
+/// The shortest key that is greater than `left` and at most `right`. The rest of its id is zeros, which makes
+/// it short on the wire.
 fn separator(left: SyncKey, right: SyncKey) -> SyncKey {
     if left.published < right.published {
         return first_key_at(right.published);

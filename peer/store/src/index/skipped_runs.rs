@@ -1,4 +1,9 @@
-//! Joins the sequence numbers of the rows that a filter leaves out. A scan passes tens of thousands, so a row costs one comparison.
+//! Collects the sequence numbers of the transactions that a subscriber's filter skips, and joins consecutive
+//! numbers into ranges (*runs*).
+//!
+//! Each origin (publishing peer) numbers its transactions anew in each incarnation (start); such a numbering
+//! is a *series*. A scan passes tens of thousands of index rows, so the caller looks a series up once, and a
+//! row that continues a run then costs one comparison.
 
 use foldhash::HashMap;
 use sorcha_peer_core::delivery::{SequenceRun, SkippedNumbers};
@@ -6,7 +11,7 @@ use sorcha_peer_core::types::PeerId;
 
 use super::entry::Row;
 
-/// One start of one origin, among those of a [`SkippedRuns`].
+/// Identifies a series within one [`SkippedRuns`].
 #[derive(Clone, Copy)]
 pub(super) struct SeriesIndex(u32);
 
@@ -33,6 +38,7 @@ impl Series {
 }
 
 impl SkippedRuns {
+    /// The index of a series, which is added if it is new.
     pub(super) fn series_of(&mut self, origin: PeerId, incarnation: u64) -> SeriesIndex {
         *self.indices.entry((origin, incarnation)).or_insert_with(|| {
             self.series.push(Series { origin, incarnation, open: None });
@@ -52,7 +58,8 @@ impl SkippedRuns {
         }
     }
 
-    /// Adds the runs of a whole table.
+    /// Adds the runs that an index table has stored for all its rows. `has_reconciled` says whether any of
+    /// those transactions arrived long after its publication.
     pub(super) fn add_runs(&mut self, runs: impl Iterator<Item = SequenceRun>, has_reconciled: bool) {
         runs.for_each(|run| self.skipped.numbers.add(run));
         self.skipped.has_reconciled |= has_reconciled;

@@ -1,4 +1,9 @@
-//! Reads the index table of a segment. A table lists all transactions of its segment, also those that have left the store since.
+//! Reads the index table of a log segment; `table_format` describes its bytes. A table never changes, so it
+//! lists all transactions of its segment, including those that have been removed since.
+//!
+//! Each transaction has a *row*. Rows are sorted by position, and a *slot* is the index of a row. A *rank* is
+//! the index of a transaction in one of the two other sort orders (`Order`). A row refers to a *label*, which
+//! has the register, origin and incarnation that many rows share.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,6 +25,7 @@ use crate::folder::Folder;
 use crate::log::name::{FileName, TABLE};
 use crate::log::record::IdempotencyKey;
 
+/// The header follows the table's id and the header's length.
 const HEADER_START: usize = ID_BYTES + u32::BYTES;
 /// Items that a scan reads at a time: 70 KiB of rows.
 const SCAN_ITEMS: u32 = 1024;
@@ -34,16 +40,20 @@ pub(crate) enum Order {
 }
 
 impl Order {
+    /// The section that lists the slots in this order.
     fn slots(self) -> Section {
         if self == Self::Time { Section::ByTime } else { Section::ByRegister }
     }
 }
 
-/// What a table says about its segment beside the entries.
+/// What a table records about its segment besides the entries.
 #[derive(Default)]
 pub(crate) struct SegmentFacts {
+    /// The length of the segment's file.
     pub(crate) bytes: u64,
     pub(crate) is_damaged: bool,
+    /// For each certificate or signature end whose first copy is damaged: that copy's offset, and the offset
+    /// of an intact copy.
     pub(crate) substitutes: BTreeMap<u32, u32>,
 }
 
@@ -72,6 +82,7 @@ impl Table {
         })
     }
 
+    /// Returns `None` if the header is malformed.
     fn from_pages(pages: Pages) -> Result<Option<Self>, StoreError> {
         let sections_start = HEADER_START + u32::read(&pages.read(ID_BYTES..HEADER_START)?) as usize;
         let header = TableHeader::decode(&pages.read(HEADER_START..sections_start)?[..]).ok();
@@ -96,7 +107,7 @@ impl Table {
         matches!(self.pages, Pages::File(_))
     }
 
-    /// Reads every page. Returns whether the table has the same content as another.
+    /// Verifies the checksum of every page of this table, and returns whether `other` has the same content.
     pub(crate) fn verify_equal(&self, other: &Self) -> Result<bool, StoreError> {
         self.pages.read(0..self.section(Section::Certificates).end)?;
         Ok(self.pages.id() == other.pages.id())
@@ -146,10 +157,12 @@ impl Table {
         self.count::<IdempotencyKey>(Section::Keys).into()
     }
 
+    /// A hash of each certificate in the segment.
     pub(crate) fn certificates(&self) -> Result<Vec<u64>, StoreError> {
         self.all(Section::Certificates)
     }
 
+    /// The ranges of sequence numbers of the open transactions. Empty unless `header.has_runs` is set.
     pub(crate) fn sequence_runs(&self) -> Result<Vec<SequenceRun>, StoreError> {
         self.all(Section::Runs)
     }
@@ -197,11 +210,13 @@ impl Table {
         self.items(order.slots(), ranks)
     }
 
+    /// The row at a rank, and the index of its label.
     pub(crate) fn row_at(&self, order: Order, rank: u32) -> Result<(Row, u32), StoreError> {
         self.row(self.item(order.slots(), rank)?)
     }
 
-    /// The first of these ranks whose key is not below `key`. The ranks must be sorted by key: in [`Order::Register`], those of one register.
+    /// The first rank in `ranks` whose key is at least `key`, or `ranks.end` if there is none. The ranks must
+    /// be sorted by key, so in [`Order::Register`] they must belong to one register.
     pub(crate) fn rank_of(&self, order: Order, ranks: Range<u32>, key: SyncKey) -> Result<u32, StoreError> {
         let is_below = |rank| Ok(self.row_at(order, rank)?.0.key < key);
         // Most segments lie wholly on one side of a key.
@@ -211,7 +226,7 @@ impl Table {
         if is_below(ranks.end - 1)? { Ok(ranks.end) } else { partition_point(ranks, is_below) }
     }
 
-    /// The fingerprint of the first `intervals` times [`SUM_INTERVAL`] ranks.
+    /// The stored fingerprint (count and sum of ids) of the first `intervals` times [`SUM_INTERVAL`] ranks.
     pub(crate) fn sum(&self, order: Order, intervals: u32) -> Result<Fingerprint, StoreError> {
         assert!(intervals * SUM_INTERVAL <= self.ranks(order).end);
         self.item(if order == Order::Time { Section::TimeSums } else { Section::RegisterSums }, intervals)
@@ -248,6 +263,7 @@ impl Table {
         })
     }
 
+    /// Finds by binary search the first label at or after `from` whose register satisfies `is_reached`.
     fn first_label_where(
         &self,
         from: u32,

@@ -1,4 +1,8 @@
-//! Sorts the entries of a segment into the bytes of an index table. The same records always give the same bytes.
+//! Builds the bytes of a log segment's index table from its entries; `table_format` describes the result. The
+//! same records always give the same bytes, so a table can be checked by building it again.
+//!
+//! A *slot* is a transaction's index in the order of positions. A *label* has the register, origin and
+//! incarnation that many transactions share.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,10 +16,12 @@ use super::entry::{Entries, Entry, Label};
 use super::pages::ID_BYTES;
 use super::table_format::{Item, LabelRow, SECTIONS, SUM_INTERVAL, Section, TableHeader, Times, Totals};
 
-/// Runs of sequence numbers are stored if they are at most this many, or a sixteenth of the rows.
+/// The ranges (runs) of sequence numbers are stored only if there are at most this many, or at most one for
+/// every 16 rows.
 const FEW_RUNS: usize = 64;
 
-/// The content of a table, with room for its id. `header` has what is known of the segment beside its entries.
+/// Returns the content of a table, with zeros in place of its id. `header` comes with the facts about the
+/// segment that the entries do not give; the other fields are filled in here.
 pub(super) fn build(entries: &Entries, mut header: TableHeader) -> Vec<u8> {
     let transactions = &entries.transactions;
     let mut sections: [Vec<u8>; SECTIONS] = Default::default();
@@ -24,6 +30,7 @@ pub(super) fn build(entries: &Entries, mut header: TableHeader) -> Vec<u8> {
 
     let mut by_time: Vec<u32> = (0..transactions.len() as u32).collect();
     by_time.sort_by_key(|slot| transactions[*slot as usize].row.key);
+    // The sort is stable, so each register stays sorted by time.
     let mut by_register = by_time.clone();
     by_register.sort_by_cached_key(|slot| transactions[*slot as usize].label.register);
     by_time.retain(|slot| !transactions[*slot as usize].label.register.is_private);
@@ -75,7 +82,7 @@ fn sort_labels(transactions: &[Entry]) -> (Vec<&Label>, Vec<u32>) {
     (labels, label_of_slot)
 }
 
-/// The rows of the labels, and the names that they point to.
+/// Returns a row with totals for each label, and the concatenated register names to which these rows point.
 fn describe_labels(
     transactions: &[Entry],
     labels: &[&Label],
@@ -85,6 +92,7 @@ fn describe_labels(
     let mut names = Vec::new();
     let mut name = 0..0;
     for label in labels {
+        // Consecutive labels with the same name share one copy of it.
         if names[name.start as usize..] != *label.name.as_bytes() {
             name = names.len() as u32..(names.len() + label.name.len()) as u32;
             names.extend_from_slice(label.name.as_bytes());
@@ -114,6 +122,7 @@ fn describe_labels(
     (rows, names)
 }
 
+/// The running sums of the ids in `order`: the empty sum, and one more after each `SUM_INTERVAL` slots.
 fn sums(transactions: &[Entry], order: &[u32]) -> Vec<Fingerprint> {
     let mut sums = vec![Fingerprint::default()];
     let mut sum = Fingerprint::default();
@@ -126,6 +135,7 @@ fn sums(transactions: &[Entry], order: &[u32]) -> Vec<Fingerprint> {
     sums
 }
 
+/// The ranges of consecutive sequence numbers among the transactions of open registers.
 fn sequence_runs(transactions: &[Entry]) -> Vec<SequenceRun> {
     let mut numbers = SequenceSet::default();
     for Entry { row, label } in transactions.iter().filter(|entry| !entry.label.register.is_private) {

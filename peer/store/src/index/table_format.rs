@@ -1,7 +1,14 @@
-//! The format of an index table: its id, the length of its [`TableHeader`], that header, and the [`Section`]s, each an array of items of
-//! one width. Numbers are little-endian.
+//! The format of a log segment's index table. A table consists of its id, the length of its [`TableHeader`],
+//! that header, and the [`Section`]s. Each section is an array of items of one width. Numbers are
+//! little-endian.
 //!
-//! A *slot* is a transaction's index in [`Section::Rows`], and a *rank* its index in one of the two orders.
+//! Terms:
+//!
+//! - A *slot* is a transaction's index in [`Section::Rows`], and a *rank* is its index in one of the two sort
+//!   orders, by time or by register.
+//! - A *label* has the register, origin and incarnation that many transactions share.
+//! - A *fingerprint* is the count and sum of a set of ids, which peers compare during reconciliation.
+//! - An *open* transaction belongs to an open register, as opposed to a private one.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,26 +25,31 @@ use crate::log::change::PositionSet;
 use crate::log::record::IdempotencyKey;
 use crate::log::segment::Extent;
 
-/// Ranks between two stored sums. A fingerprint of any range reads two sums and at most twice as many rows.
+/// The number of ranks between two stored sums. The fingerprint of any range needs two sums, and fewer than
+/// this many rows at each end.
 pub(crate) const SUM_INTERVAL: u32 = 64;
 
+/// The sections of a table, in the order in which they are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Section {
     /// A [`Row`] and the index of its label, by position.
     Rows,
     /// The slots of the open transactions, by publication time and id.
     ByTime,
-    /// The fingerprint of all ranks below each multiple of [`SUM_INTERVAL`].
+    /// For each multiple of [`SUM_INTERVAL`], the fingerprint of all lower ranks in `ByTime`.
     TimeSums,
     /// All slots, by register, publication time and id.
     ByRegister,
+    /// The same sums for `ByRegister`.
     RegisterSums,
-    /// [`LabelRow`]s, sorted as labels are.
+    /// [`LabelRow`]s, sorted by register (open ones first), origin and incarnation.
     Labels,
     /// The names of the registers, one after another.
     Names,
-    /// The sequence numbers of the open transactions, if [`TableHeader::has_runs`].
+    /// The ranges of sequence numbers of the open transactions. Empty unless [`TableHeader::has_runs`] is
+    /// set.
     Runs,
+    /// The idempotency keys, sorted.
     Keys,
     /// A hash of each certificate.
     Certificates,
@@ -61,7 +73,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> [u8; N] {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct TableHeader {
-    /// The length of the segment. A table with another length is not of this file.
+    /// The length of the segment. If the segment's file has another length, the table does not describe it.
     #[prost(uint64, tag = "1")]
     pub(crate) segment_bytes: u64,
     /// Where each section ends, counted from the end of the header.
@@ -76,30 +88,36 @@ pub(crate) struct TableHeader {
     pub(super) open_bytes: u64,
     #[prost(uint64, tag = "6")]
     pub(super) private_bytes: u64,
-    /// The first publication time, the first of an open transaction, and the last.
+    /// The earliest publication time of any transaction.
     #[prost(uint64, tag = "7")]
     pub(super) oldest_unix_ms: u64,
+    /// The earliest publication time of an open transaction.
     #[prost(uint64, tag = "8")]
     pub(super) oldest_open_unix_ms: u64,
+    /// The latest publication time of any transaction.
     #[prost(uint64, tag = "9")]
     pub(super) newest_unix_ms: u64,
-    /// As in `Entries`.
+    /// The size of all transactions in the segment, including those that a later record has replaced.
     #[prost(uint64, tag = "10")]
     pub(crate) transaction_bytes: u64,
+    /// The size of the segment's records of state changes.
     #[prost(uint64, tag = "11")]
     pub(crate) change_bytes: u64,
     /// When the last idempotency key was accepted.
     #[prost(uint64, tag = "12")]
     pub(crate) newest_key_unix_ms: u64,
-    /// Runs are left out where they are hardly fewer than the rows, as at a peer that holds only some registers.
+    /// Whether the section `Runs` is filled. It is left empty if there would be more than a small fraction as
+    /// many ranges as rows, as at a peer that holds only some registers.
     #[prost(bool, tag = "13")]
     pub(crate) has_runs: bool,
+    /// Whether any transaction arrived long after its publication.
     #[prost(bool, tag = "14")]
     pub(crate) has_reconciled: bool,
     /// The segment has damaged bytes, and waits to be rewritten.
     #[prost(bool, tag = "15")]
     pub(crate) is_damaged: bool,
-    /// See `Segment`.
+    /// For each certificate or signature end whose first copy is damaged: that copy's offset, and the offset
+    /// of an intact copy.
     #[prost(btree_map = "uint32, uint32", tag = "16")]
     pub(crate) substitutes: BTreeMap<u32, u32>,
 }
@@ -110,9 +128,10 @@ pub(crate) struct LabelRow {
     pub(crate) register: RegisterKey,
     pub(crate) origin: PeerId,
     pub(crate) incarnation: u64,
-    /// In [`Section::Names`].
+    /// The byte range of the register's name in [`Section::Names`].
     pub(super) name: Range<u32>,
-    /// The transactions of all labels before it. For the first label of a register, that is its first rank in [`Section::ByRegister`].
+    /// The number of transactions of all earlier labels. For the first label of a register, that is the
+    /// register's first rank in [`Section::ByRegister`].
     pub(super) preceding: u32,
     pub(crate) fingerprint: Fingerprint,
     pub(crate) highest_sequence: u64,
@@ -159,7 +178,7 @@ impl Item for (Row, u32) {
         out.put_slice(row.key.id.as_bytes());
         out.put_u64_le(row.sequence);
         out.put_u32_le(row.extent.offset);
-        // Header, signature and a small body take 7 KiB at most.
+        // 16 bits are enough: header, signature and a small body take 7 KiB at most.
         out.put_u16_le(row.extent.bytes as u16);
         out.put_u32_le(row.bytes);
         out.put_u8(row.is_reconciled.into());
@@ -250,6 +269,7 @@ impl Item for u64 {
 /// Counts and sums of a set of transactions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
+    /// The count and sum of the ids of the open transactions.
     pub(crate) open: Fingerprint,
     pub(crate) open_bytes: u64,
     pub(crate) private_bytes: u64,
@@ -294,6 +314,7 @@ pub(crate) struct Times {
 }
 
 impl Times {
+    /// Later than any real time. It is the oldest time of an empty set.
     pub(crate) const NEVER: WallTime = WallTime::from_unix_ms(u64::MAX);
     pub(super) const EMPTY: Self =
         Self { oldest: Self::NEVER, oldest_open: Self::NEVER, newest: WallTime::from_unix_ms(0) };

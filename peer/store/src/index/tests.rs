@@ -44,7 +44,8 @@ fn id(number: u64) -> TxId {
     TxId::from_bytes(bytes)
 }
 
-/// The origins "even" and "odd" take turns. The position is also the publication time, and only the sixth has arrived late.
+/// The origins "even" and "odd" take turns. The position is also the publication time, and only the sixth has
+/// arrived late.
 fn entry(position: u64, name: &str) -> Entry {
     let open = RegisterKey { is_private: false, id: RegisterId::of_open(name) };
     let label = Label {
@@ -141,8 +142,8 @@ fn a_filter_finds_and_counts_the_held_transactions_that_match_it() {
         for filter in filters() {
             let matcher = Matcher::wide(&filter, private_id);
             let mut wanted = sample();
-            wanted.retain(|it| filter.matches(&it.label.origin, &it.label.name));
-            wanted.retain(|it| ![2, 16].contains(&it.row.position));
+            wanted.retain(|entry| filter.matches(&entry.label.origin, &entry.label.name));
+            wanted.retain(|entry| ![2, 16].contains(&entry.row.position));
             for (from, to) in all_runs() {
                 let (mut inside, outside): (Vec<u64>, Vec<u64>) =
                     positions_of(&wanted).into_iter().partition(|position| (from..=to).contains(position));
@@ -261,7 +262,7 @@ fn the_fingerprint_of_many_ranks_leaves_out_removed_transactions() {
         for view in both_views(&list, 200, &removed, &[]) {
             for ranks in [0..200_u32, 3..67, 64..192, 70..199] {
                 let expected =
-                    fingerprint_of(ranks.clone().map(u64::from).filter(|it| !removed.contains(it)));
+                    fingerprint_of(ranks.clone().map(u64::from).filter(|rank| !removed.contains(rank)));
                 for order in [Order::Time, Order::Register] {
                     assert_eq!(
                         view.parts()[0].fingerprint(order, ranks.clone()).expect("readable"),
@@ -303,7 +304,10 @@ fn a_view_follows_removals_and_refuses_a_replacement_that_has_missed_them() {
         let first = entry(1, "orders");
         let secret = entry(13, "secret");
         assert_eq!([view.set_aside(&secret), view.set_aside(&secret)], [true, false]);
-        assert_eq!([&secret, &first, &first].map(|it| view.remove(it)), [Some(true), Some(false), None]);
+        assert_eq!(
+            [&secret, &first, &first].map(|entry| view.remove(entry)),
+            [Some(true), Some(false), None]
+        );
         assert_eq!((view.totals().open_bytes, view.totals().private_bytes), (1400, 200));
         let count_outdated = |until| view.find_oldest_open(at(until)).expect("readable").len();
         assert_eq!([0, 1, 18].map(count_outdated), [0, 1, 1]);

@@ -1,5 +1,12 @@
-//! All parts of the index at one moment, in the order of the log. A reader clones the view, which is cheap, and then needs no lock: the
-//! writer changes copies of what a reader shares.
+//! A *view* is the whole index at one moment: a list of *parts* in the order of the log. A part indexes one
+//! sealed segment of the log, or a stretch of the open (last) segment.
+//!
+//! A reader clones the view, which is cheap, and then needs no lock, because the writer copies whatever a
+//! reader shares before changing it.
+//!
+//! A transaction in the store is either *held* (visible to readers) or *set aside* (hidden, because its
+//! private register does not allow it); *kept* means either. An *open transaction* is one of an open (not
+//! private) register. A *label* sums up a part's transactions of one register, origin and incarnation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,8 +24,10 @@ use crate::log::name::FileName;
 use crate::log::record::Transaction;
 use crate::log::segment::{Extent, Segment};
 
-/// Records that are at most this far apart are read with one call (guess: as costly as another call).
+/// Records that are at most this far apart are read with one call (guess: reading the gap costs as much as
+/// another call).
 const READ_GAP_BYTES_MAX: u32 = 8 * 1024;
+/// The most bytes that such a combined read covers.
 const READ_BYTES_MAX: u32 = 1024 * 1024;
 
 #[derive(Clone, Default)]
@@ -34,7 +43,8 @@ impl View {
         Arc::make_mut(&mut Arc::make_mut(&mut self.0)[index])
     }
 
-    /// The part that takes the next records of the open segment. One with `entries_max` transactions or keys is followed by a new one.
+    /// The part that takes the next records of the open segment. Starts a new part if the last one belongs to
+    /// another segment, or already has `entries_max` transactions or keys.
     fn last_part(&mut self, segment: &Arc<Segment>, entries_max: usize) -> &mut Part {
         let has_room = |entries: &Entries| entries.transactions.len().max(entries.keys.len()) < entries_max;
         let is_open =
@@ -55,12 +65,13 @@ impl View {
         self.last_part(segment, entries_max).append(entry, is_set_aside);
     }
 
-    /// The entries to which the other records of the open segment are added.
+    /// The entries of the last part, to which the caller adds what is not a transaction, such as idempotency
+    /// keys.
     pub(crate) fn last_entries(&mut self, segment: &Arc<Segment>, entries_max: usize) -> &mut Entries {
         self.last_part(segment, entries_max).entries_mut()
     }
 
-    /// Takes a transaction out. Returns whether it was set aside; `None`: it is not in the store.
+    /// Removes a transaction. Returns whether it was set aside, or `None` if it is not in the store.
     pub(crate) fn remove(&mut self, entry: &Entry) -> Option<bool> {
         let index = self.index_of(entry.row.position)?;
         Some(self.part_mut(index).remove(entry))
@@ -72,7 +83,8 @@ impl View {
         self.part_mut(index).move_aside(entry.row.position)
     }
 
-    /// Replaces the parts of some segments, if they are still those of `expected`. Returns whether they were.
+    /// Replaces the parts of `segments` with `new`. If those parts have changed since the view `expected` was
+    /// taken, does nothing and returns `false`.
     pub(crate) fn replace(&mut self, expected: &Self, segments: &[FileName], new: Vec<Part>) -> bool {
         let old = expected.parts_of(segments);
         let current = self.parts_of(segments);
@@ -87,7 +99,8 @@ impl View {
         true
     }
 
-    /// Narrows the bound of a part's oldest open transaction, unless the part has changed.
+    /// Sets a part's lower bound for the publication time of its open transactions. Does nothing if the part
+    /// has changed since the caller got it.
     pub(crate) fn set_oldest_open(&mut self, part: &Arc<Part>, oldest: WallTime) {
         if let Some(index) = self.0.iter().position(|other| Arc::ptr_eq(other, part)) {
             self.part_mut(index).times.oldest_open = oldest;
@@ -105,7 +118,7 @@ impl View {
         self.0.iter().filter(|part| segments.contains(&part.segment.name))
     }
 
-    /// The positions that some segments hold, and those that are set aside in them.
+    /// Returns the held positions and the set-aside positions of these segments.
     pub(crate) fn kept_in(&self, segments: &[FileName]) -> (RoaringTreemap, RoaringTreemap) {
         let mut held = RoaringTreemap::new();
         let mut set_aside = RoaringTreemap::new();
@@ -116,7 +129,8 @@ impl View {
         (held, set_aside)
     }
 
-    /// Searches from both ends: most reads are of the newest parts, and retention takes from the oldest.
+    /// The index of the part that keeps a position. Searches from both ends in turn, because most reads are
+    /// of the newest parts, and retention removes from the oldest.
     fn index_of(&self, position: u64) -> Option<usize> {
         let count = self.0.len();
         let mut indices = (0..count).map(|step| if step % 2 == 0 { count - 1 - step / 2 } else { step / 2 });
@@ -155,6 +169,7 @@ impl View {
             }
         }
         let mut transactions = Vec::with_capacity(located.len());
+        // Read each series of records that lie near each other with one call.
         let mut rest = &located[..];
         while let Some((segment, first)) = rest.first() {
             let is_near = |pair: &&[(&Arc<Segment>, Extent)]| {
@@ -171,7 +186,8 @@ impl View {
                 let start = (extent.offset - first.offset) as usize;
                 let frame = match &bytes {
                     Ok(bytes) => bytes.slice(start..start + extent.bytes as usize),
-                    // The page that the disk cannot read may lie between the records.
+                    // The combined read failed, but the unreadable page may lie between the records. Try this
+                    // record alone.
                     Err(_) => segment.read(extent.offset.into(), extent.bytes as usize)?,
                 };
                 transactions.push(Transaction::decode(segment, *extent, &frame)?);
@@ -230,7 +246,8 @@ impl View {
         Ok(highest)
     }
 
-    /// The held transactions that an update does not allow, and those set aside that it allows, each by position.
+    /// Finds the transactions that a register's new declarations affect. Returns the held ones that are no
+    /// longer allowed, and the set-aside ones that are allowed again, each sorted by position.
     pub(crate) fn changed_by(&self, update: &RegisterUpdate) -> Result<(Vec<Entry>, Vec<Entry>), StoreError> {
         let mut invalid = Vec::new();
         let mut valid = Vec::new();
@@ -267,7 +284,7 @@ impl View {
         Ok(entries)
     }
 
-    /// The registers of which a transaction is held that their saved update does not allow.
+    /// Finds the private registers that have a held transaction which their saved declarations do not allow.
     pub(crate) fn find_invalid(
         &self,
         saved: &BTreeMap<RegisterId, RegisterUpdate>,
@@ -277,7 +294,8 @@ impl View {
             let labels = part.table().label_rows(part.table().private_labels()?)?;
             for labels in labels.chunk_by(|one, next| one.register == next.register) {
                 let Some(update) = saved.get(&labels[0].register.id) else { continue };
-                // Labels count the transactions that are set aside too.
+                // A label also counts set-aside and removed transactions, so a label that is not allowed
+                // proves nothing. Check the held entries.
                 if labels.iter().any(|label| !update.allows(&label.origin, highest_number(label))) {
                     let held = read_register(part, labels, |position| part.held.contains(position))?;
                     let is_invalid = |entry: &Entry| !update.allows(&entry.label.origin, entry.number());
@@ -288,14 +306,15 @@ impl View {
         Ok(found)
     }
 
-    /// The parts whose bound of the oldest open transaction is no longer exact, each with the exact time. Only parts with a bound
-    /// up to `removed_until` are looked at.
+    /// Finds the parts whose `times.oldest_open` is too low after removals, and returns each with the exact
+    /// time. Checks only parts whose bound is at most `removed_until`.
     pub(crate) fn find_oldest_open(
         &self,
         removed_until: WallTime,
     ) -> Result<Vec<(Arc<Part>, WallTime)>, StoreError> {
         let mut found = Vec::new();
-        // A part in memory stays whole when a later publication replaces one of its entries.
+        // A part in memory may have changed even if all its rows are held: when a transaction is published
+        // again with a later date, its entry is replaced in place.
         let may_have_changed = |part: &Part| !part.is_whole() || part.entries().is_some();
         for part in
             self.open_parts().filter(|part| part.times.oldest_open <= removed_until && may_have_changed(part))
@@ -311,8 +330,9 @@ impl View {
     }
 }
 
-/// The entries of a private register in a part, the last position first. Empty, without reading them, if the part has nothing set aside
-/// and nothing of a wanted origin.
+/// The entries of a private register that a part keeps, highest position first. As a shortcut, returns
+/// nothing if the part has nothing set aside and no transaction of a wanted origin. Otherwise the entries of
+/// all origins are returned.
 pub(crate) fn read_newest_first(
     part: &Part,
     register: RegisterId,
@@ -331,7 +351,7 @@ fn highest_number(label: &LabelRow) -> TransactionNumber {
     TransactionNumber { incarnation: label.incarnation, sequence: label.highest_sequence }
 }
 
-/// The entries of the register with these labels, as far as their positions are wanted.
+/// Reads the entries of the register that has these labels, and returns those whose position `is_wanted`.
 fn read_register(
     part: &Part,
     labels: &[LabelRow],

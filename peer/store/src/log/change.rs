@@ -1,7 +1,17 @@
-//! The records that change the store's state without adding a transaction, in Protocol Buffers.
+//! The log records that change the store's state without adding a transaction, encoded as Protocol Buffers.
+//! The state is what the store knows besides transactions, such as cursors and private registers. A snapshot
+//! of the state is a series of the same changes.
 //!
-//! A change states an effect, such as the positions that retention has removed, and not the request that led to it. Applying it needs no
-//! index, and applying it twice does no harm.
+//! A change states an effect, such as the positions that retention has removed, and not the request that led
+//! to it. Applying a change needs no index, and applying it twice does no harm.
+//!
+//! Terms:
+//!
+//! - A *position* is a transaction's number in the order of arrival. The *head* is the last assigned one.
+//! - The *outbox* lists this peer's transactions that no other peer is known to hold.
+//! - The *floor* is the publication time before which retention keeps no transactions.
+//! - A private transaction is *set aside* (hidden from readers) while its register does not allow it.
+//! - An *origin* is the peer that published a transaction. An *incarnation* identifies one start of a peer.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +22,14 @@ use super::range_record::RangesRecord;
 use super::register_record::RegisterRecord;
 use crate::filter::CursorFilter;
 
+/// Wraps a `Change`, because Protocol Buffers can encode a `oneof` only as a field of a message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ChangeRecord {
     #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     pub(crate) change: Option<Change>,
 }
 
+/// One change of the store's state.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Change {
     #[prost(message, tag = "1")]
@@ -29,7 +41,8 @@ pub(crate) enum Change {
     /// The disk has lost the transactions at these positions.
     #[prost(message, tag = "4")]
     Lose(PositionSet),
-    /// Other peers hold the transactions at these positions. Those that are set aside are also deleted.
+    /// These positions leave the outbox, because other peers hold their transactions. Transactions among them
+    /// that are set aside are also deleted.
     #[prost(message, tag = "5")]
     LeaveOutbox(PositionSet),
     #[prost(message, tag = "6")]
@@ -38,7 +51,7 @@ pub(crate) enum Change {
     DeleteCursor(String),
     #[prost(message, tag = "8")]
     SavePeer(PeerRecord),
-    /// The id of a peer.
+    /// Deletes the record of the peer with this id.
     #[prost(bytes = "vec", tag = "9")]
     DeletePeer(Vec<u8>),
     #[prost(message, boxed, tag = "10")]
@@ -50,10 +63,11 @@ pub(crate) enum Change {
     MergeReplica(ReplicaRecord),
     #[prost(message, tag = "13")]
     SaveErasure(ErasureRecord),
-    /// An encoded `ErasureConfirmations`, which replaces that of its register.
+    /// An encoded `ErasureConfirmations`, which replaces the earlier confirmations of the same register.
     #[prost(bytes = "vec", tag = "14")]
     SaveConfirmations(Vec<u8>),
-    /// Lowers the floor to the epoch. The time of that, in milliseconds.
+    /// Lowers the floor to the Unix epoch, so that expired transactions are accepted again. The value is the
+    /// time of the change, in Unix milliseconds.
     #[prost(uint64, tag = "15")]
     AcceptExpired(u64),
 }
@@ -80,12 +94,14 @@ impl PositionSet {
         self.bitmap
     }
 
+    /// Returns an empty set if the bitmap cannot be decoded.
     pub(crate) fn decode_positions(&self) -> RoaringTreemap {
         RoaringTreemap::deserialize_from(&self.bitmap[..]).unwrap_or_default()
     }
 }
 
-/// The first record of a segment. It shows what is missing at the end of the one before.
+/// The first record of a segment. Recovery compares it with the previous segment, to find out whether records
+/// are missing at that segment's end.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct SegmentBegin {
     /// The last assigned position.
@@ -95,21 +111,23 @@ pub(crate) struct SegmentBegin {
     pub(crate) previous_segment_bytes: u64,
 }
 
-/// A start of the peer.
+/// Records a start of the peer. Positions jump forward at each start: those after `last_position`, up to
+/// `head`, are never assigned.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RunBegin {
     #[prost(uint64, tag = "1")]
     pub(crate) incarnation: u64,
-    /// The last position that was assigned before.
+    /// The last position that was assigned before this start.
     #[prost(uint64, tag = "2")]
     pub(crate) last_position: u64,
-    /// The position before the first one of this run.
+    /// The position just before the first one that is assigned after this start.
     #[prost(uint64, tag = "3")]
     pub(crate) head: u64,
-    /// The lifetime of idempotency keys, so that `store repair` keeps the same ones.
+    /// The lifetime of idempotency keys. It is recorded so that `store repair` keeps the same keys as the
+    /// peer.
     #[prost(uint64, tag = "4")]
     pub(crate) key_age_ms: u64,
-    /// Transactions that enter the outbox because it was lost.
+    /// Transactions that enter the outbox because the previous content of the outbox was lost.
     #[prost(message, required, tag = "5")]
     pub(crate) outbox: PositionSet,
 }
@@ -126,7 +144,7 @@ pub(crate) struct Removal {
     pub(crate) labels: Vec<RemovedLabel>,
     #[prost(message, repeated, tag = "4")]
     pub(crate) numbers: Vec<RemovedNumber>,
-    /// Version 0.2.0 writes none.
+    /// The sequence numbers of the removed transactions. Version 0.2.0 does not write this field.
     #[prost(message, optional, tag = "5")]
     pub(crate) ranges: Option<RangesRecord>,
 }
@@ -134,7 +152,7 @@ pub(crate) struct Removal {
 /// The position of the last removed transaction of an origin in a register.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RemovedLabel {
-    /// Empty: any origin and register.
+    /// Empty if the entry applies to every origin and register.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) origin: Vec<u8>,
     #[prost(string, tag = "2")]
@@ -143,7 +161,7 @@ pub(crate) struct RemovedLabel {
     pub(crate) is_private: bool,
     #[prost(uint64, tag = "4")]
     pub(crate) position: u64,
-    /// The latest time of publication. Version 0.2.0 writes none.
+    /// The latest publication time among the removed transactions. Version 0.2.0 does not write this field.
     #[prost(uint64, tag = "5")]
     pub(crate) published_unix_ms: u64,
 }
@@ -166,28 +184,31 @@ pub(crate) struct RemovedNumber {
 pub(crate) struct CursorRecord {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
+    /// The cursor has acknowledged every position up to this one.
     #[prost(uint64, tag = "2")]
     pub(crate) position: u64,
-    /// First and last position of each run beyond `position`.
+    /// The ranges of acknowledged positions beyond `position`, as pairs of first and last position.
     #[prost(uint64, repeated, tag = "3")]
     pub(crate) ahead: Vec<u64>,
-    /// Set where it changes.
+    /// The cursor's new filter, or `None` if the filter is unchanged.
     #[prost(message, optional, tag = "4")]
     pub(crate) filter: Option<CursorFilter>,
 }
 
-/// An update of what a cursor has beside positions. One of a new identity also deletes the positions.
+/// An update of a cursor's *replica*: the state that peers exchange for failover, apart from the cursor's
+/// local positions. An update that gives the cursor a new identity also deletes its positions.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ReplicaRecord {
     /// An encoded `CursorUpdate`.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) update: Vec<u8>,
-    /// The replica now has the numbers of all transactions up to this position.
+    /// The replica now has the sequence numbers of all transactions up to this position.
     #[prost(uint64, tag = "2")]
     pub(crate) exported_to: u64,
 }
 
-/// An erasure. The records of the transactions that it replaces follow.
+/// An order to erase transaction bodies. It is followed in the log by new records of the affected
+/// transactions, which replace the records that have the bodies.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ErasureRecord {
     /// An encoded `SignedErasure`.
@@ -197,7 +218,7 @@ pub(crate) struct ErasureRecord {
     pub(crate) received_unix_ms: u64,
 }
 
-/// What another peer says about itself.
+/// Another peer's signed description of itself.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerRecord {
     #[prost(bytes = "vec", tag = "1")]
@@ -214,12 +235,13 @@ pub(crate) struct RegisterChange {
     pub(crate) register: RegisterRecord,
     #[prost(message, required, tag = "2")]
     pub(crate) set_aside: PositionSet,
-    /// Those of them that this peer has published. They return to the outbox.
+    /// The positions in `set_aside` whose transactions this peer has published. They return to the outbox.
     #[prost(message, required, tag = "3")]
     pub(crate) returned: PositionSet,
 }
 
-/// The state of a store without its cursors, peers and registers. The fields are those of `State` and its parts.
+/// The state of a store without its cursors, peers and registers. The fields are those of `State` and its
+/// parts.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Summary {
     #[prost(uint64, tag = "1")]
@@ -230,14 +252,20 @@ pub(crate) struct Summary {
     pub(crate) floor_unix_ms: u64,
     #[prost(uint64, tag = "4")]
     pub(crate) key_age_ms: u64,
+    /// For each start of the peer: the position before its first one, and the last position assigned before
+    /// the start.
     #[prost(btree_map = "uint64, uint64", tag = "5")]
     pub(crate) starts: BTreeMap<u64, u64>,
+    /// Positions with a transaction that readers get.
     #[prost(message, required, tag = "6")]
     pub(crate) held: PositionSet,
     #[prost(message, required, tag = "7")]
     pub(crate) set_aside: PositionSet,
+    /// Positions that are empty although no reader misses anything there, for example because the transaction
+    /// was set aside.
     #[prost(message, required, tag = "8")]
     pub(crate) vacated: PositionSet,
+    /// Positions whose transactions the disk has lost.
     #[prost(message, required, tag = "9")]
     pub(crate) lost: PositionSet,
     #[prost(message, required, tag = "10")]
@@ -250,37 +278,44 @@ pub(crate) struct Summary {
     pub(crate) removed_numbers: Vec<RemovedNumber>,
     #[prost(message, optional, tag = "19")]
     pub(crate) losses: Option<LossRecord>,
-    /// The numbers of the segments that have no reason of a parked private transaction. Version 0.2.0 writes none.
+    /// The numbers of the segments (not positions) that store no reason why a private transaction was parked.
+    /// A reason may quote the body, so a purge must find every copy. Version 0.2.0 does not write this field.
     #[prost(message, optional, tag = "24")]
     pub(crate) without_reasons: Option<PositionSet>,
-    /// Version 0.2.0 writes none.
+    /// The sequence numbers that retention has removed. Version 0.2.0 does not write this field.
     #[prost(message, optional, tag = "25")]
     pub(crate) removed_ranges: Option<RangesRecord>,
 }
 
-/// Adds to the state's `Losses`, whose fields it has, or settles some.
+/// An update of the state's `Losses`, which tracks the transactions that the disk has lost and that have not
+/// come back.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LossRecord {
+    /// The positions that the lost transactions had.
     #[prost(message, required, tag = "1")]
     pub(crate) missing: PositionSet,
+    /// Lost positions that were found after the peer's last run had ended, so no reader has passed them.
     #[prost(message, required, tag = "2")]
     pub(crate) unseen: PositionSet,
+    /// Lost positions whose transactions no other peer was known to hold.
     #[prost(message, required, tag = "3")]
     pub(crate) from_outbox: PositionSet,
     #[prost(message, repeated, tag = "4")]
     pub(crate) ids: Vec<LostId>,
+    /// For each cursor, the lost positions that it had acknowledged before the loss.
     #[prost(btree_map = "string, message", tag = "5")]
     pub(crate) acknowledged: BTreeMap<String, PositionSet>,
-    /// Set where it changes.
+    /// Whether an unknown number of further transactions may be lost, or `None` if that is unchanged.
     #[prost(bool, optional, tag = "6")]
     pub(crate) is_uncounted: Option<bool>,
-    /// These no longer count as missing.
+    /// Positions that no longer count as missing.
     #[prost(message, required, tag = "7")]
     pub(crate) settled: PositionSet,
 }
 
 impl From<LossRecord> for Change {
-    // Version 0.2.0 ignores an unknown field, but would take an unknown kind of change for damage.
+    // Losses travel as a field of `Restore`, because version 0.2.0 ignores an unknown field but would take an
+    // unknown kind of change for damage.
     fn from(losses: LossRecord) -> Self {
         Self::Restore(Box::new(Summary { losses: Some(losses), ..Summary::default() }))
     }

@@ -1,4 +1,5 @@
-//! Frames delimit and verify the records of a segment.
+//! Frames delimit the records in a segment (a file of the log) and protect them with checksums. A *group* is
+//! a series of frames that are synced to disk together.
 //!
 //! | bytes | content, little-endian |
 //! |---|---|
@@ -7,14 +8,16 @@
 //! | 8 | checksum of the payload and of the offset |
 //! | | payload: one byte for its [`Kind`], then its content |
 //!
-//! The short checksum lets a reader try every offset behind damage until it finds a frame. Both are seeded with a number that only the
-//! store knows, so a body that contains a frame is never taken for one.
+//! The header has its own short checksum, so that a reader can cheaply try every offset after a damaged area
+//! until it finds a frame. Both checksums are seeded with a number that only the store knows, so bytes inside
+//! a transaction's body are never mistaken for a frame.
 
 use twox_hash::XxHash3_64;
 
 pub(crate) const HEADER_BYTES: usize = 16;
-/// Bytes of a frame beside its content.
+/// The bytes that a frame adds to its content: the header and the byte for the kind.
 pub(crate) const OVERHEAD_BYTES: usize = HEADER_BYTES + 1;
+/// The bit of the length word that marks the first frame of a group.
 const BEGINS_GROUP: u32 = 1 << 31;
 
 /// What a frame contains.
@@ -23,9 +26,10 @@ pub(crate) enum Kind {
     Transaction = 1,
     /// A piece of a large body or of its chunk tree. The pieces come right before their transaction.
     Piece = 2,
-    /// A certificate, which transactions name by its offset.
+    /// A certificate. Transactions refer to it by the offset of its first copy.
     Certificate = 3,
-    /// The end that several signatures share, named in the same way.
+    /// The final bytes that several signatures of a batch have in common. Transactions refer to them as they
+    /// do to a certificate.
     SignatureEnd = 4,
     IdempotencyKey = 5,
     Change = 6,
@@ -39,12 +43,12 @@ impl Kind {
     }
 }
 
-/// An intact header.
+/// A frame header whose checksum has been verified.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FrameHeader {
-    /// Of the whole frame.
+    /// The length of the whole frame, including the header.
     pub(crate) bytes: usize,
-    /// Everything before this frame was synced before it was written.
+    /// Whether this is the first frame of a group. All earlier frames were then synced before it was written.
     pub(crate) begins_group: bool,
 }
 
@@ -55,7 +59,8 @@ pub(crate) struct Framing {
 }
 
 impl Framing {
-    /// Appends the frame for `offset` to a buffer. `write` appends the content.
+    /// Appends a frame to `buffer`. `offset` is where the frame will lie in the file, and `write` appends the
+    /// content.
     pub(crate) fn append(
         self,
         buffer: &mut Vec<u8>,
@@ -74,7 +79,8 @@ impl Framing {
         header[8..].copy_from_slice(&self.payload_checksum(offset, payload));
     }
 
-    /// The header at the beginning of `bytes`, if there is one.
+    /// Parses the header at the beginning of `bytes`, which were read at `offset`. Returns `None` if no
+    /// intact header is there.
     pub(crate) fn header(self, offset: u64, bytes: &[u8]) -> Option<FrameHeader> {
         let word = u32::from_le_bytes(*bytes.first_chunk()?);
         let length = (word & !BEGINS_GROUP) as usize;
@@ -82,7 +88,8 @@ impl Framing {
             .then_some(FrameHeader { bytes: HEADER_BYTES + length, begins_group: word & BEGINS_GROUP != 0 })
     }
 
-    /// The kind of a frame, if `frame` is exactly one and is intact. Its content follows [`OVERHEAD_BYTES`].
+    /// Returns the kind of the frame if `frame` is exactly one intact frame. Its content begins after
+    /// [`OVERHEAD_BYTES`].
     pub(crate) fn verify(self, offset: u64, frame: &[u8]) -> Option<Kind> {
         self.header(offset, frame).filter(|header| header.bytes == frame.len())?;
         let (header, payload) = frame.split_at(HEADER_BYTES);
@@ -95,7 +102,8 @@ impl Framing {
     }
 
     fn payload_checksum(self, offset: u64, payload: &[u8]) -> [u8; 8] {
-        // XXH3 with a seed prepares a table for each long input, so the seed joins in a second, short step.
+        // With a seed, XXH3 prepares a table for each long input. To avoid that cost, the payload is hashed
+        // without the seed, and only the short result is hashed with it.
         let input = [offset.to_le_bytes(), XxHash3_64::oneshot(payload).to_le_bytes()];
         XxHash3_64::oneshot_with_seed(!self.seed, input.as_flattened()).to_le_bytes()
     }

@@ -1,8 +1,18 @@
-//! The log: append-only segment files, which are the only truth of the store. Everything else is computed from them.
+//! The log: append-only files, called *segments*, that are the store's source of truth. The indices and the
+//! state are computed from them. Records are appended to the last (*open*) segment in *groups*, with one sync
+//! for each group. All earlier segments are *sealed*.
 //!
-//! From the bottom up: `frame` delimits and verifies bytes; `segment` reads frames at known offsets; `record` and `change` say what they
-//! mean; `writer` appends records, and `scan` finds them again, also behind damage. `name` names the files, `tail` notes where the
-//! log ends, and `outline` what the last segments contain. `padding` makes the syncs of small groups cheaper.
+//! | module | job |
+//! |---|---|
+//! | `frame` | delimits records and protects them with checksums |
+//! | `segment` | reads frames at known offsets |
+//! | `record`, `change`, `range_record`, `register_record` | define the content of frames |
+//! | `writer` | appends records |
+//! | `scan` | finds all records of a segment, even after a damaged area |
+//! | `name` | names the files |
+//! | `tail` | notes where the log ends |
+//! | `outline` | notes what the newest segments contain, in case they are damaged |
+//! | `padding` | makes the syncs of small groups cheaper |
 
 pub(crate) mod change;
 pub(crate) mod frame;

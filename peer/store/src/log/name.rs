@@ -1,21 +1,26 @@
-//! The names of a store's files: `NUMBER.REVISION.STORE.EXTENSION`. What a reader needs before it can verify a file is in the name, so that
-//! no damaged page makes the rest unreadable.
+//! The names of a store's files: `NUMBER.REVISION.STORE.EXTENSION`. Each file belongs to one *segment*, a
+//! numbered part of the log.
+//!
+//! The name has everything that a reader needs to verify the file's checksums. In a header, the same data
+//! would let one damaged page make the whole file unreadable.
 
 use twox_hash::XxHash3_64;
 
-/// Records.
+/// The extension of a segment, which contains the records.
 pub(crate) const SEGMENT: &str = "log";
-/// The index table of a sealed segment.
+/// The extension of the index table of a sealed (completed) segment.
 pub(crate) const TABLE: &str = "index";
-/// The changes and ids of a segment that no snapshot covers yet.
+/// The extension of an outline, which lists the changes and transaction ids of a segment that no snapshot
+/// covers yet.
 pub(crate) const OUTLINE: &str = "outline";
-/// The state before a segment. The revision tells its copies apart.
+/// The extension of a snapshot of the store's state before a segment. The copies of one snapshot differ in
+/// their revision.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
 /// The name of a file without its extension. Names sort in the order of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileName {
-    /// Of the segment, from 1.
+    /// The number of the segment, counted from 1.
     pub(crate) number: u64,
     /// How often a compaction has rewritten the segment.
     pub(crate) revision: u32,
@@ -33,7 +38,7 @@ impl FileName {
         format!("{:010}.{}.{:016x}.{extension}", self.number, self.revision, self.store)
     }
 
-    /// `None` for a file with another extension, or one that is not of a store.
+    /// Returns `None` if the name has another extension, or is not that of a store's file.
     pub(crate) fn parse(text: &str, extension: &str) -> Option<Self> {
         let mut parts = text.split('.');
         let number = parts.next()?.parse().ok()?;

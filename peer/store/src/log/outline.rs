@@ -1,9 +1,12 @@
-//! The outline of a segment: a second file with its changes, and with the position and id of each of its transactions.
+//! The *outline* of a log segment is a second file that repeats the segment's state changes, and the position
+//! and id of each of its transactions.
 //!
-//! Until a segment has a table and a snapshot, nothing else says what its damaged bytes were. With the outline, damage costs neither a
-//! cursor's acknowledgements nor a register's declarations, and a lost transaction is recognised when another peer sends it again.
+//! Until a segment has an index table and a snapshot, only the outline can say what a damaged area contained.
+//! With the outline, damage loses neither a cursor's acknowledgements nor a register's declarations, and a
+//! lost transaction is recognised when another peer sends it again.
 //!
-//! Each group adds one frame after its sync. The file is not synced itself, and counts up to its first frame that does not verify.
+//! After each group of records is synced to the segment, one frame is appended to the outline. The outline
+//! itself is not synced, so a reader uses it only up to the first frame that fails verification.
 
 use std::sync::Arc;
 
@@ -17,10 +20,10 @@ use super::record::{Placement, Record};
 use super::segment::Extent;
 use crate::folder::{FileWriter, Folder};
 
-/// What the outline has of one record: a change, or else the fields of a transaction.
+/// The outline's entry for one record. Either `change` is set, or the fields of a transaction are.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct OutlineItem {
-    /// Of the record in the segment.
+    /// The offset of the record in the segment.
     #[prost(uint64, tag = "1")]
     pub(crate) offset: u64,
     #[prost(message, optional, boxed, tag = "2")]
@@ -38,7 +41,8 @@ pub(crate) struct OutlineItem {
 }
 
 impl OutlineItem {
-    /// `None` for what the outline leaves out: idempotency keys, and the records that other peers send again anyway.
+    /// Returns `None` for records that the outline leaves out: idempotency keys, and the descriptions of
+    /// other peers, which those peers send again anyway.
     fn of_record(record: &Record, extent: Extent) -> Option<Self> {
         let item = Self { offset: extent.offset.into(), ..Self::default() };
         match record {
@@ -59,7 +63,7 @@ impl OutlineItem {
         self.change.as_ref()?.change.as_ref()
     }
 
-    /// `None` for a change.
+    /// Returns `None` if the item is a change.
     pub(crate) fn transaction_id(&self) -> Option<TxId> {
         TxId::from_slice(&self.id)
     }
@@ -70,10 +74,10 @@ impl OutlineItem {
     }
 }
 
-/// The content of a frame.
+/// The content of one frame of the outline: the items of one group of records.
 #[derive(Clone, PartialEq, prost::Message)]
 struct OutlineGroup {
-    /// The length of the segment with this group.
+    /// The length of the segment after this group was written.
     #[prost(uint64, tag = "1")]
     segment_bytes: u64,
     #[prost(message, repeated, tag = "2")]
@@ -83,17 +87,20 @@ struct OutlineGroup {
 /// The intact beginning of an outline.
 #[derive(Default)]
 pub(crate) struct Outline {
-    /// By offset.
+    /// Sorted by offset.
     pub(crate) items: Vec<OutlineItem>,
+    /// The length of the intact part of the outline's file.
     file_bytes: u64,
 }
 
+/// The seed differs from the segment's, so that a frame of one file never verifies in the other.
 fn framing_of(name: FileName) -> Framing {
     Framing { seed: !name.seed() }
 }
 
 impl Outline {
-    /// Reads the groups within the first `segment_bytes` of a segment. An outline that is missing or unreadable is empty.
+    /// Reads the groups within the first `segment_bytes` of a segment. An outline that is missing or
+    /// unreadable is empty.
     pub(crate) fn read(folder: &Folder, name: FileName, segment_bytes: u64) -> Self {
         let bytes = folder.read_file(&name.with_extension(OUTLINE)).unwrap_or_default();
         let framing = framing_of(name);
@@ -113,30 +120,37 @@ impl Outline {
     }
 }
 
-/// Appends to an outline. It never fails, because the store works without one.
+/// Appends to an outline. Errors are not reported, because the store works without an outline.
 pub(crate) struct OutlineWriter {
-    /// `None` after an error: a later change must not count without the earlier ones.
+    /// `None` after an error. The outline then ends there, because a later change must not be applied without
+    /// the earlier ones.
     file: Option<FileWriter>,
     framing: Framing,
     file_bytes: u64,
 }
 
 impl OutlineWriter {
-    /// Continues the outline of a segment that has this length.
+    /// Continues the outline of a segment that is `segment_bytes` long. Cuts off what the outline says about
+    /// bytes beyond that length.
     pub(crate) fn resume(folder: &Arc<Folder>, name: FileName, segment_bytes: u64) -> Self {
         let file_name = name.with_extension(OUTLINE);
         let file_bytes = Outline::read(folder, name, segment_bytes).file_bytes;
         let file = folder.open_writer(&file_name).and_then(|file| file.truncate(file_bytes).map(|()| file));
-        // What could not be cut off would describe other records.
+        // If the truncation fails, delete the outline: its stale end would describe other records than those
+        // that the segment gets next.
         let file = file.inspect_err(|_| drop(folder.remove(&file_name))).ok();
         Self { file, framing: framing_of(name), file_bytes }
     }
 
-    /// Adds a durable group, after which the segment has this length.
+    /// Adds a group of records that has been synced. `extents` says where each record lies, and
+    /// `segment_bytes` is the segment's new length.
     pub(crate) fn append(&mut self, records: &[Record], extents: &[Extent], segment_bytes: u64) {
         let mut items = Vec::with_capacity(records.len());
         items.extend(
-            records.iter().zip(extents).filter_map(|(record, at)| OutlineItem::of_record(record, *at)),
+            records
+                .iter()
+                .zip(extents)
+                .filter_map(|(record, extent)| OutlineItem::of_record(record, *extent)),
         );
         if items.is_empty() {
             return;

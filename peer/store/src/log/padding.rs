@@ -1,9 +1,12 @@
-//! Padding is filler after the last record of the open segment, which later groups overwrite.
+//! Padding is filler after the last record of the log's open segment. Later groups (the records of one sync)
+//! overwrite it, so that the file does not grow with each group.
 //!
-//! The sync of a file that has grown must also write its length and its new blocks to the file system's metadata. An overwrite saves that.
-//! Space from `fallocate` saves less, because the first write to each of its blocks still changes metadata.
+//! The sync of a file that has grown must also write its length and its new blocks to the file system's
+//! metadata. An overwrite saves that. Space from `fallocate` saves less, because the first write to each of
+//! its blocks still changes metadata.
 //!
-//! A sealed segment has no padding. After a crash, a start cuts it off like any other incomplete end.
+//! A sealed (completed) segment has no padding. After a crash, the next start cuts the padding off like any
+//! other incomplete end of the log.
 
 use std::ops::Range;
 
@@ -14,27 +17,30 @@ use crate::folder::{FileReader, FileWriter};
 pub(crate) const PADDING_BYTES_MAX: u64 = 128 * 1024;
 /// Padded bytes are written twice, which pays only for groups up to this size (guess).
 const SMALL_GROUP_BYTES_MAX: u64 = 16 * 1024;
-/// A segment is padded after so many small groups in a row (guess).
+/// Padding begins after this many small groups in a row (guess).
 pub(crate) const SMALL_GROUPS_MIN: u64 = 256;
-/// Differs from what a damaged disk usually returns, which is all zeros or all ones.
+/// The byte that padding consists of. It differs from what a damaged disk usually returns, which is all zeros
+/// or all ones.
 pub(crate) const FILLER: u8 = 0x5c;
 const PAGE_BYTES: usize = 4096;
 
 /// The padding of one segment.
 #[derive(Default)]
 pub(super) struct Padding {
-    /// Small groups in a row.
+    /// The number of consecutive small groups up to now.
     small_groups: u64,
     /// The offset at which the padding ends.
     end: u64,
     /// The file may have padding now, or after a power failure.
     may_be_on_disk: bool,
-    /// A later segment may exist. A start would then report padding in this one as damage.
+    /// No more padding may be added. A later segment may exist, and a start would then report padding in this
+    /// segment as damage.
     is_finished: bool,
 }
 
 impl Padding {
-    /// Notes the bytes of a group that was just written. Adds padding after them if the group has used it up and more is worthwhile.
+    /// Called with the byte range of a group that was just written. Adds padding after the group if the
+    /// previous padding is used up and enough small groups have come in a row.
     pub(super) fn extend(&mut self, file: &FileWriter, group: Range<u64>) -> Result<(), StoreError> {
         let is_small = group.end - group.start <= SMALL_GROUP_BYTES_MAX;
         self.small_groups = if is_small { self.small_groups + 1 } else { 0 };
@@ -43,7 +49,8 @@ impl Padding {
         }
         self.end = group.end;
         self.may_be_on_disk = true;
-        // Page by page: Linux caches a larger write as one folio, and would count all of it as dirty for each group.
+        // Page by page: Linux caches a larger write as one folio, and would count all of it as dirty for each
+        // group.
         for _ in 0..PADDING_BYTES_MAX / PAGE_BYTES as u64 {
             let rest_of_page = &[FILLER; PAGE_BYTES][self.end as usize % PAGE_BYTES..];
             file.write(self.end, rest_of_page)?;
@@ -52,7 +59,8 @@ impl Padding {
         Ok(())
     }
 
-    /// Notes that a failed group is cut off with the padding. Its retry gets none, because the disk may be full.
+    /// Called when a failed group is cut off the file, which also removes the padding. The retry gets no
+    /// padding, because the disk may be full.
     pub(super) fn reset(&mut self) {
         self.small_groups = 0;
         self.end = 0;
@@ -61,7 +69,7 @@ impl Padding {
     /// Durably cuts off the padding after the records, and adds none from now on.
     pub(super) fn finish(&mut self, file: &FileWriter, records_end: u64) -> Result<(), StoreError> {
         self.is_finished = true;
-        // A file that another program has cut must not get its length back.
+        // If another program has shortened the file, `truncate` would extend it again and hide that.
         if self.may_be_on_disk && file.length()? >= records_end {
             file.truncate(records_end)?;
             file.sync()?;

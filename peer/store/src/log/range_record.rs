@@ -1,4 +1,9 @@
-//! The stored form of the sequence numbers that retention has removed.
+//! The stored form of the sequence numbers of transactions that retention has removed. Cursors need these
+//! numbers for failover.
+//!
+//! An origin (publishing peer) numbers its transactions consecutively within a *stream*, so the numbers are
+//! stored as ranges for each stream. The number of ranges is limited: of ranges that were *evicted* to keep
+//! that limit, only a position and a time remain.
 
 use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::failover::Stream;
@@ -6,7 +11,7 @@ use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_cursors::{EvictedRanges, RemovedRange};
 
-/// The ranges of one step of retention, or of a snapshot.
+/// The ranges that one step of retention has removed, or all ranges in a snapshot.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RangesRecord {
     #[prost(message, repeated, tag = "1")]
@@ -20,6 +25,7 @@ pub(crate) struct RangesRecord {
     pub(crate) last_unnumbered: u64,
 }
 
+/// The removed ranges of one stream.
 #[derive(Clone, PartialEq, prost::Message)]
 struct StreamRecord {
     #[prost(bytes = "vec", tag = "1")]
@@ -32,7 +38,8 @@ struct StreamRecord {
     /// Empty unless the register is private.
     #[prost(bytes = "vec", tag = "4")]
     private_id: Vec<u8>,
-    /// For each range: the first and last number, the first and last position, and the time of publication in milliseconds.
+    /// Five values for each range: the first and last sequence number, the first and last position, and the
+    /// publication time in Unix milliseconds.
     #[prost(uint64, repeated, tag = "5")]
     ranges: Vec<u64>,
 }
@@ -60,6 +67,7 @@ impl RangesRecord {
 }
 
 impl StreamRecord {
+    /// `ranges` must not be empty, and must all belong to one stream.
     fn new(ranges: &[RemovedRange]) -> Self {
         let RemovedRange { stream, register, .. } = &ranges[0];
         let to_values = |RemovedRange { numbers, positions, published, .. }: &RemovedRange| {
@@ -74,6 +82,7 @@ impl StreamRecord {
         }
     }
 
+    /// Returns `None` if the origin's id is malformed.
     fn to_ranges(&self) -> Option<Vec<RemovedRange>> {
         let series = match (self.private_id[..].try_into(), &self.register) {
             (Ok(id), _) => Series::Private(RegisterId(id)),

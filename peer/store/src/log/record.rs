@@ -1,7 +1,11 @@
 //! The records of the log, and the encoding of transactions and idempotency keys.
 //!
-//! A transaction's record has its header and a small body. A large body and its chunk tree (the Merkle tree that proves each chunk) lie in
-//! pieces right before it. Its certificate, and often the end of its signature, lie in frames that several transactions share.
+//! A transaction's record contains its header, and its body if that is small. A large body and its chunk tree
+//! (the Merkle tree that proves each chunk) are split into frames called *pieces*, which lie right before the
+//! record. The certificate, and often the end of the signature, lie in frames that several transactions
+//! share.
+//!
+//! A *position* is a transaction's number in the order of arrival at this peer.
 
 use std::sync::Arc;
 
@@ -20,9 +24,11 @@ use crate::error::StoreError;
 use crate::types::StoredTransaction;
 
 const HASH_BYTES: u64 = 32;
-/// What a transaction takes on the disk beside header, signature and body: its frame and its rows in the indices (measured).
+/// The disk space that a transaction takes besides header, signature and body: its frame and its rows in the
+/// indices (measured).
 const TRANSACTION_OVERHEAD_BYTES: u64 = 160;
 
+/// One entry of the log.
 #[derive(Clone)]
 pub(crate) enum Record {
     Transaction(Transaction),
@@ -32,7 +38,7 @@ pub(crate) enum Record {
 }
 
 impl Record {
-    /// About as many bytes as it takes in the log.
+    /// The approximate size of the record in the log.
     pub(crate) fn estimate_bytes(&self) -> u64 {
         match self {
             Self::Transaction(Transaction { envelope, body, .. }) => {
@@ -54,25 +60,30 @@ pub(crate) struct Transaction {
     pub(crate) received: WallTime,
     pub(crate) body: StoredBody,
     pub(crate) placement: Placement,
-    /// In the same record, so that a crash never leaves one without the other.
+    /// The digest of the transaction's idempotency key. It is in the same record, so that a crash never
+    /// leaves the transaction without its key or the key without its transaction.
     pub(crate) key: Option<KeyDigest>,
 }
 
-/// What a transaction's record changes beside adding it.
+/// The changes of the store's state that a transaction's record causes, besides adding the transaction.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Placement {
+    /// The transaction joins the outbox, where it stays until another peer is known to hold it.
     pub(crate) enters_outbox: bool,
+    /// The transaction is hidden from readers, because its private register does not allow it.
     pub(crate) is_set_aside: bool,
-    /// Its position until now.
+    /// The transaction's previous position, if this record moves it to a new one.
     pub(crate) moved_from: Option<u64>,
 }
 
 #[derive(Clone)]
 pub(crate) enum StoredBody {
-    /// A body that is pushed with its header is also read with it.
+    /// A body that is small enough to be sent to other peers with its header. It lies in the transaction's
+    /// record, so one read gets both.
     Small(Bytes),
     /// A large body that is not written yet.
     Unwritten(Arc<Body>),
+    /// A large body and its chunk tree in the log. They are read on demand.
     Pieces {
         body: Pieces,
         tree: Pieces,
@@ -90,17 +101,20 @@ impl From<Arc<Body>> for StoredBody {
     }
 }
 
-/// The beginning of the SHA-256 of an idempotency key. The key itself may be personal data, and outlives its transaction.
+/// The first bytes of the SHA-256 of an idempotency key. The key itself is not stored, because it may be
+/// personal data and outlives its transaction.
 pub(crate) type KeyDigest = [u8; 16];
 
 pub(crate) fn digest_key(key: &str) -> KeyDigest {
     *Sha256::digest(key).first_chunk().expect("SHA-256 has 32 bytes")
 }
 
-/// From when the lifetime of a transaction's idempotency key counts. A key of another peer may arrive long after it was used.
+/// The time at which the lifetime of a transaction's idempotency key begins. That is the time of arrival,
+/// unless the header shares the key between peers: such a key may arrive long after it was used.
 pub(crate) fn key_accepted_at(header: &Header, received: WallTime) -> WallTime {
     let Some(key) = &header.shared_key else { return received };
-    // The later time counts, so that one clock that is behind does not make the key expire early.
+    // Of publication and submission time, take the later, so that one clock that is behind does not make the
+    // key expire early.
     received.min(header.published.max(key.submitted.unwrap_or_default()))
 }
 
@@ -110,15 +124,17 @@ pub(crate) struct IdempotencyKey {
     pub(crate) digest: KeyDigest,
     pub(crate) accepted: WallTime,
     pub(crate) id: TxId,
-    /// 0: not known.
+    /// The position of the transaction, or 0 if it is not known.
     pub(crate) position: u64,
 }
 
 impl IdempotencyKey {
+    /// The length of an encoded key.
     pub(crate) const BYTES: usize = 64;
-    /// What a key takes in the log without its transaction.
+    /// The size of a key in the log when it has a record of its own.
     pub(crate) const RECORD_BYTES: u64 = (OVERHEAD_BYTES + Self::BYTES) as u64;
-    /// The same with its entries in the table of its segment and in the lookup.
+    /// The size of such a record together with the key's entries in the segment's index table and in the
+    /// lookup.
     pub(crate) const DISK_BYTES: u64 = 220;
 
     pub(crate) fn to_bytes(self) -> Vec<u8> {
@@ -150,17 +166,19 @@ pub(crate) struct TransactionRecord {
     /// The header as it was signed.
     #[prost(bytes = "bytes", tag = "3")]
     pub(crate) signed: Bytes,
-    /// Without the part that `signature_end` names.
+    /// The signature, without the shared end if `signature_end` is set.
     #[prost(bytes = "bytes", tag = "4")]
     pub(crate) signature: Bytes,
+    /// The offset of the frame with the shared end of the signature.
     #[prost(uint32, optional, tag = "5")]
     pub(crate) signature_end: Option<u32>,
+    /// The offset of the frame with the certificate.
     #[prost(uint32, tag = "6")]
     pub(crate) certificate: u32,
     /// Missing if the body lies in pieces, or is erased.
     #[prost(bytes = "bytes", optional, tag = "7")]
     pub(crate) body: Option<Bytes>,
-    /// When the transaction was published again; 0: never.
+    /// When the transaction was published again with a new date, or 0 if it never was.
     #[prost(uint64, tag = "8")]
     pub(crate) again_unix_ms: u64,
     #[prost(bool, tag = "9")]
@@ -169,6 +187,7 @@ pub(crate) struct TransactionRecord {
     pub(crate) is_set_aside: bool,
     #[prost(uint64, optional, tag = "11")]
     pub(crate) moved_from: Option<u64>,
+    /// The `KeyDigest` of the idempotency key. Empty if the transaction has no key.
     #[prost(bytes = "bytes", tag = "12")]
     pub(crate) key_digest: Bytes,
     #[prost(bool, tag = "13")]
@@ -176,7 +195,8 @@ pub(crate) struct TransactionRecord {
 }
 
 impl TransactionRecord {
-    /// Decodes the content of a frame, and the header in it.
+    /// Decodes the content of a frame, and the transaction header in it. Returns `None` if either is
+    /// malformed, or if the body's length differs from that in the header.
     pub(crate) fn parse(content: Bytes) -> Option<(Self, Header)> {
         let record = Self::decode(content).ok()?;
         let header = sorcha_peer_wire::decode_header(record.signed.clone()).ok()?;
@@ -184,6 +204,7 @@ impl TransactionRecord {
         is_complete.then_some((record, header))
     }
 
+    /// When the transaction was published again with a new date, if it was.
     pub(crate) fn again(&self) -> Option<WallTime> {
         (self.again_unix_ms > 0).then(|| WallTime::from_unix_ms(self.again_unix_ms))
     }
@@ -204,13 +225,15 @@ impl TransactionRecord {
     }
 }
 
-/// What a transaction counts for `retention.bytes`. It does not depend on where and with which others the transaction is written.
+/// The size of a transaction as the limit `retention.bytes` counts it. The size does not depend on where the
+/// transaction is written, or on which frames it shares.
 pub(crate) fn counted_bytes(signed_bytes: usize, signature_bytes: usize, body_bytes: u64) -> u32 {
     let envelope_bytes = (signed_bytes + signature_bytes) as u64;
     (TRANSACTION_OVERHEAD_BYTES + envelope_bytes + body_bytes + tree_bytes(body_bytes)) as u32
 }
 
-/// The number of nodes in each level of a body's chunk tree, leaves first. The root is left out: the header has it.
+/// The number of nodes in each level of a body's chunk tree, leaves first. The root is left out: the header
+/// has it.
 fn tree_levels(body_bytes: u64) -> impl Iterator<Item = u64> {
     let levels = std::iter::successors(Some(tree::chunk_count(body_bytes)), |nodes| Some(nodes.div_ceil(2)));
     levels.take_while(|nodes| *nodes > 1)
@@ -278,13 +301,15 @@ impl Transaction {
                 certificate,
             )),
             body,
-            // Both have had their effect, which a copy of the record must not repeat.
+            // The placement and the key took effect when the record was first written. They are left empty,
+            // so that writing this transaction again does not repeat those effects.
             placement: Placement::default(),
             key: None,
         })
     }
 
-    /// At most `length` bytes of the body from `start`; empty beyond its end. `None`: the body is erased.
+    /// Reads at most `length` bytes of the body from `start`, and no bytes beyond the body's end. Returns
+    /// `None` if the body is erased.
     pub(crate) fn read_body(&self, start: u64, length: u64) -> Result<Option<Bytes>, StoreError> {
         let body_bytes = self.envelope.header().body_bytes;
         let end = start.saturating_add(length).min(body_bytes);
@@ -297,7 +322,7 @@ impl Transaction {
         })
     }
 
-    /// The proof of a chunk of a body that was read from the log.
+    /// Reads the Merkle proof of a chunk. The proof is empty unless the body lies in pieces in the log.
     pub(crate) fn read_proof(&self, chunk: u64) -> Result<Vec<Hash>, StoreError> {
         let StoredBody::Pieces { body, tree: nodes } = &self.body else { return Ok(Vec::new()) };
         let read_node = |(level, node): (u32, u64)| {

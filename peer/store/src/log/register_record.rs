@@ -1,5 +1,6 @@
-//! The stored form of a private register: its declarations (the signed history of its members, writers and owners), and for each origin
-//! (publishing peer) the last transaction number that is valid in it.
+//! The stored form of a private register. It has the register's declarations (the signed history of its
+//! members, writers and owners), and for each origin (publishing peer) the number of its last valid
+//! transaction.
 
 use std::sync::Arc;
 
@@ -10,18 +11,20 @@ use sorcha_peer_core::register::{Basis, RegisterId, RegisterUpdate, TransactionN
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_proto::{declaration, v1};
 
-/// LZ4 shrinks nothing by more than this factor, so a greater length is damage.
+/// LZ4 cannot compress by more than this factor, so a greater stated length is damage.
 const LZ4_RATIO_MAX: usize = 255;
 
-/// A [`RegisterUpdate`]; without declarations if the register is forgotten. Formats 4 to 6 have the same encoding.
+/// An encoded [`RegisterUpdate`]. It has no declarations if this peer has forgotten the register. The old
+/// store formats 4 to 6 use the same encoding.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RegisterRecord {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) id: Bytes,
-    /// An encoded `RegisterDeclarations` as an LZ4 block after its length, because all registers stay in memory.
+    /// An encoded `RegisterDeclarations`, as its length followed by an LZ4 block. It is compressed because
+    /// the records of all registers stay in memory.
     #[prost(bytes = "bytes", tag = "2")]
     declarations: Bytes,
-    /// Left out if `follows_first`.
+    /// Empty if `follows_first` is set.
     #[prost(message, repeated, tag = "3")]
     last_valid: Vec<LastValidRecord>,
     /// The register's full name; empty once it is forgotten.
@@ -30,23 +33,29 @@ pub(crate) struct RegisterRecord {
     /// Only in formats 4 to 6: higher in each later version of the register's row.
     #[prost(uint64, tag = "5")]
     pub(crate) revision: u64,
-    /// The last valid numbers are those of the first declaration, as they are for most registers.
+    /// Whether the last valid numbers are those that the first declaration implies, as they are for most
+    /// registers. They are then not stored.
     #[prost(bool, tag = "6")]
     follows_first: bool,
-    /// A [`Basis`] for each declaration. Version 0.1.0 ignores it, and writes none.
+    /// For each declaration, the [`Basis`] that says why it is kept. Version 0.1.0 neither reads nor writes
+    /// this field.
     #[prost(bytes = "vec", tag = "7")]
     bases: Vec<u8>,
-    /// See [`RegisterUpdate::reports`]. Versions before 0.3.0 ignore it, and write none.
+    /// What the members have reported about removed writers ([`RegisterUpdate::reports`]). Versions before
+    /// 0.3.0 neither read nor write this field.
     #[prost(bytes = "vec", tag = "8")]
     reports: Vec<u8>,
-    /// A [`Participation`]. Version 0.2.0 ignores it, and takes part again.
+    /// A [`Participation`]: whether this peer takes part in the register. Version 0.2.0 ignores this field,
+    /// and so takes part again.
     #[prost(uint32, tag = "18")]
     participation: u32,
-    /// See [`RegisterUpdate::ignored_expiry`]. Versions before 0.3.0 ignore it, and write none.
+    /// The register's expiry time when this peer was added, which this peer does not apply
+    /// ([`RegisterUpdate::ignored_expiry`]). Versions before 0.3.0 neither read nor write this field.
     #[prost(uint64, tag = "9")]
     ignored_expiry_unix_ms: u64,
 }
 
+/// The number of an origin's last valid transaction.
 #[derive(Clone, PartialEq, prost::Message)]
 struct LastValidRecord {
     #[prost(bytes = "bytes", tag = "1")]
@@ -87,7 +96,7 @@ impl RegisterRecord {
         Participation::ALL.get(self.participation as usize).copied().unwrap_or_default()
     }
 
-    /// `None` where a part cannot be read.
+    /// Returns `None` if any part of the record cannot be decoded.
     pub(crate) fn to_update(&self) -> Option<RegisterUpdate> {
         let (length, packed) = lz4_flex::block::uncompressed_size(&self.declarations).ok()?;
         let plain = lz4_flex::block::decompress(packed, length.min(packed.len() * LZ4_RATIO_MAX)).ok()?;

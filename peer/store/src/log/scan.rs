@@ -1,5 +1,9 @@
-//! Reads a segment from its beginning to its end. Behind damage it tries every offset until a frame verifies, so that damage costs only the
-//! records that it touches.
+//! Reads all records of a segment (a file of the log) in order, without an index. After a damaged area, the
+//! scan tries every offset until a frame verifies, so that damage costs only the records that it touches.
+//!
+//! A transaction depends on other frames too. A large body lies in *pieces* right before the transaction's
+//! record. Its certificate and the end of its signature lie in *shared* frames, of which the segment has
+//! several copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,14 +22,15 @@ use crate::error::{StoreError, is_unreadable};
 use crate::folder::{FileReader, Folder};
 use crate::read_retries::ReadRetries;
 
-/// Bytes that are read at a time.
+/// The scan reads at least this many bytes at a time.
 const WINDOW_BYTES: u64 = 1024 * 1024;
-/// The unit that is given up where the disk reports an error.
+/// When the disk reports a read error, the scan gives up only the affected pages of this size.
 const PAGE_BYTES: u64 = 4096;
 
 /// What a scan finds, in the order of the file.
 pub(crate) enum Scanned {
-    /// Everything before this offset had been synced when the next record was written.
+    /// A group of records begins at this offset. All earlier bytes had been synced before the group was
+    /// written.
     GroupBegin(u64),
     Transaction(Box<ScannedTransaction>),
     IdempotencyKey(IdempotencyKey),
@@ -38,7 +43,7 @@ pub(crate) struct ScannedTransaction {
     pub(crate) record: TransactionRecord,
     pub(crate) header: Header,
     pub(crate) extent: Extent,
-    /// None of its pieces is damaged.
+    /// Whether all pieces of the body are intact. Also true if the transaction has no pieces.
     pub(crate) has_body: bool,
 }
 
@@ -52,13 +57,14 @@ pub(crate) struct SharedFrame {
 /// What is known of a segment at the end of its scan.
 #[derive(Default)]
 pub(crate) struct ScanResult {
-    /// By the offset at which each was first written.
+    /// The shared frames, by the offset of their first copy. Transactions refer to them by that offset.
     pub(crate) shared: BTreeMap<u32, SharedFrame>,
     /// The offsets of the pages for which the disk has reported errors. That damage may not be permanent.
     pub(crate) unreadable_pages: BTreeSet<u64>,
 }
 
-/// Calls `visit` for everything in a segment of this length. Fails if the disk can read nothing of it.
+/// Calls `visit` for each record and each damaged area in the first `length` bytes of a segment. Unreadable
+/// pages count as damage, but the scan fails if the disk cannot read any page.
 pub(crate) fn scan(
     folder: &Arc<Folder>,
     name: FileName,
@@ -78,7 +84,8 @@ pub(crate) fn scan(
     };
     let framing = Framing { seed: name.seed() };
     let mut result = ScanResult::default();
-    // `intact_end`: where the last intact frame ends. `pieces_from`: where the unbroken run of pieces before `offset` begins.
+    // `intact_end` is where the last intact frame ends. `pieces_from` is where the unbroken series of intact
+    // pieces before `offset` begins.
     let mut offset = 0;
     let mut intact_end = 0;
     let mut pieces_from = 0;
@@ -114,10 +121,11 @@ pub(crate) fn scan(
     }
 }
 
-/// A frame has its checksum, but no writer of this format has written its content.
+/// A frame matches its checksum, but its content is not valid in this format.
 struct Undecodable;
 
-/// Decodes a frame that follows so many bytes of intact pieces. Shared frames are added to `result`.
+/// Decodes the content of a frame. `pieces_bytes` is the length of the intact pieces right before it. Returns
+/// `None` for a piece, and for a shared frame, which is added to `result` instead.
 fn decode(
     kind: Kind,
     content: Bytes,
@@ -135,7 +143,8 @@ fn decode(
             Some(Scanned::IdempotencyKey(IdempotencyKey::from_bytes(&content).ok_or(Undecodable)?))
         }
         Kind::Change => {
-            // From a slice, so that the state does not keep the whole window in memory.
+            // Decoding from a slice copies the fields. Decoding from `Bytes` would let the store's state keep
+            // the whole read window in memory.
             let change = ChangeRecord::decode(&content[..]).ok().and_then(|record| record.change);
             Some(Scanned::Change(change.ok_or(Undecodable)?, extent))
         }
@@ -149,16 +158,18 @@ fn decode(
     })
 }
 
-/// The part of a file that was read last.
+/// A read buffer that moves forward through a file.
 struct Window<'a> {
     retries: &'a ReadRetries,
     file: FileReader,
+    /// The length of the file.
     length: u64,
+    /// The offset of `bytes` in the file.
     start: u64,
     bytes: Bytes,
     /// The first error of the disk.
     error: Option<StoreError>,
-    /// By their offsets.
+    /// The offsets of the pages that the disk could not read.
     unreadable_pages: BTreeSet<u64>,
     /// At least one page could be read.
     has_read: bool,
@@ -181,7 +192,8 @@ impl Window<'_> {
         Ok(kind.map(|kind| (header, kind, self.bytes.slice(frame.start + OVERHEAD_BYTES..frame.end))))
     }
 
-    /// Moves the window over these bytes, and returns where it has them; `None`: the file ends before.
+    /// Makes sure that the buffer has the `length` bytes at `offset`, and returns their range in the buffer.
+    /// Returns `None` if the file is too short.
     fn cover(&mut self, offset: u64, length: usize) -> Result<Option<Range<usize>>, StoreError> {
         let end = offset + length as u64;
         if end > self.length {
@@ -211,6 +223,7 @@ impl Window<'_> {
                 self.unreadable_pages.insert(range.start);
                 Ok(vec![0; length as usize])
             }
+            // Read page by page, to find out which pages are unreadable.
             Err(_) => {
                 let pages = range.clone().step_by(PAGE_BYTES as usize);
                 let pages = pages.map(|page| self.read(page..range.end.min(page + PAGE_BYTES)));

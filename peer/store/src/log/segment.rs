@@ -1,4 +1,9 @@
-//! Reads the frames of a segment file at known offsets. Nothing leaves this module unverified.
+//! Reads the frames (checksummed records) of a segment, one file of the log, at known offsets. The content of
+//! a frame is returned only after its checksum has been verified.
+//!
+//! A large body is split into consecutive frames called *pieces*. A certificate, or the common end of several
+//! signatures, lies in a *shared* frame that is written several times. The *name* of a shared frame is the
+//! offset of its first copy.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,9 +16,10 @@ use super::name::{FileName, SEGMENT};
 use crate::error::{StoreError, Suspect};
 use crate::folder::{FileReader, Folder};
 
-/// Content of a piece, except the last of its run. Equal to a chunk, which other peers ask for one at a time.
+/// The length of a piece's content; only the last piece of a series may be shorter. It equals the size of a
+/// chunk, because other peers request a body chunk by chunk.
 pub(crate) const PIECE_BYTES: usize = sorcha_peer_core::types::bounds::CHUNK_BYTES;
-/// A certificate or signature end begins with the offset of its first copy, by which transactions name it.
+/// The content of a shared frame begins with its name, which has this length.
 pub(crate) const SHARED_NAME_BYTES: usize = 4;
 
 /// Where a frame lies in its segment.
@@ -29,7 +35,7 @@ impl Extent {
     }
 }
 
-/// Bytes that a run of pieces with so much content takes in a segment.
+/// The bytes that `content_bytes` take in a segment when they are split into pieces.
 pub(crate) fn framed_bytes(content_bytes: u64) -> u64 {
     content_bytes + content_bytes.div_ceil(PIECE_BYTES as u64) * OVERHEAD_BYTES as u64
 }
@@ -39,7 +45,7 @@ pub(crate) struct Segment {
     pub(crate) name: FileName,
     file: FileReader,
     framing: Framing,
-    /// For each certificate or signature end whose first copy is damaged, the offset of an intact one.
+    /// Maps the name of each shared frame whose first copy is damaged to the offset of an intact copy.
     substitutes: BTreeMap<u32, u32>,
 }
 
@@ -50,7 +56,7 @@ impl Segment {
         Arc::new(Self { name, file, framing, substitutes })
     }
 
-    /// See [`FileReader::hold`].
+    /// Keeps the file open until the folder removes or releases it ([`FileReader::hold`]).
     pub(crate) fn hold(&self) {
         self.file.hold();
     }
@@ -61,7 +67,7 @@ impl Segment {
         StoreError::damaged(Suspect::Segment(self.name.number), &self.file.path(), detail)
     }
 
-    /// Unverified bytes, for [`Self::content`].
+    /// Reads bytes without verifying them. The caller passes each frame in them to [`Self::content`].
     pub(crate) fn read(&self, offset: u64, length: usize) -> Result<Bytes, StoreError> {
         let read = self.file.read(offset, length);
         read.map(Bytes::from).map_err(|error| error.blame(Suspect::Segment(self.name.number)))
@@ -90,11 +96,11 @@ impl Segment {
     }
 }
 
-/// A run of pieces in a segment.
+/// The consecutive pieces of one body or chunk tree in a segment.
 #[derive(Clone)]
 pub(crate) struct Pieces {
     pub(crate) segment: Arc<Segment>,
-    /// Of the first frame.
+    /// The offset of the first piece's frame.
     pub(crate) offset: u64,
     pub(crate) content_bytes: u64,
 }

@@ -1,7 +1,9 @@
-//! The file `tail` notes where the log ends, so that a start notices a last segment that is missing or cut short.
+//! The file `tail` notes where the log ends, so that a start notices if the last segment (file of the log) is
+//! missing or truncated.
 //!
-//! It is overwritten after the sync of each group and is not synced itself. It never claims more than the log has had. After a kill it is
-//! exact; after a power failure it may be as old as the system lets unsynced pages get, usually half a minute.
+//! The file is overwritten after each sync of the log, and is not synced itself. It therefore never claims
+//! more than the log has had. After the process is killed, the file is exact. After a power failure, it may
+//! be as old as the system lets unsynced pages get, usually half a minute.
 
 use twox_hash::XxHash3_64;
 
@@ -9,19 +11,20 @@ pub(crate) const TAIL_FILE: &str = "tail";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Tail {
+    /// The random number that identifies the store.
     pub(crate) store: u64,
     /// The number of the open segment.
     pub(crate) segment: u64,
     pub(crate) segment_bytes: u64,
     /// The last assigned position.
     pub(crate) head: u64,
-    /// The position before the first one of the last run.
+    /// The position just before the first one that is assigned after the peer's last start.
     pub(crate) run_head: u64,
     pub(crate) incarnation: u64,
 }
 
 impl Tail {
-    /// Its fields and a checksum, little-endian.
+    /// Encodes the fields, little-endian, followed by their checksum.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let numbers =
             [self.store, self.segment, self.segment_bytes, self.head, self.run_head, self.incarnation];
@@ -30,7 +33,7 @@ impl Tail {
         [fields.as_flattened(), checksum.as_slice()].concat()
     }
 
-    /// `None`: the bytes are damaged.
+    /// Returns `None` if the bytes are damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let numbers: &[[u8; 8]; 6] = bytes.as_chunks().0.first_chunk()?;
         let [store, segment, segment_bytes, head, run_head, incarnation] = numbers.map(u64::from_le_bytes);

@@ -1,4 +1,5 @@
-//! One segment without a store around it: the frames that its writer makes, and the calls with which they are written and read.
+//! One segment without a store around it: the frames that its writer makes, and the calls with which they are
+//! written and read.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -279,7 +280,7 @@ fn an_outline_has_the_transactions_and_changes_within_the_length_of_its_segment(
     let items = read(2000);
     let id = transaction(1, 10).envelope.id();
     let found: Vec<_> =
-        items.iter().map(|it| (it.position, it.transaction_id(), it.as_change().is_some())).collect();
+        items.iter().map(|item| (item.position, item.transaction_id(), item.as_change().is_some())).collect();
     assert_eq!(found, [(1, Some(id), false), (0, None, true), (1, Some(id), false)]);
     assert_eq!(items[1].offset, u64::from(extents[3].offset));
     let placement = items[0].placement();

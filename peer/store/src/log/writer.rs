@@ -1,8 +1,13 @@
-//! Appends records to a segment: one write for a group, or one for each megabyte of it.
+//! Appends records to a segment (a file of the log). A *group* of records takes one sync, and one write for
+//! each megabyte.
 //!
-//! Certificates and the common ends of batch signatures are written once for all transactions of a segment that use them. Many
-//! transactions then depend on one frame, so it is repeated until two copies lie on different pages of the disk. A certificate may
-//! serve a whole segment, so it is repeated beyond two pages, and again as more transactions use it.
+//! A certificate, or the common end of several batch signatures, is stored in a *shared frame* for all
+//! transactions of the segment that use it. They refer to the frame by its *name*, which is the offset of its
+//! first copy.
+//!
+//! Damage to a shared frame would affect many transactions, so the writer repeats the frame until two copies
+//! lie on different pages of the disk. A certificate may serve a whole segment, so it also gets a copy at
+//! least two pages away, and further copies as more transactions use it.
 
 use bytes::Bytes;
 use foldhash::HashMap;
@@ -20,13 +25,16 @@ use crate::folder::FileWriter;
 
 /// The buffer is written when it has this size, so that a large body is not copied as a whole.
 const BUFFER_BYTES_MAX: usize = 1024 * 1024;
-/// A signature of a batch begins with 5 bytes and its proof, leaf side first. After four hashes it is the same for 16 neighbours.
+/// The first bytes of a signature, which are never shared. A batch signature begins with 5 bytes and its
+/// Merkle proof, leaf side first. After four hashes, the rest is the same for 16 neighbours in the batch.
 const OWN_SIGNATURE_BYTES: usize = 5 + 4 * 32;
-/// A signature's end is shared if so many transactions of a group have it. For fewer its copies would take more than they save.
+/// The end of a signature is shared if at least this many transactions of a group have it. For fewer, the
+/// copies of the shared frame would take more space than sharing saves.
 const SHARING_TRANSACTIONS_MIN: usize = 4;
 /// No page of 4 KiB touches two frames that are this far apart.
 const COPY_DISTANCE_BYTES: u64 = 4096;
-/// A certificate is repeated when this many transactions use it, and at each fourfold of that (guess: 10 bytes a transaction).
+/// A certificate is repeated when this many transactions use it, and again whenever their number has
+/// quadrupled (guess: 10 bytes a transaction).
 const CERTIFICATE_USERS_MIN: u32 = 64;
 
 /// A shared frame that needs another copy.
@@ -35,14 +43,15 @@ struct PendingCopy {
     kind: Kind,
     name: u32,
     content: Vec<u8>,
-    /// A copy is due from this offset on.
+    /// The next copy is due once the segment has reached this offset.
     far_from: u64,
-    /// A copy from this offset on is the last one needed.
+    /// A copy at or after this offset is the last one needed.
     last_from: u64,
-    /// It has a second copy, which is too near to the first.
+    /// The frame already has a second copy, so no further copy is written before `far_from`.
     has_near_copy: bool,
 }
 
+/// Appends to one segment.
 pub(crate) struct SegmentWriter {
     file: FileWriter,
     framing: Framing,
@@ -51,13 +60,16 @@ pub(crate) struct SegmentWriter {
     /// The offset of `buffer` in the file.
     written_bytes: u64,
     buffer: Vec<u8>,
-    /// The file may have bytes of a failed group behind `synced_bytes`.
+    /// The file may still have bytes of a failed group after `synced_bytes`, because truncating it failed
+    /// too.
     has_failed: bool,
     padding: Padding,
-    /// Whether the next group may add padding. The caller knows if there is room for it.
+    /// Whether the next group may add padding (filler that later groups overwrite). The caller sets this,
+    /// because it knows whether the disk has room.
     pub(crate) may_pad: bool,
-    /// The offsets of the first copies.
+    /// The name of each shared certificate, by its content.
     certificates: HashMap<Vec<u8>, u32>,
+    /// The name of each shared signature end, by its content.
     signature_ends: HashMap<Vec<u8>, u32>,
     pending_copies: Vec<PendingCopy>,
     /// How many transactions use each certificate, by its name.
@@ -88,12 +100,13 @@ impl SegmentWriter {
         self.written_bytes + self.buffer.len() as u64
     }
 
-    /// Whether the file still has its name and all its bytes.
+    /// Whether the file still has its name and all its synced bytes.
     pub(crate) fn is_in_place(&self) -> bool {
         self.file.is_in_place(self.synced_bytes)
     }
 
-    /// Writes and syncs a group of records. After an error the segment is as it was before, so that the next group can follow.
+    /// Writes and syncs a group of records, and returns where each lies. After an error the segment is as it
+    /// was before, so that the next group can follow.
     pub(crate) fn commit(&mut self, records: &[Record]) -> Result<Vec<Extent>, StoreError> {
         let pending_copies = self.pending_copies.clone();
         let extents = self.append(records).and_then(|extents| self.sync().map(|()| extents));
@@ -103,9 +116,11 @@ impl SegmentWriter {
         })
     }
 
-    /// Writes and syncs the copies that shared frames still lack. The segment is complete afterwards.
+    /// Completes the segment: removes the padding, and writes and syncs one more copy of each shared frame
+    /// that still lacks one.
     pub(crate) fn seal(&mut self) -> Result<(), StoreError> {
         self.remove_padding()?;
+        // No later group will come, so write the copies now, even if they are near.
         for copy in &mut self.pending_copies {
             copy.has_near_copy = false;
         }
@@ -123,6 +138,7 @@ impl SegmentWriter {
             self.file.truncate(self.synced_bytes)?;
             self.has_failed = false;
         }
+        // Count how many transactions of the group have each signature end.
         let mut end_users: HashMap<&[u8], usize> = HashMap::default();
         for record in records {
             if let Record::Transaction(transaction) = record
@@ -163,7 +179,9 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// After a failed sync the system may have dropped the written pages without an error for the next sync. So nothing is built on them.
+    /// Forgets and cuts off everything after the last successful sync. After a failed sync, the system may
+    /// have dropped the written pages without failing the next sync, so later records must not depend on
+    /// them.
     fn discard_unsynced(&mut self) {
         self.buffer.clear();
         self.padding.reset();
@@ -225,6 +243,7 @@ impl SegmentWriter {
         Ok(())
     }
 
+    /// Copies pieces from where they were written before, a megabyte at a time.
     fn copy_pieces(&mut self, pieces: &Pieces) -> Result<(), StoreError> {
         for start in (0..pieces.content_bytes).step_by(BUFFER_BYTES_MAX) {
             self.append_pieces(
@@ -234,6 +253,8 @@ impl SegmentWriter {
         Ok(())
     }
 
+    /// Returns the name of the certificate's frame. Repeats the frame when the number of its users reaches a
+    /// power of four.
     fn share_certificate(&mut self, certificate: &[u8]) -> u32 {
         let name = self.share(Kind::Certificate, certificate);
         let users = *self.certificate_users.entry(name).and_modify(|users| *users += 1).or_insert(1);
@@ -243,7 +264,8 @@ impl SegmentWriter {
         name
     }
 
-    /// The name of a shared frame with this content. Appends one where the segment has none.
+    /// Returns the name of the shared frame with this content. Appends the frame if this writer has not
+    /// written it yet.
     fn share(&mut self, kind: Kind, content: &[u8]) -> u32 {
         let name = self.len() as u32;
         let names = if kind == Kind::Certificate { &mut self.certificates } else { &mut self.signature_ends };
@@ -273,7 +295,8 @@ impl SegmentWriter {
         });
     }
 
-    /// A shared frame gets a copy at the end of its group. If that is too near, it gets another with the first group that is far enough.
+    /// Called at the end of each group. A new shared frame gets a copy now. If that copy is too near to the
+    /// first, the frame gets another at the end of the first group that is far enough away.
     fn append_due_copies(&mut self) {
         for copy in std::mem::take(&mut self.pending_copies) {
             let is_far = self.len() >= copy.far_from;

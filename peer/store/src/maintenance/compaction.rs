@@ -1,9 +1,15 @@
-//! Frees the space of transactions that have left the store.
+//! Compaction: frees the disk space of transactions that have left the store. The store's log consists of
+//! files called *segments*. The writer appends to the *open* segment; all earlier ones are *sealed*.
 //!
-//! A segment of which nothing is needed is deleted. Retention removes the oldest transactions first, so that is the usual case. A segment
-//! whose remainder must stay is rewritten: the outbox, registers with a longer retention, or idempotency keys. It waits for that in
-//! proportion to the remainder, so that little is written for each removed byte, and still no removed byte stays longer than an hour.
-//! On a full disk it does not wait, and is `split` if there is no room for its whole remainder.
+//! A segment that contains nothing needed is deleted. This is the usual case, because retention removes the
+//! oldest transactions first.
+//!
+//! A segment is rewritten if a part of it must stay: transactions that no other peer holds yet (the outbox),
+//! registers with a longer retention, or idempotency keys. The more must stay, the longer the rewrite is
+//! delayed. This limits write amplification, and still no removed byte stays on disk for more than an hour.
+//!
+//! On a full disk the delay is dropped. If there is no room to copy all that must stay, the segment is
+//! compacted piece by piece (`split`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -19,49 +25,62 @@ use crate::operation::WriteOperation;
 use crate::room::{MIB, Purpose};
 use crate::shared::Shared;
 
-/// A segment waits one second for each so many bytes that its rewriting copies (guess: 1.4 GB a day for each retention age).
+/// A rewrite is delayed by one second for every this many bytes that it would copy. Guess: that is 1.4 GB of
+/// copying a day for each retention age.
 const COPIED_BYTES_PER_SECOND: u64 = 16 * 1024;
-/// Leaves time within the hour for retention and for the rewriting itself.
+/// The longest delay of a rewrite. It leaves time within the hour for retention and for the rewrite itself.
 const WAIT_MAX: Duration = Duration::from_secs(45 * 60);
-/// A segment that is rewritten takes in the one before it if that is at most twice as large, or has at most this size. So small segments do
-/// not pile up, and a byte is copied only a few times for that.
+/// A rewrite also merges in the preceding segment if that segment's needed bytes are at most this many, or at
+/// most twice those collected so far. Small segments thus do not pile up, and merging copies each byte only a
+/// few times.
 const SMALL_SEGMENT_BYTES: u64 = 64 * 1024;
-/// On a full disk a segment is rewritten at once if that copies at most so many bytes for each that it frees (guess).
+/// On a full disk, a segment is rewritten at once if that copies at most this many bytes for each byte that
+/// it frees. Guess.
 const FULL_DISK_COST_MAX: u64 = 32;
-/// A disk counts as full for so long after it was, so that compaction does not stop at the first free megabytes (guess).
-const FULL_DISK_HURRY: Duration = Duration::from_secs(120);
-/// On a full disk a segment is rewritten for so many bytes of old cursors and keys: an open one, which costs a snapshot, and a sealed one.
+/// How long a disk still counts as full after it last was, so that compaction does not stop at the first free
+/// megabytes. Guess.
+const FULL_DISK_COOLDOWN: Duration = Duration::from_secs(120);
+/// On a full disk, the open segment is rewritten once it has this many bytes of old cursor changes and
+/// expired keys. It must be sealed first, which costs a snapshot.
 const OPEN_OBSOLETE_BYTES_MIN: u64 = 512 * 1024;
+/// As `OPEN_OBSOLETE_BYTES_MIN`, for a sealed segment.
 const SEALED_OBSOLETE_BYTES_MIN: u64 = 16 * 1024;
 
 /// The result of an attempt to compact a segment.
 enum Attempt {
     Progressed,
-    /// Why it cannot be compacted now, and what the administrator can do.
+    /// The segment cannot be compacted now. The text says why, and what the administrator can do.
     Blocked(String),
 }
 
+/// Decides which segment to compact and when, and runs the compaction.
 #[derive(Default)]
 pub(super) struct Compactor {
-    /// No segment waits, until none has removed bytes.
+    /// While this is set, every pending compaction is due at once. It is cleared when none is left.
     pub(super) compacts_all: bool,
-    /// Since when each segment has had bytes to free, by number.
+    /// Since when each segment has been waiting for its compaction, by segment number.
     waiting_since: BTreeMap<u64, Instant>,
     /// Until when the disk counts as full.
-    hurries_until: Option<Instant>,
+    full_until: Option<Instant>,
     /// Segments that are no longer used, and could not be deleted yet.
     undeleted: Vec<FileName>,
-    /// A segment whose end is no longer used, and could not be cut off yet.
-    uncut: Option<Cut>,
-    /// For files that could not be split, their needed bytes at that time and the room that a split takes. It saves reading them again.
-    unsplit: BTreeMap<FileName, (u64, u64)>,
-    /// Half of the last copy, if that has not fitted although the disk reported room for it, as under a quota.
+    /// A split that has moved the end of a file, but has not yet succeeded in truncating that file.
+    pending_cut: Option<Cut>,
+    /// For each file that could not be split: its needed bytes at that time, and the free bytes that a split
+    /// requires. This avoids scanning the file again in every step.
+    failed_splits: BTreeMap<FileName, (u64, u64)>,
+    /// A size limit for the next copy: half of the last copy, if that ran out of space although the disk
+    /// reported enough, as happens under a quota.
     copy_bytes_max: Option<u64>,
 }
 
 impl Compactor {
-    /// Deletes the segments that are not needed, and compacts one that is due. Only segments before `snapshot_segment` are touched; for a later
-    /// one it seals the open segment if it `may_seal`. Returns when the next step is due.
+    /// Deletes the segments that are not needed, and compacts one segment that is due. Returns when the next
+    /// step is due.
+    ///
+    /// Only segments before `snapshot_segment` are changed, because a snapshot of the store's state covers
+    /// them. If a later segment is due and `may_seal` is set, this seals the open segment, which leads to a
+    /// new snapshot.
     pub(super) fn step(
         &mut self,
         shared: &Shared,
@@ -76,7 +95,8 @@ impl Compactor {
         let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
         let mut segments: Vec<Usage> = segments.map(|parts| Usage::of(parts, keys_from)).collect();
         drop(view);
-        // The reason of a parked transaction that a purge has found counts as a removed byte.
+        // A purge of erased bodies may have found a segment with the reason for which a cursor parked a
+        // transaction. Count one removed byte for such a segment, so that it is rewritten.
         let with_reasons = shared.contents.lock().state.reasons.to_rewrite.clone();
         for usage in &mut segments {
             usage.removed_bytes += u64::from(usage.names.iter().any(|name| with_reasons.contains(name)));
@@ -96,7 +116,7 @@ impl Compactor {
         for (_, index) in waiting.iter().filter(|(due, _)| *due <= now) {
             let usage = &segments[*index];
             if usage.number() >= snapshot_segment {
-                // The seal asks for a snapshot. One that is asked for already is written by the next pass.
+                // Sealing requests a snapshot. If one is already requested, the next pass writes it.
                 if may_seal && !shared.tasks.has_snapshot() {
                     shared.write(WriteOperation::Seal)?;
                 }
@@ -109,13 +129,14 @@ impl Compactor {
                 }
             }
         }
-        // What is blocked stays due, so that the obstacle is reported until it is gone.
+        // Blocked compactions stay due, so that the obstacle is reported until it is gone.
         self.compacts_all &= obstacle.is_some();
         *shared.counters.compaction_obstacle.lock() = obstacle;
         Ok(waiting.into_iter().map(|(due, _)| due).find(|due| *due > now))
     }
 
-    /// The indices of the segments that are worth a compaction, by the time at which it is due.
+    /// Finds the segments that are worth compacting. Returns each one's due time and index in `segments`, the
+    /// earliest first.
     fn schedule(
         &mut self,
         shared: &Shared,
@@ -124,9 +145,9 @@ impl Compactor {
         now: Instant,
     ) -> Vec<(Instant, usize)> {
         if shared.folder.room.is_full() {
-            self.hurries_until = Some(now + FULL_DISK_HURRY);
+            self.full_until = Some(now + FULL_DISK_COOLDOWN);
         }
-        let is_full = self.hurries_until > Some(now);
+        let is_full = self.full_until > Some(now);
         let is_nearly_full = shared.folder.room.is_nearly_full();
         let earlier = std::mem::take(&mut self.waiting_since);
         let mut waiting = Vec::new();
@@ -150,14 +171,15 @@ impl Compactor {
             self.waiting_since.insert(usage.number(), since);
             waiting.push((if is_urgent { since } else { since + wait }, index));
         }
-        self.unsplit.retain(|name, _| self.waiting_since.contains_key(&name.number));
+        self.failed_splits.retain(|name, _| self.waiting_since.contains_key(&name.number));
         let bytes = waiting.iter().map(|(_, index)| segments[*index].garbage_bytes()).sum();
         shared.counters.reclaimable_bytes.store(bytes, Ordering::Relaxed);
         waiting.sort_unstable();
         waiting
     }
 
-    /// Rewrites the last of these segments, or as much of it as fits into `room_bytes`.
+    /// Rewrites the last of `segments`, or as much of it as fits into `room_bytes`. Small segments before it
+    /// may be merged into the copy.
     fn compact(
         &mut self,
         shared: &Shared,
@@ -168,7 +190,8 @@ impl Compactor {
         let last = usage.names[usage.names.len() - 1];
         let output = FileName { revision: last.revision + 1, ..last };
         let (inputs, copy_bytes) = choose_inputs(shared, segments, room_bytes);
-        // Deleting such a file frees nothing, so its copy may not come out of the reserve. Nor may the file be cut.
+        // Deleting a file that has another hard link frees nothing, so its copy must not use the disk space
+        // that the store keeps in reserve. Such a file must not be truncated either.
         if let Some(file) = find_linked(shared, usage)
             && copy_bytes > room_bytes.min(shared.folder.room.bytes_for(Purpose::Transactions) / 2)
         {
@@ -184,7 +207,8 @@ impl Compactor {
         Ok(Attempt::Progressed)
     }
 
-    /// Moves the end of one of a segment's files to `output`.
+    /// Moves the end of one of the segment's files to `output`, and truncates that file. If no file can be
+    /// split within `room_bytes`, reports how much space is missing.
     fn split(
         &mut self,
         shared: &Shared,
@@ -192,35 +216,37 @@ impl Compactor {
         output: FileName,
         room_bytes: u64,
     ) -> Result<Attempt, StoreError> {
-        let mut least_bytes = estimate_copy_bytes(segment.needed_bytes);
+        let mut copy_bytes_min = estimate_copy_bytes(segment.needed_bytes);
         for name in &segment.names {
             let file =
                 Usage::of(&shared.view().parts_of(&[*name]).cloned().collect::<Vec<_>>(), shared.keys_from());
             if file.garbage_bytes() == 0 && !file.is_damaged {
                 continue;
             }
-            let known = self.unsplit.get(name).filter(|(needed_bytes, _)| *needed_bytes == file.needed_bytes);
+            let known =
+                self.failed_splits.get(name).filter(|(needed_bytes, _)| *needed_bytes == file.needed_bytes);
             if let Some((_, copy_bytes)) = known.filter(|(_, copy_bytes)| *copy_bytes > room_bytes) {
-                least_bytes = least_bytes.min(*copy_bytes);
+                copy_bytes_min = copy_bytes_min.min(*copy_bytes);
                 continue;
             }
             let cut = Cut::find(shared, *name, room_bytes)?;
             if cut.copy_bytes > room_bytes {
-                self.unsplit.insert(*name, (file.needed_bytes, cut.copy_bytes));
-                least_bytes = least_bytes.min(cut.copy_bytes);
+                self.failed_splits.insert(*name, (file.needed_bytes, cut.copy_bytes));
+                copy_bytes_min = copy_bytes_min.min(cut.copy_bytes);
                 continue;
             }
             let _loan = shared.folder.room.lend_to_compaction(cut.copy_bytes);
             cut.move_end(shared, output).inspect_err(|error| self.note_failure(error, cut.copy_bytes))?;
-            self.uncut = Some(cut);
+            self.pending_cut = Some(cut);
             return self.finish_cut(shared).map(|()| Attempt::Progressed);
         }
         Ok(Attempt::Blocked(format!(
             "there is no room to rewrite a file of the store: free {} MiB on its disk",
-            least_bytes.saturating_sub(room_bytes).div_ceil(MIB)
+            copy_bytes_min.saturating_sub(room_bytes).div_ceil(MIB)
         )))
     }
 
+    /// Rewrites `inputs` into `output`, and then deletes them.
     fn replace(
         &mut self,
         shared: &Shared,
@@ -233,22 +259,27 @@ impl Compactor {
         self.delete_unused(shared, inputs)
     }
 
+    /// If a copy has failed for lack of room, limits the next copy to half its size.
     fn note_failure(&mut self, error: &StoreError, copy_bytes: u64) {
         self.copy_bytes_max = error.is_lack_of_room().then_some(copy_bytes / 2);
     }
 
+    /// Truncates the file whose end a split has moved, if there is one. After an error, the next step
+    /// retries.
     fn finish_cut(&mut self, shared: &Shared) -> Result<(), StoreError> {
-        self.uncut.map_or(Ok(()), |cut| cut.truncate(shared))?;
-        self.uncut = None;
+        self.pending_cut.map_or(Ok(()), |cut| cut.truncate(shared))?;
+        self.pending_cut = None;
         Ok(())
     }
 
+    /// Deletes files that the index no longer uses. After an error, the next step retries.
     fn delete_unused(&mut self, shared: &Shared, names: &[FileName]) -> Result<(), StoreError> {
         delete(shared, names).inspect_err(|_| self.undeleted.extend(names))
     }
 }
 
-/// The files of the last of these segments, and of the small ones before it; and the room for their copy.
+/// Chooses the files to rewrite together: those of the last of `segments`, and those of the small segments
+/// just before it. Returns them with the estimated size of their copy.
 fn choose_inputs(shared: &Shared, segments: &[Usage], room_bytes: u64) -> (Vec<FileName>, u64) {
     let mut names = Vec::new();
     let mut bytes = 0;
@@ -263,8 +294,8 @@ fn choose_inputs(shared: &Shared, segments: &[Usage], room_bytes: u64) -> (Vec<F
             break;
         }
         names.extend(&usage.names);
-        bytes = bytes + usage.needed_bytes;
-        entries = entries + usage.entries;
+        bytes += usage.needed_bytes;
+        entries += usage.entries;
     }
     names.sort_unstable();
     (names, estimate_copy_bytes(bytes))
@@ -368,8 +399,8 @@ mod tests {
         let later = start + shared.limits.compaction_wait_min;
         for (room_bytes, elapsed, expected) in [
             (FULL, Duration::ZERO, [(start, 1), (start, 2), (later, 0)]),
-            (AMPLE, FULL_DISK_HURRY / 2, [(start, 1), (start, 2), (later, 0)]),
-            (AMPLE, FULL_DISK_HURRY, [(start, 2), (later, 0), (later, 1)]),
+            (AMPLE, FULL_DISK_COOLDOWN / 2, [(start, 1), (start, 2), (later, 0)]),
+            (AMPLE, FULL_DISK_COOLDOWN, [(start, 2), (later, 0), (later, 1)]),
         ] {
             shared.folder = folder_with_room(shared.folder.path(), room_bytes);
             assert_eq!(compactor.schedule(&shared, &segments, 4, start + elapsed), expected);
@@ -386,8 +417,10 @@ mod tests {
             let usage = Usage { names: vec![name], ..segment(1, AMPLE) };
             let output = FileName { revision: 1, ..name };
             assert!(matches!(compactor.split(shared, &usage, output, 0), Ok(Attempt::Blocked(_))));
-            let (needed_bytes, room_bytes) = compactor.unsplit[&name];
-            compactor.unsplit.insert(name, (needed_bytes + removed_since, room_bytes + lacking_mib * MIB));
+            let (needed_bytes, room_bytes) = compactor.failed_splits[&name];
+            compactor
+                .failed_splits
+                .insert(name, (needed_bytes + removed_since, room_bytes + lacking_mib * MIB));
             match compactor.split(shared, &usage, output, room_bytes).expect("no error") {
                 Attempt::Progressed => assert!(is_split),
                 Attempt::Blocked(reason) => assert!(!is_split && reason.contains("free 4 MiB"), "{reason}"),

@@ -1,6 +1,9 @@
-//! Notices files that another program deletes, moves or cuts under a running store, as a clean-up job for `*.log` does.
+//! Detects files that another program deletes, moves or truncates while the store runs, as a clean-up job for
+//! `*.log` does.
 //!
-//! A deleted file can be read for as long as it is open. So the store holds the segments open that matter most, and writes them back.
+//! A deleted file can be read for as long as it is open. The store therefore *holds* the most important
+//! segments (files of the log) open, and *writes back* a deleted one by copying it from the open file. A held
+//! file whose name is gone, or leads to another file, is called *displaced*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -13,42 +16,45 @@ use crate::operation::WriteOperation;
 use crate::shared::Shared;
 use crate::state::snapshot::COPIES;
 
-/// Time between two checks (guess). A store with many files waits a millisecond longer for each.
+/// Time between two checks (guess). A millisecond is added for each file of the store.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
-/// Segments that are held open: first those with transactions that no other peer holds, then the newest (guess: 4 GB).
+/// The most segments that are held open (guess: 4 GB). Segments with transactions that no other peer holds
+/// come first, then the newest.
 const HELD_SEGMENTS_MAX: usize = 128;
 
 pub(super) struct FileWatch {
     pub(super) next_check: Instant,
-    /// Files that were written back since the start.
-    saved: u64,
-    /// Why a deleted segment is not written back yet.
-    unsaved: Option<String>,
+    /// How many files were written back since the start.
+    written_back: u64,
+    /// The warning to show while the folder cannot be listed, or a deleted segment cannot be written back.
+    failure: Option<String>,
 }
 
 impl FileWatch {
     pub(super) fn new(shared: &Shared) -> Self {
         hold_segments(shared);
-        Self { next_check: Instant::now() + CHECK_INTERVAL, saved: 0, unsaved: None }
+        Self { next_check: Instant::now() + CHECK_INTERVAL, written_back: 0, failure: None }
     }
 
-    /// Writes back what is deleted and can still be read. Returns the segments that have lost bytes.
+    /// Writes back the deleted files that can still be read. Returns the other segments that are missing or
+    /// too short, for repair.
     pub(super) fn check(&mut self, shared: &Shared, snapshot_segment: u64) -> BTreeSet<Suspect> {
-        // Before the listing, which then has every segment of the view.
+        // Take the view of the index before listing the folder, so that a new segment cannot be in the view
+        // but missing from the listing.
         let (view, open) = shared.view_and_open_segment();
         let mut suspects = BTreeSet::new();
         self.next_check = Instant::now() + CHECK_INTERVAL;
         let files = match shared.folder.list() {
             Ok(files) => files,
             Err(error) => {
-                self.note_unsaved(Some(format!(
+                self.set_failure(Some(format!(
                     "the folder of the store cannot be listed ({error}): check the volume"
                 )));
                 return suspects;
             }
         };
         self.next_check += Duration::from_millis(files.len() as u64);
-        let mut unsaved = None;
+        let mut failure = None;
         for parts in view.parts().chunk_by(|one, next| one.segment.name == next.segment.name) {
             let last = &parts[parts.len() - 1];
             let name = parts[0].segment.name;
@@ -61,59 +67,61 @@ impl FileWatch {
             if !shared.folder.is_displaced(&file) {
                 suspects.insert(Suspect::Segment(name.number));
             } else if let Err(error) = self.write_back(shared, name, name == open) {
-                unsaved = Some(format!(
+                failure = Some(format!(
                     "another program has removed {file}, and it cannot be written back ({error}): fix that before the peer stops"
                 ));
             }
         }
-        self.note_unsaved(unsaved);
-        // A new segment brings both anew.
+        self.set_failure(failure);
+        // Sealing starts a new segment, which writes both a new snapshot and the file `tail`.
         let lacks_files = !files.contains_key(TAIL_FILE) || lacks_snapshot(&files, open, snapshot_segment);
         if lacks_files && shared.write(WriteOperation::Seal).is_ok() {
-            self.note_saved(shared, "a snapshot or the file `tail`");
+            self.note_written_back(shared, "a snapshot or the file `tail`");
         }
         hold_segments(shared);
         suspects
     }
 
     fn write_back(&mut self, shared: &Shared, name: FileName, is_open: bool) -> Result<(), StoreError> {
-        // The writer appends nothing to a displaced segment, and must leave it for good.
+        // The writer appends nothing to a displaced segment. Sealing makes it move on to a new segment for
+        // good.
         if is_open && !shared.tasks.is_closed() {
             shared.write(WriteOperation::Seal)?;
         }
         let file = name.with_extension(SEGMENT);
         shared.folder.write_back(&file)?;
-        self.note_saved(shared, &file);
+        self.note_written_back(shared, &file);
         Ok(())
     }
 
-    fn note_saved(&mut self, shared: &Shared, file: &str) {
-        self.saved += 1;
+    fn note_written_back(&mut self, shared: &Shared, file: &str) {
+        self.written_back += 1;
         tracing::error!(
             "another program has removed {file} from {}, and the peer has written it back: exclude that folder from clean-up jobs",
             shared.folder.path().display()
         );
     }
 
-    fn note_unsaved(&mut self, unsaved: Option<String>) {
-        if let Some(reason) = unsaved.as_ref().filter(|_| self.unsaved.is_none()) {
+    /// Sets or clears the failure. Only the first of consecutive failures is logged.
+    fn set_failure(&mut self, failure: Option<String>) {
+        if let Some(reason) = failure.as_ref().filter(|_| self.failure.is_none()) {
             tracing::error!("{reason}");
         }
-        self.unsaved = unsaved;
+        self.failure = failure;
     }
 
     pub(super) fn warning(&self) -> Option<String> {
-        let saved = || {
+        let written_back = || {
             format!(
                 "another program has removed {} of the store's files, which the peer has written back: exclude the state directory from clean-up jobs",
-                self.saved
+                self.written_back
             )
         };
-        self.unsaved.clone().or_else(|| (self.saved > 0).then(saved))
+        self.failure.clone().or_else(|| (self.written_back > 0).then(written_back))
     }
 }
 
-/// The least length that the segment of a part must have.
+/// The minimum length of the segment's file, according to this part of the index.
 fn expected_bytes(part: &Part) -> u64 {
     let Some(entries) = part.entries() else { return part.table().header.segment_bytes };
     entries.transactions.last().map_or(0, |entry| u64::from(entry.row.extent.end())).max(entries.change_bytes)
@@ -125,12 +133,14 @@ fn lacks_snapshot(files: &BTreeMap<String, u64>, open: FileName, snapshot_segmen
     open.number == snapshot_segment && snapshot_segment > 1 && (0..COPIES).any(is_gone)
 }
 
+/// Holds the `HELD_SEGMENTS_MAX` most important sealed segments open, and releases the others.
 fn hold_segments(shared: &Shared) {
     let contents = shared.contents.lock();
     let view = contents.view.clone();
     let outbox = contents.state.outbox.clone();
     drop(contents);
-    // The writer holds a segment from its beginning, and it stays held until it has a table.
+    // Segments whose index is still in memory are skipped. The writer holds each segment from its creation,
+    // and it stays held until it has a table.
     let mut sealed: Vec<_> = view.parts().iter().rev().filter(|part| part.entries().is_none()).collect();
     sealed.sort_by_cached_key(|part| part.held.is_disjoint(&outbox));
     for (rank, part) in sealed.into_iter().enumerate() {

@@ -1,4 +1,10 @@
-//! Puts a new table in the place of the parts of some segments, while the writer may be removing their transactions.
+//! Swaps new *tables* (the indices of single log segments) into the store's in-memory index, after a segment
+//! was indexed, compacted or repaired.
+//!
+//! The index is a list of *parts*, each of which covers one segment or a stretch of one. A *view* is a copy
+//! of that list at one moment. The writer may remove transactions from the old parts at any time, so the swap
+//! is optimistic: the new parts are built from a view without the lock, and built again if the old parts have
+//! changed meanwhile.
 
 use std::sync::Arc;
 
@@ -13,8 +19,10 @@ use crate::log::name::FileName;
 use crate::log::segment::Segment;
 use crate::shared::Shared;
 
-/// Replaces the parts of the `old` segments by `new` ones with their tables, the latest first. `under_lock` runs in the same step. It gets
-/// the view from before, and the positions that the old parts kept and the new table lacks.
+/// Replaces the parts of the `old` segments with parts for the `new` files, which are given the latest first.
+///
+/// `under_lock` runs atomically with the replacement. It gets the previous view, and the positions that the
+/// old parts kept but the new tables lack.
 pub(super) fn install(
     shared: &Shared,
     old: &[FileName],
@@ -30,7 +38,7 @@ pub(super) fn install(
     loop {
         let view = shared.view();
         let (mut held, mut set_aside) = view.kept_in(old);
-        // This may read the whole table, so the writer is not held up for it.
+        // Building a part may read its whole table, so do it without the lock, which would block the writer.
         let parts = new
             .iter()
             .map(|(segment, table)| Part::sealed(Arc::clone(segment), table, &mut held, &mut set_aside))

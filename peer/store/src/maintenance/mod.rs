@@ -1,7 +1,15 @@
-//! The maintenance thread. It does what takes too long for the writer: it writes snapshots, tables and the runs of the lookup, frees space
-//! (`compaction`), repairs files in which a read has met damage (`repair`), and writes back deleted ones (`file_watch`).
+//! The store's maintenance thread. It does the work that would take too long for the writer, the task that
+//! appends to the log. It writes snapshots and indices, frees space (`compaction`), repairs files in which a
+//! read has met damage (`repair`), and restores files that another program has deleted (`file_watch`). One
+//! round of this work is a *pass*.
 //!
-//! All of it can be interrupted at any moment. New files are complete before they get their names, and old ones are deleted afterwards.
+//! The log consists of files called *segments*. The writer appends to the *open* segment; all earlier ones
+//! are *sealed*. A *snapshot* is the store's state at the start of a segment. A *table* is the index of one
+//! sealed segment, and an *outline* lists a segment's records until a snapshot covers them. The *lookup* is
+//! an LSM tree of all ids and idempotency keys, which is written in sorted batches called *runs*.
+//!
+//! The process may be killed at any moment. A new file therefore gets its final name only when it is
+//! complete, and the files that it replaces are deleted afterwards.
 
 mod compaction;
 mod file_watch;
@@ -28,30 +36,34 @@ use crate::shared::Shared;
 use crate::state::snapshot::Snapshot;
 use crate::tasks::Requests;
 
-/// Time between two passes while nothing is due sooner. Idempotency keys expire without a record (guess).
+/// Time between two passes while nothing is due sooner (guess). Passes are needed even in an idle store,
+/// because no record is written when an idempotency key expires.
 const IDLE_INTERVAL: Duration = Duration::from_secs(600);
-/// Pause after a failed pass (guess: a full disk is noticed soon after it has room again).
+/// Pause after a failed pass. Guess: short, so that the thread soon notices when a full disk has room again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Passes in a row that may end in damage before the thread pauses (guess: a disk that fails every read gets a rest).
+/// After this many consecutive passes that meet damage, the thread pauses, so that it does not spin on a disk
+/// that fails every read. Guess.
 const REPAIRS_IN_A_ROW_MAX: usize = 16;
-/// A table takes at least this for each transaction and idempotency key.
+/// A table takes at least this many bytes for each transaction and each idempotency key.
 const TABLE_ENTRY_BYTES_MIN: u64 = 64;
 
+/// The state of the maintenance thread.
 pub(crate) struct Maintenance {
     shared: Arc<Shared>,
     /// The segments before this one are covered by a snapshot, and may be rewritten.
     snapshot_segment: u64,
-    /// Requests that are not done yet.
+    /// The snapshot that the thread was asked to write and has not written yet.
     snapshot: Option<Snapshot>,
+    /// The files in which a read has met damage, and which the next pass repairs.
     suspects: BTreeSet<Suspect>,
     compactor: Compactor,
     repairer: Repairer,
     file_watch: FileWatch,
     /// The segments before this one have no outline any more.
     first_outline: u64,
-    /// The number of the last request that was taken.
+    /// The number of the last request that the thread has taken. A different number means a new request.
     last_request: u64,
-    /// The open segment when the lookup was last looked at.
+    /// The number of the segment that was open when `update_lookup` last succeeded.
     lookup_checked_at: u64,
 }
 
@@ -86,7 +98,7 @@ impl Maintenance {
             self.snapshot = requests.snapshot.or(self.snapshot.take());
             if self.shared.tasks.is_closed() {
                 self.file_watch.check(&self.shared, self.snapshot_segment);
-                // The next start then has less to read.
+                // A final snapshot leaves less of the log for the next start to replay.
                 return drop(self.write_snapshot());
             }
             self.suspects.extend(requests.suspects);
@@ -99,22 +111,25 @@ impl Maintenance {
                     has_failed = false;
                     damage_in_a_row = 0;
                     next_pass = due.unwrap_or_else(|| Instant::now() + IDLE_INTERVAL);
+                    // If more work is due at once, the callers keep waiting for a later pass.
                     if next_pass > Instant::now() {
                         self.shared.tasks.answer(requests.number, None);
                     }
                     continue;
                 }
+                // The pass has met damage: repair that file at once, without reporting a failure.
                 Err(StoreError::Damaged { suspect, .. })
                     if damage_in_a_row < REPAIRS_IN_A_ROW_MAX && !self.repairer.is_postponed(suspect) =>
                 {
                     self.suspects.insert(suspect);
-                    damage_in_a_row = damage_in_a_row + 1;
+                    damage_in_a_row += 1;
                     next_pass = Instant::now();
                     continue;
                 }
                 Err(error) => error.to_fault(),
             };
             *self.shared.counters.compaction_obstacle.lock() = Some(fault.to_string());
+            // Log only the first of consecutive failures.
             if !std::mem::replace(&mut has_failed, true) && !self.shared.tasks.is_closed() {
                 tracing::warn!(error = %fault, "the store could not index or compact its log: trying again");
             }
@@ -125,7 +140,8 @@ impl Maintenance {
         }
     }
 
-    /// Checks the files from time to time, until a pass is asked for or due.
+    /// Waits until a pass is requested or due, or the store is closed, and returns the requests. Meanwhile it
+    /// periodically checks for deleted and truncated files.
     fn watch_files_until(&mut self, next_pass: Instant) -> Requests {
         loop {
             let mut requests = self.shared.tasks.take(next_pass.min(self.file_watch.next_check));
@@ -148,19 +164,24 @@ impl Maintenance {
         self.shared.damage.set_warning(warnings.join("; "));
     }
 
-    /// Does what is due, but one compaction at most. Returns when more is due.
+    /// Does the work that is due, but at most one compaction. Returns the time at which more work is due, if
+    /// any.
     fn pass(&mut self) -> Result<Option<Instant>, StoreError> {
         while let Some(suspect) = self.suspects.pop_first() {
             self.repairer.repair(&self.shared, suspect)?;
         }
-        repair::count_private(&self.shared)?;
-        // On a full disk these fail, and only the compaction can make room.
-        let saved = self.write_snapshot();
-        let indexed =
-            if saved.is_ok() { self.write_tables().and_then(|()| self.update_lookup()) } else { Ok(()) };
+        repair::recount_private_totals(&self.shared)?;
+        // On a full disk these writes fail, and only compaction can make room. Their errors are therefore
+        // returned after the compaction step.
+        let snapshot_result = self.write_snapshot();
+        let indexed = if snapshot_result.is_ok() {
+            self.write_tables().and_then(|()| self.update_lookup())
+        } else {
+            Ok(())
+        };
         let indexed = self.remove_outlines().and(self.shrink_lookup()).and(indexed);
         let due = self.compactor.step(&self.shared, self.snapshot_segment, self.snapshot.is_none());
-        saved?;
+        snapshot_result?;
         let waits_for_room = match indexed {
             Err(error) if !error.is_lack_of_room() => return Err(error),
             Err(_) => true,
@@ -178,19 +199,20 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Writes the tables of the sealed segments whose index is still in memory.
+    /// Writes the tables of the sealed segments whose index is still only in memory.
     fn write_tables(&self) -> Result<(), StoreError> {
         let (view, open) = self.shared.view_and_open_segment();
         let segments = view.parts().chunk_by(|one, next| one.segment.name == next.segment.name);
         for parts in segments.filter(|parts| parts[0].segment.name != open) {
             let name = parts[0].segment.name;
             let table = if parts[0].entries().is_some() {
-                // It saves building a table that cannot be written.
+                // Check for room first, to avoid building a table that cannot be written.
                 let entries: u64 = parts.iter().map(|part| part.held.len() + part.key_count()).sum();
                 self.shared.folder.room.check(Purpose::Index, entries * TABLE_ENTRY_BYTES_MIN)?;
                 let bytes = self.shared.folder.length(&name.with_extension(SEGMENT))?;
                 let entries = Entries::join(parts.iter().filter_map(|part| part.entries()));
-                // A segment that another program has cut must not pass for whole.
+                // If another program has truncated the segment, the table must still state the full length.
+                // Otherwise the segment would appear complete.
                 let ends = entries.transactions.iter().map(|entry| u64::from(entry.row.extent.end()));
                 let bytes = ends.fold(bytes, u64::max);
                 let facts = SegmentFacts { bytes, is_damaged: false, substitutes: BTreeMap::new() };
@@ -222,7 +244,8 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Writes a run of the lookup after a segment was sealed, if enough has been collected, and takes one step of merging.
+    /// After a segment was sealed, writes the lookup's in-memory entries as a run if there are enough of
+    /// them, and does one step of merging.
     fn update_lookup(&mut self) -> Result<(), StoreError> {
         let lookup = self.shared.lookup();
         let (_, open) = self.shared.view_and_open_segment();
@@ -236,19 +259,20 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Merges the whole lookup if most of it is stale. Without new runs nothing else drops the entries of removed transactions and expired keys.
+    /// Merges the whole lookup if most of its entries are stale, that is, belong to removed transactions or
+    /// expired keys. While no new runs are written, nothing else drops these entries.
     fn shrink_lookup(&self) -> Result<(), StoreError> {
         let lookup = self.shared.lookup();
         let view = self.shared.view();
         let entries: u64 =
             view.parts().iter().map(|part| part.held.len() + part.set_aside.len() + part.key_count()).sum();
         let run_entries = self.shared.limits.run_entries as u64;
-        let tolerated = if self.shared.folder.room.is_nearly_full() {
+        let stale_entries_max = if self.shared.folder.room.is_nearly_full() {
             entries + run_entries / 2
         } else {
             2 * entries + 16 * run_entries
         };
-        if lookup.tree_len() > entries + tolerated {
+        if lookup.tree_len() > entries + stale_entries_max {
             lookup.merge_all(self.shared.needed_in_lookup(), entries)?;
         }
         Ok(())

@@ -1,8 +1,9 @@
-//! Repairs the files in which a read of the running store has met damage. A segment is scanned and gets a new table, which lacks the
-//! damaged transactions; the lookup is made anew from the tables.
+//! Repairs the files in which a read of the running store has met damage. A damaged *segment* (a file of the
+//! log) is scanned and gets a new *table* (its index), which omits the damaged transactions. A damaged
+//! *lookup* (the index of all ids and idempotency keys) is rebuilt from the tables.
 //!
-//! An error of the disk may pass. So the repair of a segment with unreadable pages is postponed until each of them has failed in every scan
-//! for minutes. Only the reads of those pages fail meanwhile.
+//! A disk's read error may be temporary. The repair of a segment with unreadable pages is therefore postponed
+//! until each of those pages has failed in every scan for minutes. Meanwhile, only reads of those pages fail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,22 +24,25 @@ use crate::recovery::segment_scan::{ScannedSegment, scan_segment};
 use crate::report::FaultKind;
 use crate::shared::Shared;
 
-/// Scans of a segment within `Limits::read_patience`: one every 5 s.
+/// How often a segment with unreadable pages is scanned within `Limits::read_patience`: once every 5 s.
 const SCANS_PER_PATIENCE: u32 = 36;
 
 /// A segment that the disk could not read in full.
 struct PostponedRepair {
     next_scan: Instant,
-    /// Since when each page has failed in every scan, by offset.
+    /// For each unreadable page, by offset: since when it has failed in every scan.
     failing_since: BTreeMap<u64, Instant>,
 }
 
+/// Runs repairs, and remembers the postponed ones.
 #[derive(Default)]
 pub(super) struct Repairer {
     postponed: BTreeMap<FileName, PostponedRepair>,
 }
 
 impl Repairer {
+    /// Repairs the suspect files, or postpones the repair. If the writer is still appending to the suspect
+    /// segment, that segment is sealed first.
     pub(super) fn repair(&mut self, shared: &Shared, suspect: Suspect) -> Result<(), StoreError> {
         let Suspect::Segment(number) = suspect else { return rebuild_lookup(shared) };
         if shared.view_and_open_segment().1.number == number {
@@ -53,13 +57,13 @@ impl Repairer {
             }
         }
         if !self.is_postponed(suspect) {
-            // Readers try again even if the segment is gone by now.
+            // Wake the readers that wait for this repair. They retry even if the segment is gone by now.
             shared.tasks.next_generation();
         }
         Ok(())
     }
 
-    /// Scans a segment. `None`: its repair is postponed.
+    /// Scans a segment. Returns `None` if its repair is postponed.
     fn scan(&mut self, shared: &Shared, name: FileName) -> Result<Option<ScannedSegment>, StoreError> {
         let now = Instant::now();
         let patience = shared.limits.read_patience;
@@ -68,18 +72,23 @@ impl Repairer {
             return Ok(None);
         }
         let scanned = match scan_segment(&shared.folder, name, shared.folder.length(&file)?, |_| ()) {
-            // A file of which nothing can be read is never given up.
+            // If nothing of the file can be read, keep postponing: a whole file is never written off as lost.
             Err(StoreError::Io { error, .. }) if is_unreadable(&error) => None,
             scanned => Some(scanned?),
         };
         let earlier = self.postponed.remove(&name);
-        let since =
-            |page| earlier.as_ref().and_then(|it| it.failing_since.get(page)).map_or(now, |since| *since);
+        let since = |page| {
+            earlier
+                .as_ref()
+                .and_then(|postponed| postponed.failing_since.get(page))
+                .map_or(now, |since| *since)
+        };
         let pages = scanned.iter().flat_map(|scanned| &scanned.unreadable_pages);
         let failing_since: BTreeMap<u64, Instant> = pages.map(|page| (*page, since(page))).collect();
-        let is_lasting =
-            || failing_since.values().all(|since| now - *since >= patience) && takes_writes(shared);
-        if scanned.is_some() && (failing_since.is_empty() || is_lasting()) {
+        let is_permanent = || {
+            failing_since.values().all(|since| now - *since >= patience) && probe_disk_accepts_writes(shared)
+        };
+        if scanned.is_some() && (failing_since.is_empty() || is_permanent()) {
             return Ok(scanned);
         }
         if earlier.is_none() {
@@ -110,11 +119,14 @@ fn describe_unreadable(name: FileName) -> String {
     )
 }
 
-/// A volume that fails writes too is away as a whole, however long that lasts. The pages that can be read come from the system's cache.
-fn takes_writes(shared: &Shared) -> bool {
+/// Tests whether the disk accepts writes, by sealing the open segment. If writes fail too, the whole volume
+/// is unavailable and no page counts as lost, however long that lasts. The pages that can still be read then
+/// come from the system's cache.
+fn probe_disk_accepts_writes(shared: &Shared) -> bool {
     !matches!(shared.write(WriteOperation::Seal), Err(StoreError::Refused(StoreFault::Failed(_))))
 }
 
+/// Replaces the segment's table with one built from the scan, and records the transactions that are lost.
 fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> Result<(), StoreError> {
     let folder = &shared.folder;
     let mut findings = Findings::default();
@@ -148,14 +160,16 @@ fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> 
     findings.keep_damaged_segments(folder);
     findings.log(folder.path());
     if !findings.lost.is_empty() {
-        // For the snapshot. Without one the next start finds and reports the same loss again.
+        // Sealing requests a snapshot, which persists the loss. Without one, the next start would find and
+        // report the same loss again.
         let _sealed = shared.write(WriteOperation::Seal);
     }
     Ok(())
 }
 
-/// Counts the private registers again after a loss. That reads tables under the lock, which only this rare case may.
-pub(super) fn count_private(shared: &Shared) -> Result<(), StoreError> {
+/// Recounts the totals of the private registers if a loss has made them stale. This reads tables while
+/// holding the lock on the contents, which is acceptable only because it is rare.
+pub(super) fn recount_private_totals(shared: &Shared) -> Result<(), StoreError> {
     let mut contents = shared.contents.lock();
     if contents.is_private_stale {
         contents.private = PrivateTotals::count(&contents.view)?;
@@ -164,7 +178,8 @@ pub(super) fn count_private(shared: &Shared) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// Makes a new lookup in another folder. Until it is done, only recent ids and keys are found.
+/// Builds a new lookup in another folder, and replaces the damaged one. Until that is done, only recent ids
+/// and keys are found.
 fn rebuild_lookup(shared: &Shared) -> Result<(), StoreError> {
     let old = shared.lookup();
     tracing::warn!("{} is damaged: it is rebuilt from the log, and nothing is lost", old.path().display());
@@ -180,6 +195,7 @@ fn rebuild_lookup(shared: &Shared) -> Result<(), StoreError> {
         catch_up(&new, &view, (open.number - 1, open.number), &shared.limits, shared.needed_in_lookup());
     filled.inspect_err(|_| drop(std::fs::remove_dir_all(&path)))?;
     {
+        // The lock keeps the writer from adding entries to the old lookup during the swap.
         let _no_group_is_applied = shared.contents.lock();
         new.add_later(&old, open.number - 1);
         *shared.lookup.lock() = Arc::new(new);

@@ -1,4 +1,9 @@
-//! Copies what is needed of segments into a new file of the log.
+//! The copying step of compaction: writes what is still needed of some *segments* (files of the log) into a
+//! new file, and builds that file's *table* (its index).
+//!
+//! Needed are the transactions that the store still keeps, and the idempotency keys that have not expired.
+//! The kept transactions include those that are *set aside*: hidden from readers, because their private
+//! register does not allow them at present.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +23,12 @@ use crate::shared::Shared;
 /// Transactions that are read and written at a time.
 const COPY_TRANSACTIONS: usize = 512;
 
-/// What is copied: the transactions that a view has at some positions, and idempotency keys.
+/// What to copy: a view of the index to read from, the positions of the transactions, and the idempotency
+/// keys.
 type CopiedRecords<'a> = (View, &'a RoaringTreemap, BTreeSet<IdempotencyKey>);
 
-/// Writes what is needed of some files into a new one, which takes their place. The caller deletes them.
+/// Copies what is needed of `inputs` into the new file `name`, which replaces them in the index. The caller
+/// deletes the inputs.
 pub(super) fn rewrite(shared: &Shared, inputs: &[FileName], name: FileName) -> Result<(), StoreError> {
     let view = shared.view();
     let (held, set_aside) = view.kept_in(inputs);
@@ -31,7 +38,7 @@ pub(super) fn rewrite(shared: &Shared, inputs: &[FileName], name: FileName) -> R
     })
 }
 
-/// The idempotency keys of some files that have not expired.
+/// Reads the idempotency keys in these files that have not expired.
 pub(super) fn read_needed_keys(
     shared: &Shared,
     view: &View,
@@ -45,7 +52,8 @@ pub(super) fn read_needed_keys(
     Ok(keys)
 }
 
-/// Makes a new file durable, and hands its table to `install`. The next pass writes that table, when the old files have made room.
+/// Writes and syncs the new file `name`, and hands its table to `install`. The table stays in memory: the
+/// maintenance thread writes it later, when deleting the old files has made room.
 pub(super) fn write_copy(
     shared: &Shared,
     name: FileName,
@@ -62,10 +70,12 @@ pub(super) fn write_copy(
         folder.sync()?;
         install(Table::build(&entries, SegmentFacts { bytes: writer.len(), ..SegmentFacts::default() }))
     });
-    // Where this fails too, the next start deals with the files.
+    // After an error, remove the new file. If that fails too, the next start deals with it.
     copied.inspect_err(|_| drop(folder.remove(&unfinished).and_then(|()| delete(shared, &[name]))))
 }
 
+/// Appends the transactions, and then the keys that no transaction's record carries. Returns the index
+/// entries of the copy.
 fn append_records(
     shared: &Shared,
     (view, positions, mut keys): CopiedRecords<'_>,
@@ -81,11 +91,12 @@ fn append_records(
             return Err(StoreError::Closed);
         }
         let place = |stored: Transaction| {
-            // A start reads these only if it has no snapshot.
+            // A start uses these flags only if it finds no snapshot of the store's state.
             let enters_outbox = outbox.contains(stored.position);
             let is_set_aside = set_aside.contains(stored.position);
             let placement = Placement { enters_outbox, is_set_aside, moved_from: None };
-            // A key stays in the record of its transaction. A record of its own would make the copy larger than the original.
+            // A key stays in the record of its transaction, because a separate record would make the copy
+            // larger than the original.
             let mut copy = Transaction { placement, key: digests.get(&stored.position).copied(), ..stored };
             copy.key = copy.idempotency_key().filter(|key| keys.remove(key)).map(|key| key.digest);
             Record::Transaction(copy)
@@ -102,6 +113,7 @@ fn append_records(
     Ok(entries)
 }
 
+/// Deletes these segments with their tables, and syncs the folder.
 pub(super) fn delete(shared: &Shared, segments: &[FileName]) -> Result<(), StoreError> {
     for name in segments {
         shared.folder.remove(&name.with_extension(SEGMENT))?;

@@ -1,7 +1,10 @@
-//! Compacts a segment for whose copy the disk has no room, a piece at a time: what is needed of its end moves to a new file with the same
-//! number, and the segment is cut short. So a compaction needs room for one transaction at least. The pieces are joined once there is room.
+//! Compacts a *segment* (a file of the log) piece by piece, if the disk has no room for a full copy. The
+//! needed records at the segment's end move to a new file with the same segment number, and the segment is
+//! truncated. A compaction therefore needs only enough free space for one transaction. The pieces are joined
+//! once there is room.
 //!
-//! A crash leaves the moved transactions in both files, of which the later one counts, or a segment without a table, which a start makes anew.
+//! A crash is harmless. It may leave the moved transactions in both files, and then the later file counts. It
+//! may also leave a segment without its *table* (its index), which the next start rebuilds.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -20,20 +23,22 @@ use crate::log::segment::Extent;
 use crate::recovery::segment_scan::scan_segment;
 use crate::shared::Shared;
 
-/// The copy of a transaction may be longer by the end of its signature, which it no longer shares with others (guess).
+/// How much longer the copy of a transaction may be, because it no longer shares the end of its signature
+/// with other transactions. Guess.
 const GROWTH_BYTES: u64 = 256;
 
-/// Where a file is cut.
+/// The point at which a file is split: records before it stay, and needed records after it move.
 #[derive(Clone, Copy)]
 pub(super) struct Cut {
     name: FileName,
-    /// The length of what stays.
+    /// The length to which the file is truncated.
     offset: u64,
-    /// The room for the copy of what is needed behind it.
+    /// The free space that the copy of the needed records after `offset` requires.
     pub(super) copy_bytes: u64,
 }
 
-/// The keys that have not expired, and that no other file of this segment has.
+/// Reads the file's idempotency keys that have not expired, and that no other file with the same segment
+/// number has.
 fn read_own_keys(
     shared: &Shared,
     view: &View,
@@ -54,13 +59,14 @@ fn read_kept(view: &View, name: FileName) -> Result<BTreeSet<(u64, u32)>, StoreE
 }
 
 impl Cut {
-    /// The earliest cut whose copy fits into `room_bytes`. If there is none, the cut that needs the least room.
+    /// The earliest cut whose copy fits into `room_bytes`. If there is none, the cut that needs the least
+    /// room.
     pub(super) fn find(shared: &Shared, name: FileName, room_bytes: u64) -> Result<Self, StoreError> {
         let view = shared.view();
         let kept = read_kept(&view, name)?;
         let keys: BTreeSet<_> = read_own_keys(shared, &view, name)?.iter().map(|key| key.digest).collect();
         let key_bytes = |digest: &[u8]| if keys.contains(digest) { IdempotencyKey::RECORD_BYTES } else { 0 };
-        // The ends of records, each with the bytes that are needed before it.
+        // The candidate cuts: the end offset of each record, with the needed bytes up to that offset.
         let mut ends = vec![(0, 0)];
         let mut needed_bytes = 0;
         let length = shared.folder.length(&name.with_extension(SEGMENT))?;
@@ -94,7 +100,8 @@ impl Cut {
         Ok(cut_at(&ends[first_fitting.min(ends.len() - 1)]))
     }
 
-    /// Moves what is needed behind the cut into a new file. [`Self::truncate`] must follow.
+    /// Copies the needed records after the cut into the new file `piece`, and updates the index.
+    /// [`Self::truncate`] must follow.
     pub(super) fn move_end(self, shared: &Shared, piece: FileName) -> Result<(), StoreError> {
         let view = shared.view();
         let front = scan_segment(&shared.folder, self.name, self.offset, |_| ())?;
@@ -112,16 +119,18 @@ impl Cut {
         })
     }
 
-    /// Frees the end of the file. May be repeated after an error.
+    /// Truncates the file at the cut. The caller may retry after an error.
     pub(super) fn truncate(self, shared: &Shared) -> Result<(), StoreError> {
         let folder = &shared.folder;
         if !shared.view().parts_of(&[self.name]).any(|part| part.table().is_written()) {
-            // A start would take a segment that is shorter than its table says for a damaged one.
+            // Remove the old table first: a start treats a segment as damaged if it is shorter than its table
+            // says.
             folder.remove(&self.name.with_extension(TABLE))?;
             folder.sync()?;
         }
         if folder.is_displaced(&self.name.with_extension(SEGMENT)) {
-            // Opening it would put an empty file in its place, before it is written back.
+            // Another program has removed the file. Opening it now would create an empty file in its place,
+            // before `file_watch` has restored it.
             return Err(StoreError::io(
                 &folder.path().join(self.name.with_extension(SEGMENT)),
                 ErrorKind::NotFound.into(),

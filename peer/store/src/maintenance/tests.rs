@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use sorcha_peer_core::types::TxId;
 
-use super::repair::{Repairer, count_private};
+use super::repair::{Repairer, recount_private_totals};
 use super::rewrite::{read_needed_keys, rewrite};
 use super::{IDLE_INTERVAL, Maintenance, RETRY_INTERVAL};
 use crate::error::Suspect;
@@ -122,7 +122,7 @@ fn private_registers_are_counted_again_only_after_a_loss_in_one_of_their_segment
         Repairer::default().repair(shared, Suspect::Segment(1)).expect("repaired");
         assert_eq!(shared.contents.lock().is_private_stale, is_private && is_lost);
         assert_eq!([1, 2].map(|position| shared.damage.claim(position)), [is_lost, false]);
-        count_private(shared).expect("counted");
+        recount_private_totals(shared).expect("counted");
         assert!(!shared.contents.lock().is_private_stale);
     }
 }

@@ -1,4 +1,5 @@
-//! How much of a segment is still needed, and how much a compaction would free.
+//! Measures how much of a *segment* (a file of the store's log) is still needed, and how much a compaction
+//! would free.
 
 use std::sync::Arc;
 
@@ -8,24 +9,29 @@ use crate::index::part::Part;
 use crate::log::name::FileName;
 use crate::log::record::IdempotencyKey;
 
-/// What a new file takes for the certificates of its transactions (guess: 30 origins).
+/// The bytes that a new file needs for the certificates that its transactions share. Guess: 30 origins.
 pub(super) const SHARED_FRAMES_BYTES: u64 = 64 * 1024;
 
-/// How the files with one segment number are used. There are several after a split, or a crash during a compaction.
+/// The space usage of all files with one segment number. There are several such files after a compaction in
+/// pieces (`split`), or after a crash during a compaction.
 #[derive(Default)]
 pub(super) struct Usage {
     pub(super) names: Vec<FileName>,
-    /// Transactions and idempotency keys that are needed, and their bytes.
+    /// How many index entries are still needed, for transactions or idempotency keys. A key and its
+    /// transaction count once.
     pub(super) entries: u64,
+    /// The bytes of the transactions and idempotency keys that are still needed.
     pub(super) needed_bytes: u64,
-    /// Of transactions that have left the store, or have a later record.
+    /// The bytes of transactions that have left the store, or that have a newer record.
     pub(super) removed_bytes: u64,
-    /// Of changes that a snapshot covers, and of expired keys.
+    /// The bytes of expired keys, and of changes to the store's state, which a snapshot replaces.
     pub(super) obsolete_bytes: u64,
     pub(super) is_damaged: bool,
 }
 
 impl Usage {
+    /// Sums the parts of the index that belong to one segment number. Keys that were accepted before
+    /// `keys_from` have expired.
     pub(super) fn of(parts: &[Arc<Part>], keys_from: WallTime) -> Self {
         let mut usage = Self::default();
         for part in parts {
@@ -43,6 +49,7 @@ impl Usage {
                     WallTime::from_unix_ms(header.newest_key_unix_ms),
                 )
             };
+            // All keys of a part count as needed until its newest key has expired.
             let needed_keys = if newest_key >= keys_from { keys } else { 0 };
             usage.names.push(part.segment.name);
             usage.entries += (part.held.len() + part.set_aside.len()).max(needed_keys);
@@ -58,12 +65,14 @@ impl Usage {
         self.names[0].number
     }
 
+    /// The bytes that a compaction would free.
     pub(super) fn garbage_bytes(&self) -> u64 {
         self.removed_bytes + self.obsolete_bytes
     }
 }
 
-/// The room for a file with so many needed bytes. The frames of a large body add a thousandth.
+/// Estimates the size of a file with this many needed bytes. The framing of a large body adds about a
+/// thousandth; the estimate allows for two.
 pub(super) fn estimate_copy_bytes(needed_bytes: u64) -> u64 {
     needed_bytes + needed_bytes / 512 + SHARED_FRAMES_BYTES
 }

@@ -68,7 +68,8 @@ fn read_at_hints(
     let is_held = |position: &u64| view.part_at(*position).is_some_and(|part| part.held.contains(*position));
     let found = view.read(&sorted.into_iter().filter(is_held).collect::<Vec<_>>())?;
     let select = |(id, hint): (&TxId, Option<u64>)| {
-        let index = hint.and_then(|position| found.binary_search_by_key(&position, |found| found.position).ok());
+        let index =
+            hint.and_then(|position| found.binary_search_by_key(&position, |found| found.position).ok());
         let is_usable = |found: &&Transaction| found.envelope.id() == *id;
         let Some(transaction) = index.map(|index| &found[index]).filter(is_usable) else { return Ok(None) };
         let length = transaction.envelope.header().body_bytes;

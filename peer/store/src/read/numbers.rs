@@ -40,7 +40,10 @@ pub(crate) fn read_numbers(
     if is_by_register {
         // The index lacks the numbers within open registers, so the headers must be read from the log.
         let transactions = view.read(&positions)?;
-        return Ok(transactions.iter().map(|stored| Numbered::new(stored.position, stored.envelope.header(), true)).collect());
+        return Ok(transactions
+            .iter()
+            .map(|stored| Numbered::new(stored.position, stored.envelope.header(), true))
+            .collect());
     }
     Ok(read_entries(&view, &positions)?.iter().map(Entry::to_numbered).collect())
 }
@@ -80,7 +83,9 @@ pub(crate) fn read_highest(
     };
     // Skip a range that ends at or before `last_unnumbered`: a higher number of its stream may be gone
     // without a record.
-    for range in removed.iter().filter(|range| range.positions.0 <= position && range.positions.1 > last_unnumbered) {
+    for range in
+        removed.iter().filter(|range| range.positions.0 <= position && range.positions.1 > last_unnumbered)
+    {
         raise(range.stream, range.numbers.1, range.published);
     }
     for part in view.parts().iter().filter(|part| part.first <= position) {

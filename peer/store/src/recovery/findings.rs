@@ -1,4 +1,9 @@
-//! The damage that a start, a check or a repair has found, and what it has cost.
+//! Collects the damage that a start, a check or a repair of the store has found, and the transactions that
+//! were lost to it. The findings go to the log, the metrics and the report for the administrator.
+//!
+//! A transaction is identified by its *position*, its number in the order of arrival. A *segment* is a file
+//! of the log, and its *table* is its index. The *outbox* lists the transactions that no other peer is known
+//! to hold, so a loss from the outbox may be final.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,33 +23,41 @@ use crate::report::{Fault, FaultKind, LISTED_MAX, LostTransaction, describe_lost
 use crate::state::losses::LOST_IDS_MAX;
 use crate::state::positions::to_runs;
 
-/// Faults, runs of positions and single transactions that are logged.
+/// The most faults, ranges of positions and single transactions that are logged, each.
 const LOGGED_MAX: usize = 20;
 
 /// What is known of the damage in one segment.
 #[derive(Default)]
 struct SegmentDamage {
+    /// The positions of the damaged transactions that are known to be in this segment.
     positions: RoaringTreemap,
+    /// Whether the disk failed to read some of the segment's pages.
     has_read_errors: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Findings {
-    /// The first [`LISTED_MAX`].
+    /// The first [`LISTED_MAX`] faults.
     pub(crate) faults: Vec<Fault>,
+    /// How many further faults were found.
     pub(crate) faults_unlisted: u64,
-    /// What is unusual, but may be the trace of a crash.
+    /// Observations that are unusual, but that a crash may explain.
     pub(crate) notes: Vec<String>,
+    /// The positions of the lost transactions.
     pub(crate) lost: RoaringTreemap,
-    /// Those of `lost` that no other peer is known to hold.
+    /// The positions in `lost` whose transactions no other peer is known to hold.
     lost_from_outbox: RoaringTreemap,
-    /// The ids of damaged transactions by position, as far as they are known. Retention may have removed some of them before.
+    /// The ids of damaged transactions by position, as far as they are known. Retention may have removed some
+    /// of them before.
     ids: BTreeMap<u64, TxId>,
+    /// Whether an unknown number of transactions may be lost in addition to `lost`.
     pub(crate) more_may_be_lost: bool,
     damaged_segments: BTreeMap<FileName, SegmentDamage>,
-    /// A damaged file that is kept under another name, and the journal of a damaged store that was imported.
+    /// Damaged files that are kept under another name: first a segment or an imported database, then the
+    /// journal of that database.
     pub(crate) kept: [Option<PathBuf>; 2],
-    /// The state differs from what the log says, or lacks a copy of its snapshot.
+    /// Whether to write a new snapshot, because the state differs from what the log says, or a copy of the
+    /// last snapshot is missing.
     pub(crate) needs_snapshot: bool,
 }
 
@@ -96,7 +109,8 @@ impl Findings {
         }
     }
 
-    /// Adds a transaction that an import could not read, or that only an outline knows.
+    /// Adds a lost transaction that an import could not read, or whose id is known only from a segment's
+    /// outline (the list of its records).
     pub(crate) fn add_unreadable(&mut self, position: u64, id: Option<TxId>) {
         self.lost.insert(position);
         self.ids.extend(id.filter(|_| self.ids.len() < LOST_IDS_MAX).map(|id| (position, id)));
@@ -106,7 +120,7 @@ impl Findings {
         !self.faults.is_empty() || !self.lost.is_empty()
     }
 
-    /// Adds what was found afterwards.
+    /// Merges in findings that were made later.
     pub(crate) fn extend(&mut self, later: Self) {
         later.faults.into_iter().for_each(|Fault { kind, message }| self.add_fault(kind, message));
         self.faults_unlisted += later.faults_unlisted;
@@ -140,7 +154,8 @@ impl Findings {
         }
     }
 
-    /// For the metrics. An unknown number counts as one, so that alerts show it.
+    /// The number of lost transactions, for the metrics. A loss of unknown size counts as at least one, so
+    /// that alerts fire.
     pub(crate) fn lost_count(&self) -> u64 {
         self.lost.len().max(self.more_may_be_lost.into())
     }
@@ -156,27 +171,29 @@ impl Findings {
         self.lost.iter().take(LISTED_MAX).map(describe).collect()
     }
 
-    /// Gives the segments that have lost transactions a second name, which outlasts their compaction.
+    /// If transactions were lost, keeps the damaged segments under a second name, so that their bytes survive
+    /// compaction.
     pub(crate) fn keep_damaged_segments(&mut self, folder: &Folder) {
         if self.lost_count() == 0 {
             return;
         }
         let located =
             self.damaged_segments.values().fold(RoaringTreemap::new(), |all, one| all | &one.positions);
-        // Of a transaction without an id, the record that it has entered the outbox may be lost too.
-        let may_be_anywhere = self.more_may_be_lost
-            || (&self.lost - located)
-                .iter()
-                .any(|at| self.lost_from_outbox.contains(at) || !self.ids.contains_key(&at));
+        // A lost transaction that cannot be traced to a segment may be in any of them. If its id is unknown
+        // too, it may have been the only copy: the record that added it to the outbox may also be lost.
+        let only_copy_may_be_anywhere = self.more_may_be_lost
+            || (&self.lost - located).iter().any(|position| {
+                self.lost_from_outbox.contains(position) || !self.ids.contains_key(&position)
+            });
         let classify = |damage: &SegmentDamage| match (
-            may_be_anywhere || !damage.positions.is_disjoint(&self.lost_from_outbox),
+            only_copy_may_be_anywhere || !damage.positions.is_disjoint(&self.lost_from_outbox),
             damage.has_read_errors,
         ) {
             (true, true) => Loss::UnreadableOnlyCopy,
             (true, false) => Loss::OnlyCopy,
             (false, _) => Loss::HeldElsewhere,
         };
-        // Where every segment may have an only copy, those that are known to have one go first.
+        // Even if every segment may contain an only copy, prefer the segments that are known to contain one.
         let mut segments = Vec::from_iter(&self.damaged_segments);
         segments.sort_by_key(|(_, damage)| damage.positions.is_disjoint(&self.lost_from_outbox));
         let kept = damaged_copies::keep(

@@ -1,4 +1,8 @@
-//! The files in the folder of a store.
+//! Lists the files in the store's folder and sorts them by kind. This is the first step of opening a store.
+//!
+//! *Segments* are the files of the log. A segment may have a *table* (its index) and an *outline* (a list of
+//! its records, for repairs). A *snapshot* is the store's state at the start of a segment. The file `tail`
+//! notes where the log ends, and the *lookup* is the index of all ids and idempotency keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,29 +14,34 @@ use crate::log::tail::{TAIL_FILE, Tail};
 
 /// The format that this program writes. Formats 3 to 6 are imported, and a later one is refused.
 pub(crate) const FORMAT: u64 = 7;
-/// An empty file has the format in its name, where no changed bit reaches it.
+/// The format is stored in the name of an empty file, where a flipped bit in a file's content cannot change
+/// it.
 pub(crate) const FORMAT_PREFIX: &str = "format-";
-/// The folder of the lookup has a number, which rises when the lookup is made anew.
+/// The name of the lookup's folder ends in a number, which rises when the lookup is rebuilt.
 pub(crate) const LOOKUP_PREFIX: &str = "lookup-";
 
 pub(crate) struct Listing {
-    /// The number of the store; a new one if no file has it.
+    /// The random number that identifies the store in its file names. It is newly generated if no file has
+    /// one.
     pub(crate) store: u64,
-    /// With their lengths.
+    /// The segments, each with its length in bytes.
     pub(crate) segments: BTreeMap<FileName, u64>,
     pub(crate) tables: BTreeSet<FileName>,
     pub(crate) snapshots: BTreeSet<FileName>,
     pub(crate) outlines: BTreeSet<FileName>,
+    /// The size of all snapshot files together.
     pub(crate) snapshot_bytes: u64,
     /// `None`: the file is missing or damaged.
     pub(crate) tail: Option<Tail>,
+    /// The numbers of the lookup's folders.
     pub(crate) lookups: BTreeSet<u64>,
     /// Files whose writing was interrupted.
     pub(crate) unfinished: Vec<String>,
 }
 
 impl Listing {
-    /// Refuses a later format, and the files of several stores. `directory` is the state directory, for messages.
+    /// Lists the folder. Fails if the store has a later format, or if the folder has files of several stores.
+    /// `directory` is the state directory, for error messages.
     pub(crate) fn read(folder: &Folder, directory: &Path) -> Result<Self, OpenError> {
         let files = folder.list().map_err(|error| error.to_open_error(directory))?;
         let numbered =
@@ -63,6 +72,7 @@ impl Listing {
             Some(Err(failed)) if !matches!(&failed, StoreError::Io { error, .. } if is_unreadable(error)) => {
                 return Err(failed.to_open_error(directory));
             }
+            // A `tail` that the disk cannot read is treated like a missing one.
             _ => None,
         };
         let store = stores

@@ -1,4 +1,8 @@
-//! Brings the lookup of ids and idempotency keys up to date from the index, or makes it anew.
+//! Fills the *lookup*, the LSM tree that finds transactions by id and by idempotency key, from the indices of
+//! the log's files (*segments*). A start uses this to add what the lookup had not written to disk yet, and a
+//! repair uses it to rebuild the lookup.
+//!
+//! The lookup collects entries in memory, and writes them as sorted batches called *runs*.
 
 use std::path::PathBuf;
 
@@ -12,12 +16,13 @@ use crate::limits::Limits;
 /// A run that is written during a rebuild is this many times as long as usual (guess: 30 MB of memory).
 const RUN_FACTOR: usize = 4;
 
+/// The path of the lookup's folder with this number.
 pub(crate) fn path_of(folder: &Folder, number: u64) -> PathBuf {
     folder.path().join(format!("{LOOKUP_PREFIX}{number}"))
 }
 
-/// Adds the segments that the lookup does not cover, up to `last_segment`. Those before `open_segment` may be written as runs; where that
-/// fails they stay in memory.
+/// Adds the segments that the lookup does not cover yet, up to and including `last_segment`. The entries of
+/// segments before `open_segment` may be written as runs; if that fails, they stay in memory.
 pub(crate) fn catch_up(
     lookup: &Lookup,
     view: &View,

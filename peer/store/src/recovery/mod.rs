@@ -1,8 +1,15 @@
-//! Reads a store from its folder: the last snapshot, the tables of the segments before it, and the records of the segments after it.
+//! Loads a store from its folder at startup, and detects lost transactions.
 //!
-//! The state says which positions have a transaction, and the tables say which have a record. A position of the first kind alone is lost.
-//! That one comparison finds a changed bit, a cut and a missing file alike. Nothing here changes the log: only missing or damaged tables
-//! are written, one at a time, so an interrupted repair continues where it stopped.
+//! The log consists of files called *segments*. A *snapshot* is the store's state at the start of a segment,
+//! and a *table* is the index of one segment. Loading reads the last snapshot, opens the tables of the
+//! segments before it, and replays the records of the segments after it.
+//!
+//! Each transaction has a *position*, its number in the order of arrival. The state lists the positions that
+//! should have a transaction, and the tables list the positions that have a record. A position without a
+//! record is lost. This one comparison detects a flipped bit, a truncated file and a missing file alike.
+//!
+//! Nothing here changes the log. Only missing or damaged tables are written, one at a time, so an interrupted
+//! repair continues where it stopped.
 
 pub(crate) mod findings;
 pub(crate) mod listing;
@@ -34,7 +41,7 @@ use crate::log::segment::Segment;
 use crate::report::FaultKind;
 use crate::state::{State, snapshot};
 
-/// Which sealed segments are read although they have a table.
+/// Which segments to scan although they have a table.
 #[derive(Default)]
 pub(crate) struct Rescan {
     pub(crate) all: bool,
@@ -44,14 +51,16 @@ pub(crate) struct Rescan {
 /// A store as it was found.
 pub(crate) struct Loaded {
     pub(crate) contents: Contents,
-    /// The length of the open segment, without what a crash has left incomplete.
+    /// The length of the open segment, to which the writer appends, without a last write that a crash has
+    /// left incomplete.
     pub(crate) open_bytes: u64,
     /// The segments before this one are covered by a snapshot.
     pub(crate) snapshot_segment: u64,
     pub(crate) findings: Findings,
 }
 
-/// Runs a step that reads tables. Where one is damaged, runs it again with that segment among those to be read.
+/// Runs a step that reads tables. If the step meets a damaged table, runs it again with that segment added to
+/// `rescan`. Fails if the same segment is reported twice.
 pub(crate) fn retry_with_rescan<T>(
     mut rescan: Rescan,
     mut step: impl FnMut(&Rescan) -> Result<T, StoreError>,
@@ -65,6 +74,7 @@ pub(crate) fn retry_with_rescan<T>(
     }
 }
 
+/// Loads the listed files into the store's state and index, and records what is lost.
 pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> Result<Loaded, StoreError> {
     let mut findings = Findings::default();
     let snapshot = read_snapshot(folder, listing, &mut findings)?;
@@ -78,13 +88,13 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
             tables.push((*name, open_table(folder, listing, (*name, *length), rescan, replay.findings)?));
             continue;
         }
-        let scanned = replay.segment(*name, *length)?;
+        let scanned = replay.replay_segment(*name, *length)?;
         if let Some((name, earlier)) = last_scanned.replace((*name, scanned)) {
             tables.push((name, ScannedSegment::into_table(earlier, folder, name)));
         }
     }
     let (mut state, ending) = replay.finish();
-    // A damaged segment is not continued.
+    // The writer continues the last segment only if it is undamaged. Otherwise a new segment is begun.
     match last_scanned {
         Some((name, scanned)) if ending.continues_last_segment => open = Some((name, scanned)),
         Some((name, scanned)) => tables.push((name, scanned.into_table(folder, name))),
@@ -95,7 +105,8 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
         None => (FileName::new(listing.store, ending.next_segment), Entries::default(), 0),
     };
 
-    // The last record of a position counts, so the last segment chooses first.
+    // If a position has several records, the last one counts. So the parts of the index are built from the
+    // last segment backwards, and each removes the positions that it has from `held` and `set_aside`.
     let mut held = state.positions.held.clone();
     let mut set_aside = state.positions.set_aside.clone();
     let open_segment = Segment::new(folder, name, BTreeMap::new());
@@ -107,6 +118,8 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     parts.reverse();
     let view = View::new(parts);
 
+    // The remaining positions have no record. Those after `confirmed_head` were never acknowledged, so they
+    // are dropped without counting as lost.
     let mut missing = held | set_aside;
     let unacknowledged: RoaringTreemap =
         missing.iter().filter(|position| *position > ending.confirmed_head).collect();
@@ -137,7 +150,8 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     })
 }
 
-/// Reads the ids of lost transactions from the outlines, and from the tables whose segments are gone.
+/// Reads the ids of lost transactions from the outlines (the lists of the segments' records), and from the
+/// tables whose segments are gone.
 fn find_lost_ids(folder: &Arc<Folder>, listing: &Listing, lost: &RoaringTreemap, findings: &mut Findings) {
     for item in listing.outlines.iter().flat_map(|name| Outline::read(folder, *name, u64::MAX).items) {
         if let Some(id) = item.transaction_id().filter(|_| lost.contains(item.position)) {
@@ -151,7 +165,10 @@ fn find_lost_ids(folder: &Arc<Folder>, listing: &Listing, lost: &RoaringTreemap,
     }
 }
 
-/// The last intact snapshot, and the number of the segment after it. Fails where the disk cannot read any copy of one, which may pass.
+/// Returns the number of the first segment after the last intact snapshot, and that snapshot's state.
+///
+/// A snapshot whose copies are all corrupt is skipped. If no copy is intact and the disk fails to read one,
+/// this fails instead, because a read error may be temporary.
 fn read_snapshot(
     folder: &Folder,
     listing: &Listing,
@@ -188,7 +205,8 @@ fn read_snapshot(
     Ok(None)
 }
 
-/// The table of a sealed segment. It is made anew where it is missing, damaged or of a segment of another length.
+/// Opens the table of a segment that a snapshot covers. Scans the segment and rebuilds the table if the table
+/// is missing, damaged or states another length, or if `rescan` asks for it.
 fn open_table(
     folder: &Arc<Folder>,
     listing: &Listing,
@@ -222,6 +240,7 @@ fn open_table(
                     format!("segment {} has {length} of its {} bytes", name.number, old.header.segment_bytes);
                 findings.add_fault(FaultKind::Envelope, message);
             }
+            // The damage in the segment explains the difference, and is reported above.
             Ok(false) if new.header.is_damaged => {}
             Ok(false) => findings.add_fault(
                 FaultKind::Index,

@@ -1,11 +1,18 @@
-//! Applies the records after the last snapshot to its state, and works out what is missing among them.
+//! Replays the records after the last snapshot to rebuild the store's state, and works out which records are
+//! missing.
 //!
-//! The outline of a segment stands in for its damaged records, as far as it reaches. Beyond that, their number can still be told.
-//! Positions are assigned one after another. So a record that follows damage shows which positions the damaged bytes had, and the file
-//! `tail` shows it for the end of the log. They are *claimed*: noted as held, and found lost when no segment has their records.
+//! The log consists of files called *segments*, to which the writer appends records in *groups*, with one
+//! sync for each group. Each transaction gets the next *position*, and the *head* is the last assigned
+//! position. The file `tail` notes the head and the end of the log after each group.
 //!
-//! A crash leaves the last group incomplete, which looks like damage. Bytes are known to have been synced, and perhaps acknowledged, if
-//! `tail` includes them or a later group follows.
+//! Damaged records are taken from the segment's *outline*, a second file with its state changes and its
+//! transactions' positions and ids. Without an outline, the lost transactions can still be counted, because
+//! positions are consecutive. If position 7 is followed by damage and then by position 10, the damaged bytes
+//! held 8 and 9. For the end of the log, `tail` gives the last position. Such positions are *claimed*: they
+//! are noted as held, and the caller finds them lost because no segment has their records.
+//!
+//! A crash can leave the last group incomplete, which looks like damage. Bytes are known to have been synced,
+//! and perhaps acknowledged, only if `tail` includes them or a later group follows.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,22 +33,25 @@ use crate::log::tail::Tail;
 use crate::report::FaultKind;
 use crate::state::State;
 
-/// No record of a transaction is shorter: its header alone has two hashes.
+/// A lower bound on the length of a transaction's record, whose header alone has two hashes.
 const RECORD_BYTES_MIN: u64 = 100;
-/// The transactions that a missing segment may have had: more than `Limits::segment_entries` and one group.
+/// An upper bound on the transactions in a missing segment. It exceeds `Limits::segment_entries` plus one
+/// group.
 const SEGMENT_TRANSACTIONS_MAX: u64 = 1 << 17;
 
 /// How the log ends.
 pub(super) struct Ending {
-    /// The last segment has no damage but an incomplete end, which is cut off.
+    /// Whether the writer can append to the last segment: it has no damage, except perhaps an incomplete end,
+    /// which is cut off.
     pub(super) continues_last_segment: bool,
-    /// The number of a segment that begins now.
+    /// The number to use if a new segment must be begun.
     pub(super) next_segment: u64,
     /// Transactions at higher positions were never acknowledged, as far as the files tell.
     pub(super) confirmed_head: u64,
 }
 
-/// A transaction that was set aside or missing, and has got a record at a new position.
+/// A transaction that has got a record at a new position. Before, it was missing (lost from the disk) or set
+/// aside (hidden, because its private register did not allow it).
 struct Move {
     from: u64,
     to: u64,
@@ -49,25 +59,30 @@ struct Move {
     was_missing: bool,
 }
 
+/// A replay in progress. The caller passes each segment to `replay_segment` in order, and then calls
+/// `finish`.
 pub(super) struct Replay<'a> {
     pub(super) findings: &'a mut Findings,
     folder: &'a Arc<Folder>,
     outlines: &'a BTreeSet<FileName>,
-    /// The last one that was needed.
+    /// Caches the last outline that was read.
     outline: Option<(FileName, Arc<Outline>)>,
     state: State,
     tail: Option<Tail>,
-    /// Without a snapshot, empty positions prove nothing: retention may have removed their transactions.
+    /// Whether the replay starts from a snapshot or from the untouched beginning of the log. Otherwise a gap
+    /// in the positions proves no loss, because retention may have removed those transactions.
     has_history: bool,
     last_segment: Option<FileName>,
+    /// The number of the segment that is expected next.
     next_segment: u64,
     /// The length of the segment that was read before, if that is the one before `next_segment`.
     previous_bytes: Option<u64>,
-    /// How many transactions may have been in what is missing since the last position.
+    /// An upper bound on the transactions in the damaged or missing bytes since the last known position.
     missing_max: u64,
-    /// The offset of the group that is being read, and the head before it.
+    /// The offset of the group that is being read, and the head before that group. Positions up to that head
+    /// were synced. The head is set to `u64::MAX` after a segment whose end cannot be an interrupted write.
     group: (u64, u64),
-    /// Those whose new record lacks its body, certificate or signature.
+    /// The moves whose new record lacks its body, certificate or signature.
     incomplete_moves: Vec<Move>,
     continues_last_segment: bool,
 }
@@ -108,23 +123,27 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Applies the next segment.
-    pub(super) fn segment(&mut self, name: FileName, length: u64) -> Result<ScannedSegment, StoreError> {
+    /// Scans the next segment, applies its records to the state, and reports its damage.
+    pub(super) fn replay_segment(
+        &mut self,
+        name: FileName,
+        length: u64,
+    ) -> Result<ScannedSegment, StoreError> {
         self.note_missing_segments(name.number);
         self.group = (0, self.state.positions.head);
-        let mut offset = 0;
+        let mut damage_end = 0;
         let mut moves = Vec::new();
         let scanned = scan_segment(self.folder, name, length, |scanned| match scanned {
             Scanned::GroupBegin(at) => self.group = (*at, self.state.positions.head),
             Scanned::Damage(range) => {
                 self.missing_max += (range.end - range.start).div_ceil(RECORD_BYTES_MIN);
-                offset = range.end;
+                damage_end = range.end;
                 self.apply_outline(name, range.clone());
             }
             Scanned::Transaction(found) => {
                 let to = found.record.position;
                 let placement = found.record.placement();
-                self.claim_up_to(to.saturating_sub(1), offset);
+                self.claim_up_to(to.saturating_sub(1), damage_end);
                 let was_missing =
                     placement.moved_from.is_some_and(|from| self.state.losses.missing.contains(from));
                 let from = placement
@@ -138,7 +157,7 @@ impl<'a> Replay<'a> {
                 }));
                 self.state.add_transaction(to, placement);
             }
-            Scanned::Change(change, _) => self.apply(change, name, offset),
+            Scanned::Change(change, _) => self.apply(change, name, damage_end),
             Scanned::IdempotencyKey(_) => {}
         })?;
         self.apply_outline(name, length..u64::MAX);
@@ -152,6 +171,7 @@ impl<'a> Replay<'a> {
         let is_last = Some(name) == self.last_segment && tail.is_none_or(|tail| tail.segment == name.number);
         let synced_bytes =
             if is_last { self.group.0.max(tail.map_or(0, |tail| tail.segment_bytes)) } else { length };
+        // Damage in synced bytes is certain. Damage after them may be a write that a crash has interrupted.
         let (certain, doubtful): (Vec<_>, Vec<_>) =
             scanned.damage.iter().cloned().partition(|range| range.start < synced_bytes || has_read_errors);
         self.findings.add_damage(name, &certain, &scanned);
@@ -164,7 +184,7 @@ impl<'a> Replay<'a> {
             ));
         }
         if let Some(tail) = tail.filter(|tail| tail.segment == name.number) {
-            self.note_cut(name.number, length, tail.segment_bytes);
+            self.note_truncation(name.number, length, tail.segment_bytes);
         }
         if !is_last || has_read_errors {
             self.group.1 = u64::MAX;
@@ -179,11 +199,13 @@ impl<'a> Replay<'a> {
         Ok(scanned)
     }
 
+    /// Applies a state change. The records that begin a segment or a run of the peer also state the last
+    /// position before them, which reveals lost records.
     fn apply(&mut self, change: &Change, segment: FileName, damage_end: u64) {
         match change {
             Change::BeginSegment(begin) => {
                 if let Some(length) = self.previous_bytes.take() {
-                    self.note_cut(segment.number - 1, length, begin.previous_segment_bytes);
+                    self.note_truncation(segment.number - 1, length, begin.previous_segment_bytes);
                 }
                 self.claim_up_to(begin.head, damage_end);
             }
@@ -193,7 +215,8 @@ impl<'a> Replay<'a> {
         self.state.apply(change);
     }
 
-    /// Applies what the outline has of the records in these bytes of a segment, as far as `tail` confirms them.
+    /// Applies what the outline has of the records in these bytes of a segment, as far as `tail` confirms
+    /// that they were synced.
     fn apply_outline(&mut self, name: FileName, bytes: Range<u64>) {
         let Some(tail) = self.tail.filter(|tail| self.has_history && tail.segment >= name.number) else {
             return;
@@ -223,7 +246,7 @@ impl<'a> Replay<'a> {
         self.missing_max = missing_max;
     }
 
-    /// Notes the segments that are missing before this one.
+    /// Reports the segments that are missing before segment `number`, and applies their outlines.
     fn note_missing_segments(&mut self, number: u64) {
         let count = number.saturating_sub(self.next_segment);
         if count > 0 && self.has_history {
@@ -243,7 +266,8 @@ impl<'a> Replay<'a> {
         self.previous_bytes.take_if(|_| count > 0);
     }
 
-    fn note_cut(&mut self, segment: u64, length: u64, expected: u64) {
+    /// Reports a segment that is shorter than the next segment or `tail` says.
+    fn note_truncation(&mut self, segment: u64, length: u64, expected: u64) {
         if length < expected && self.has_history {
             self.findings.add_fault(
                 FaultKind::Envelope,
@@ -253,7 +277,9 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Notes that the positions up to `last` were assigned before a record, which follows the damage that ends at `damage_end`.
+    /// Claims the positions after the head up to `last`, if damaged or missing bytes may have held them. If
+    /// there are more positions than those bytes can explain, reports a loss of unknown size instead.
+    /// `damage_end` is the offset at which the last damage ends.
     fn claim_up_to(&mut self, last: u64, damage_end: u64) {
         let positions = &mut self.state.positions;
         if last < positions.head {
@@ -263,7 +289,8 @@ impl<'a> Replay<'a> {
         if last == positions.head || missing_max == 0 || !self.has_history {
             return;
         }
-        // The damage may have taken the record of the last start.
+        // Positions jump ahead at each start of the peer. If the damage has taken the record of the last
+        // start, `tail` still tells where the jump ended.
         if let Some(run_head) = self
             .tail
             .map(|tail| tail.run_head)
@@ -288,11 +315,13 @@ impl<'a> Replay<'a> {
             self.state.removed.add_unknown(last);
         }
         positions.raise_head(last);
+        // The damage lies before the current group, so the claimed positions were synced.
         if damage_end <= self.group.0 {
             self.group.1 = last;
         }
     }
 
+    /// Checks the end of the log against `tail`, and returns the rebuilt state.
     pub(super) fn finish(mut self) -> (State, Ending) {
         let mut confirmed_head = self.group.1;
         match self.tail {
@@ -313,7 +342,7 @@ impl<'a> Replay<'a> {
             self.state.removed.add_unknown(self.state.positions.head);
             confirmed_head = u64::MAX;
         }
-        // A move that a crash has interrupted has not happened.
+        // Undo the moves that a crash has interrupted.
         for moved in self.incomplete_moves.iter().filter(|moved| moved.to > confirmed_head) {
             if moved.was_missing {
                 self.state.positions.vacated.remove(moved.from);
@@ -347,7 +376,7 @@ mod tests {
         let mut findings = Findings::default();
         state.positions.raise_head(10);
         let mut replay = Replay::new(&folder, &listing, Some((3, state)), &mut findings);
-        replay.note_cut(2, 1000, 1000 + cut_bytes);
+        replay.note_truncation(2, 1000, 1000 + cut_bytes);
         let (state, ending) = replay.finish();
         (state, ending, findings)
     }

@@ -1,4 +1,6 @@
-//! Makes the index of one segment from its records.
+//! Scans one *segment* (a file of the store's log), collects the entries of its index, and notes its damage.
+//! Startup, repair and compaction use the result to build the segment's *table*, the form of the index that
+//! is stored on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,21 +13,25 @@ use crate::index::table::{SegmentFacts, Table};
 use crate::log::name::FileName;
 use crate::log::scan::{Scanned, scan};
 
+/// What the scan of one segment has found.
 pub(crate) struct ScannedSegment {
     pub(crate) entries: Entries,
     /// Transactions whose record is intact, but not their body, certificate or signature.
     pub(crate) incomplete: Vec<Row>,
-    /// Bytes without an intact record.
+    /// The byte ranges without an intact record.
     pub(crate) damage: Vec<Range<u64>>,
+    /// How many bytes were scanned.
     pub(crate) bytes: u64,
     /// Where the last intact record ends.
     pub(crate) intact_bytes: u64,
-    /// By their offsets.
+    /// The offsets of the pages that the disk failed to read.
     pub(crate) unreadable_pages: BTreeSet<u64>,
+    /// Transactions share certificates and the ends of signatures, which the segment stores twice. For each
+    /// one whose first copy is damaged, this maps that copy's offset to the offset of an intact copy.
     pub(crate) substitutes: BTreeMap<u32, u32>,
 }
 
-/// Reads a whole segment. `visit` sees everything that the scan finds.
+/// Reads the first `bytes` bytes of a segment. `visit` sees everything that the scan finds.
 pub(crate) fn scan_segment(
     folder: &Arc<Folder>,
     name: FileName,
@@ -55,7 +61,7 @@ pub(crate) fn scan_segment(
 }
 
 impl ScannedSegment {
-    /// Its table, in memory.
+    /// Builds the segment's table in memory.
     pub(crate) fn build_table(&self) -> Table {
         let is_damaged = !self.damage.is_empty() || !self.incomplete.is_empty();
         Table::build(
@@ -64,7 +70,8 @@ impl ScannedSegment {
         )
     }
 
-    /// Its table. That stays in memory where it cannot be written, until the maintenance thread succeeds.
+    /// Builds the segment's table and writes it. If the write fails, the table stays in memory until the
+    /// maintenance thread succeeds in writing it.
     pub(crate) fn into_table(self, folder: &Arc<Folder>, name: FileName) -> Table {
         let table = self.build_table();
         table.write(folder, name).unwrap_or(table)

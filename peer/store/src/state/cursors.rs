@@ -101,7 +101,8 @@ impl Cursors {
     /// Acknowledges the new position of a lost transaction that has returned. The cursor had acknowledged the
     /// transaction at its old position, and should not deliver it again.
     pub(super) fn skip(&mut self, name: &str, position: u64) {
-        if let Some(cursor) = self.by_name.get_mut(name).filter(|cursor| cursor.state.ahead.len() < SKIPPED_RUNS_MAX)
+        if let Some(cursor) =
+            self.by_name.get_mut(name).filter(|cursor| cursor.state.ahead.len() < SKIPPED_RUNS_MAX)
         {
             cursor.state.add((position, position));
         }

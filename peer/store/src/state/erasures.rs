@@ -40,8 +40,9 @@ pub(crate) fn confirmations_to_change(confirmations: &Confirmations) -> Change {
 impl Erasures {
     /// Applies the record of an erasure. Ignores a duplicate, and a record that cannot be decoded.
     pub(super) fn save(&mut self, record: &ErasureRecord) {
-        let decoded =
-            v1::SignedErasure::decode(&record.erasure[..]).ok().and_then(|proto| erasure::from_proto(&proto).ok());
+        let decoded = v1::SignedErasure::decode(&record.erasure[..])
+            .ok()
+            .and_then(|proto| erasure::from_proto(&proto).ok());
         let Some(signed) =
             decoded.filter(|signed| self.marks.insert((signed.erasure.register, signed.mark())))
         else {
@@ -61,7 +62,8 @@ impl Erasures {
     /// Replaces the confirmations of one register. Ignores a record that cannot be decoded.
     pub(super) fn save_confirmations(&mut self, encoded: &[u8]) {
         let decoded = v1::ErasureConfirmations::decode(encoded).ok();
-        if let Some(saved) = decoded.and_then(|proto| sorcha_peer_wire::confirmations_from_proto(&proto).ok()) {
+        if let Some(saved) = decoded.and_then(|proto| sorcha_peer_wire::confirmations_from_proto(&proto).ok())
+        {
             self.confirmations.insert(saved.register, saved);
         }
     }

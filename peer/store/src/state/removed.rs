@@ -90,7 +90,8 @@ impl Removed {
             ranges.add_evicted(record.evicted());
             self.last_unnumbered = self.last_unnumbered.max(record.last_unnumbered);
         } else {
-            self.last_unnumbered = labels.iter().map(|label| label.position).fold(self.last_unnumbered, u64::max);
+            self.last_unnumbered =
+                labels.iter().map(|label| label.position).fold(self.last_unnumbered, u64::max);
         }
         for label in labels {
             let RemovedLabel { is_private, position, published_unix_ms, .. } = *label;

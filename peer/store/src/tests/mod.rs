@@ -381,8 +381,8 @@ fn run_retention(store: &Store, limits: RetentionLimits, private: &[(RegisterId,
     let mut steps = 0;
     loop {
         let step = wait(|reply| store.apply_retention(limits, private.to_vec(), reply));
-        removed = removed + step.removed;
-        steps = steps + 1;
+        removed += step.removed;
+        steps += 1;
         if !step.more {
             return (removed, steps);
         }

@@ -127,8 +127,8 @@ impl Appender {
                 io::ErrorKind::FileTooLarge.into(),
             ));
         }
-        self.writer.may_pad =
-            length_before + PADDING_BYTES_MAX <= shared.limits.segment_bytes && !shared.folder.room.is_nearly_full();
+        self.writer.may_pad = length_before + PADDING_BYTES_MAX <= shared.limits.segment_bytes
+            && !shared.folder.room.is_nearly_full();
         let committed = self.writer.commit(records).or_else(|error| {
             if !self.is_failing {
                 tracing::warn!(%error, "a write to the store has failed");

@@ -154,7 +154,9 @@ impl CursorPlanner<'_> {
             // Write the record twice if losing it would make the cursor skip a transaction, so that one
             // flipped bit cannot cause that.
             if present.is_none_or(|old| {
-                old.identity != merged.identity || old.parked != merged.parked || old.history != merged.history
+                old.identity != merged.identity
+                    || old.parked != merged.parked
+                    || old.history != merged.history
             }) {
                 self.group.add_change(Change::MergeReplica(record.clone()));
             }

@@ -1,4 +1,6 @@
-//! The checksums of rows in formats 3 to 6. A row in Protocol Buffers ends with its checksum as one more field.
+//! The checksums of database rows in the old store formats 3 to 6. A row in Protocol Buffers ends with its
+//! checksum as one more field. The checksum is seeded with the row's *place*, such as the position of a log
+//! entry, so that a row under the wrong key does not verify.
 
 use prost::Message as _;
 use twox_hash::XxHash3_64;
@@ -13,7 +15,7 @@ struct ChecksumField {
 /// The field's key and its eight bytes.
 const FIELD_BYTES: usize = 9;
 
-/// Whether a row is as it was written at `place`, for a log entry its position; `None`: it has no checksum.
+/// Whether a row matches its checksum for `place`. Returns `None` if the row has no checksum.
 pub(super) fn verify(row: &[u8], place: u64) -> Option<bool> {
     match ChecksumField::decode(row) {
         Ok(ChecksumField { checksum: None }) => None,

@@ -1,8 +1,19 @@
-//! Reads the journal of formats 3 to 6: the groups of operations that were acknowledged before the database had synced them.
+//! Reads the journal (write-ahead log) of the old store formats 3 to 6. It has numbered *groups* of
+//! operations, which the peer acknowledged before its database had synced them.
 //!
-//! Each group has a frame: a checksum of what follows without the padding (XXH3, 128 bits), the number of the store (8 bytes), the number of
-//! the group (8) and the length of the payload (8), all little-endian; the payload, a [`GroupRecord`]; and zeros up to a multiple of
-//! 4 KiB. Blocks of the file were reused, so frames are ordered by their numbers and not by offset.
+//! Each group is stored as one frame, with little-endian numbers:
+//!
+//! | bytes | content |
+//! |---|---|
+//! | 16 | XXH3 checksum of the rest, without the padding |
+//! | 8 | number of the store |
+//! | 8 | number of the group |
+//! | 8 | length of the payload |
+//! | | payload: a [`GroupRecord`] |
+//! | | padding: zeros up to a multiple of 4 KiB |
+//!
+//! The peer reused blocks of the file, so the order of the frames is given by their numbers and not by their
+//! offsets.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +30,8 @@ use crate::operation::WriteOperation;
 const PAGE_BYTES: usize = 4096;
 const FRAME_HEADER_BYTES: usize = 40;
 const CHECKSUM_BYTES: usize = 16;
-/// No frame is longer, and no journal shorter.
+/// The unit in which the journal was allocated. No frame is longer than this, and no intact journal is
+/// shorter.
 pub(super) const JOURNAL_BLOCK_BYTES: u64 = 1024 * 1024;
 
 /// The frame of a group.
@@ -32,7 +44,8 @@ struct Frame {
     is_intact: bool,
 }
 
-/// The frames of all groups after `applied`, by number. A damaged frame is listed where no intact one has its number.
+/// The frames of all groups after the group `applied`, by number. A damaged frame is included only if no
+/// intact frame has its number.
 fn frames_after(bytes: &Bytes, store: u64, applied: u64) -> BTreeMap<u64, Frame> {
     let mut frames = BTreeMap::<u64, Frame>::new();
     let mut at = 0;
@@ -52,7 +65,7 @@ fn frames_after(bytes: &Bytes, store: u64, applied: u64) -> BTreeMap<u64, Frame>
 /// A group of the journal.
 pub(crate) struct JournalGroup {
     pub(crate) number: u64,
-    /// The last position assigned before the group, where the frame says.
+    /// The last position that was assigned before the group, if the frame is intact and records it.
     pub(crate) head: Option<u64>,
     /// `None` in the place of an operation that is damaged, and may have been a transaction.
     pub(crate) operations: Vec<Option<WriteOperation>>,
@@ -60,11 +73,12 @@ pub(crate) struct JournalGroup {
     pub(crate) is_intact: bool,
 }
 
-/// All groups after `applied` that are left in a journal, in order, whatever is missing between them. `store` is the number of the store,
-/// where it is known.
+/// Reads all groups after the group `applied`, in order, even if some between them are missing. `store` is
+/// the number of the store, if the database could tell it.
 pub(super) fn read_groups(bytes: &Bytes, store: Option<u64>, applied: u64) -> Vec<JournalGroup> {
     let store = store.or_else(|| {
-        // Without the database, the store is that of the last intact frame.
+        // If the database cannot tell the store's number, take it from the intact frame with the highest
+        // group number.
         let intact = (0..bytes.len()).step_by(PAGE_BYTES).filter_map(|at| {
             let store = number_at(bytes, at + 16)?;
             frame_at(bytes, at, store).filter(|frame| frame.is_intact).map(|frame| (frame.number, store))
@@ -73,7 +87,9 @@ pub(super) fn read_groups(bytes: &Bytes, store: Option<u64>, applied: u64) -> Ve
     });
     let Some(store) = store else { return Vec::new() };
     let signatures = SignatureCache::default();
-    // Of a damaged frame only transactions can be verified. The other operations are repeated by their callers or by other peers.
+    // In a damaged frame, only transactions can be verified, by their signatures. Other operations are
+    // dropped, because their callers or other peers repeat them. `Some(None)` keeps the place of what may
+    // have been a transaction.
     let verify = |operation| match operation {
         Some(WriteOperation::Persist { ref envelope, ref body, .. }) => {
             let is_intact =
@@ -100,7 +116,8 @@ fn number_at(bytes: &Bytes, at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
 }
 
-/// Reads the frame of this store that begins at `at`.
+/// Reads the frame that begins at the offset `at`. Returns `None` if no plausible frame of this store is
+/// there.
 fn frame_at(bytes: &Bytes, at: usize, store: u64) -> Option<Frame> {
     if number_at(bytes, at + 16)? != store {
         return None;
@@ -119,7 +136,7 @@ fn frame_at(bytes: &Bytes, at: usize, store: u64) -> Option<Frame> {
     (is_intact || is_plausible).then_some(Frame { number, payload, end, is_intact })
 }
 
-/// The frame of a group, as a released peer wrote it.
+/// Encodes the frame of a group as an older peer wrote it.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn encode_frame(store: u64, number: u64, payload: &[u8]) -> Vec<u8> {
     let content =

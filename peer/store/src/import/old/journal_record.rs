@@ -1,4 +1,6 @@
-//! The payload of a frame of the journal: the operations of a group in Protocol Buffers.
+//! Decodes the payload of a frame in the journal (write-ahead log) of the old store formats 3 to 6. The
+//! payload is a group of operations in Protocol Buffers. Each is turned into a `WriteOperation`, which an
+//! import replays on the new store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,16 +40,16 @@ enum OperationKind {
     Persist(PersistRecord),
     #[prost(message, tag = "2")]
     Acknowledge(CursorRecord),
-    /// Name of a cursor.
+    /// Deletes the cursor with this name.
     #[prost(string, tag = "3")]
     DeleteCursor(String),
     /// An encoded `SignedRecord`.
     #[prost(bytes = "bytes", tag = "4")]
     SaveRecord(Bytes),
-    /// Id of a peer.
+    /// Deletes the record of the peer with this id.
     #[prost(bytes = "bytes", tag = "5")]
     DeleteRecord(Bytes),
-    /// Without a body.
+    /// Replaces the envelope of a stored transaction. The record has no body.
     #[prost(message, tag = "6")]
     Replace(PersistRecord),
     #[prost(message, tag = "7")]
@@ -60,11 +62,12 @@ enum OperationKind {
 struct SaveRegisterRecord {
     #[prost(message, optional, tag = "1")]
     register: Option<RegisterRecord>,
-    /// Id of the store's peer.
+    /// The id of the peer that owns the store.
     #[prost(bytes = "bytes", tag = "2")]
     own: Bytes,
 }
 
+/// A transaction to store.
 #[derive(Clone, PartialEq, prost::Message)]
 struct PersistRecord {
     #[prost(bytes = "bytes", tag = "1")]
@@ -79,10 +82,10 @@ struct PersistRecord {
     idempotency_key: String,
     #[prost(uint64, tag = "6")]
     received_unix_ms: u64,
-    /// Another peer sent it, not a client.
+    /// Whether another peer sent the transaction, as opposed to a client.
     #[prost(bool, tag = "7")]
     is_by_peer: bool,
-    /// When it was published again; 0: never.
+    /// When the transaction was published again with a new date, or 0 if it never was.
     #[prost(uint64, tag = "8")]
     again_unix_ms: u64,
     /// Set in place of `certificate`: refers to the first certificate in the group that has this checksum.
@@ -116,8 +119,9 @@ pub(super) fn read_peer(row: &[u8]) -> Option<SignedRecord> {
     record.filter(|_| checksum::verify(row, 0) != Some(false))
 }
 
-/// The operations of a group; `None` in the place of one that cannot be read. A certificate that is not found stays empty, so that its
-/// signature does not verify.
+/// Decodes the operations of a group, with `None` in place of each that cannot be read. If a transaction
+/// refers to a certificate that the group lacks, its certificate stays empty, so that its signature does not
+/// verify.
 pub(super) fn read_operations(records: Vec<OperationRecord>) -> Vec<Option<WriteOperation>> {
     let mut certificates: BTreeMap<u64, Bytes> = BTreeMap::new();
     let read = |record: OperationRecord| {

@@ -1,4 +1,6 @@
-//! A transaction in the `log` table of formats 3 to 6. Larger bodies and the signers' certificates lie in tables of their own.
+//! Decodes and verifies a transaction in the `log` table of the old store formats 3 to 6. Larger bodies and
+//! the signers' certificates lie in tables of their own, so the caller reads those and passes them to
+//! `LogEntry::verify`.
 
 use std::sync::Arc;
 
@@ -27,15 +29,15 @@ pub(super) struct LogEntry {
     pub(super) signed: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub(super) signature: Bytes,
-    /// SHA-256 of the certificate, which is in the archive.
+    /// The SHA-256 of the certificate, which is its key in the table `certificates`.
     #[prost(bytes = "bytes", tag = "3")]
     pub(super) certificate: Bytes,
     #[prost(uint64, tag = "4")]
     pub(super) received_unix_ms: u64,
-    /// A small body; a larger one lies in segments.
+    /// The body, if it is small. A larger body lies in the table `segments`.
     #[prost(bytes = "bytes", optional, tag = "5")]
     pub(super) body: Option<Bytes>,
-    /// When the transaction was published again; 0: never.
+    /// When the transaction was published again with a new date, or 0 if it never was.
     #[prost(uint64, tag = "6")]
     pub(super) again_unix_ms: u64,
     /// See [`checksum`]; the first programs of this format wrote none.
@@ -51,7 +53,8 @@ impl LogEntry {
         (entry.checksum.is_none() || checksum::verify(row, position) == Some(true)).then_some((entry, header))
     }
 
-    /// The transaction with this certificate and body, if the body matches its root and, without a checksum, the header its signature.
+    /// Assembles the transaction from this entry, its certificate and its body. Returns `None` if the body
+    /// does not match the header. If the row has no checksum, the signature is verified too.
     pub(super) fn verify(
         self,
         (position, header): (u64, Header),

@@ -1,6 +1,7 @@
 //! Reads a store of formats 3 to 6: a redb database and its journal. Nothing here changes either file.
 //!
-//! Rows are read through the database's tables. Where those are damaged, `page_scan` looks for the rows in the raw pages.
+//! Rows are read through the database's tables. Where those are damaged, `page_scan` looks for the rows in
+//! the raw pages.
 
 mod checksum;
 pub(crate) mod journal;
@@ -38,9 +39,11 @@ use crate::report::FaultKind;
 
 /// Page cache of a database that is read once.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
-/// The checksums of all pages are verified in a database of at most this size (guess: a second). After a kill redb does so itself.
+/// The checksums of all pages are verified in a database of at most this size (guess: a second). After a kill
+/// redb does so itself.
 const VERIFIED_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// The byte of redb's header with its flags, and the flag that is set while a database is open (redb's `docs/design.md`, "god byte").
+/// The byte of redb's header with its flags, and the flag that is set while a database is open (redb's
+/// `docs/design.md`, "god byte").
 const FLAGS_OFFSET: usize = 9;
 const RECOVERY_REQUIRED: u8 = 2;
 
@@ -152,8 +155,9 @@ impl OldStore {
         format!("{store:?} {group} {} {} {}", summary.incarnation, summary.head, self.journal.len())
     }
 
-    /// Calls `visit` for the intact transactions after a position, ascending, and notes the others in `findings`. Its last argument tells
-    /// whether damage has been found so far. `skipped` is the number of transactions up to `after`.
+    /// Calls `visit` for the intact transactions after a position, ascending, and notes the others in
+    /// `findings`. Its last argument tells whether damage has been found so far. `skipped` is the number of
+    /// transactions up to `after`.
     pub(crate) fn visit_transactions(
         &mut self,
         (after, skipped): (u64, u64),
@@ -214,7 +218,8 @@ fn refuse_file(file: &Path, error: &io::Error) -> OpenError {
     }
 }
 
-/// Opens a database without changing its file, and reads its format and its state. The inner error is damage, the outer one a refusal.
+/// Opens a database without changing its file, and reads its format and its state. The inner error is damage,
+/// the outer one a refusal.
 fn open_tables(
     file: &Path,
     findings: &mut Findings,

@@ -1,5 +1,5 @@
-//! A storage backend for redb that reads a file and keeps all writes in memory. With it an import can open a database that redb has to
-//! recover first, and leave the file unchanged.
+//! A storage backend for redb that reads a file and keeps all writes in memory. With it an import can open a
+//! database that redb has to recover first, and leave the file unchanged.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,13 +13,15 @@ use redb::StorageBackend;
 
 /// Unit of the written data in memory.
 const BLOCK_BYTES: u64 = 4096;
-/// Bytes of written data; a write beyond fails (guess: the repair at the opening of a database writes far less).
+/// The most written data that is kept in memory; further writes fail (guess: redb's repair on opening a
+/// database writes far less).
 const WRITTEN_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 #[derive(Debug)]
 struct State {
+    /// The length of the file as redb sees it.
     length: u64,
-    /// Where the data of the file ends; zeros follow.
+    /// Where the data of the real file ends. Unwritten bytes after this offset read as zeros.
     file_end: u64,
     /// Written blocks by their index.
     blocks: BTreeMap<u64, Vec<u8>>,
@@ -29,7 +31,8 @@ struct State {
 pub(super) struct OverlayFile {
     file: File,
     state: Mutex<State>,
-    /// Once set, a block that the disk cannot read counts as zeroed. After an error redb would refuse to read any other page too.
+    /// Once this is set, a block that the disk cannot read is returned as zeros. After one error, redb would
+    /// refuse to read any other page too.
     pub(super) hides_errors: Arc<AtomicBool>,
 }
 
@@ -40,15 +43,16 @@ impl OverlayFile {
         Ok(Self { file, state: Mutex::new(state), hides_errors: Arc::default() })
     }
 
-    /// A block with its written data; zeros follow the end of the file.
+    /// Returns a block from memory if it has been written, and otherwise from the file. Bytes after the end
+    /// of the file are zeros.
     fn read_block(&self, state: &State, index: u64) -> io::Result<Vec<u8>> {
         if let Some(block) = state.blocks.get(&index) {
             return Ok(block.clone());
         }
         let mut block = vec![0; BLOCK_BYTES as usize];
         let offset = index * BLOCK_BYTES;
-        let there = state.file_end.saturating_sub(offset).min(BLOCK_BYTES) as usize;
-        match self.file.read_exact_at(&mut block[..there], offset) {
+        let bytes_in_file = state.file_end.saturating_sub(offset).min(BLOCK_BYTES) as usize;
+        match self.file.read_exact_at(&mut block[..bytes_in_file], offset) {
             Err(_) if self.hides_errors.load(Ordering::Relaxed) => Ok(vec![0; BLOCK_BYTES as usize]),
             read => read.map(|()| block),
         }

@@ -1,7 +1,11 @@
-//! For a damaged store of formats 3 to 6: finds rows by scanning the raw pages of a database file whose B-trees are unusable, because the file was cut off or a
-//! branch page is damaged. It reads the leaf pages of redb's file format 4 (redb's `docs/design.md` § "Leaf page") and keeps rows that
-//! match a checksum, digest, signature or root. A page does not name its table, so each page is tried with the key and value widths of each
-//! table. The file may also contain older versions of pages, so a row may be found several times.
+//! Recovers rows from a damaged database of the old store formats 3 to 6. If the file was cut off or a branch
+//! page is damaged, redb's B-trees are unusable, but most leaf pages are still intact.
+//!
+//! The scan reads the leaf pages of redb's file format 4 directly (redb's `docs/design.md` § "Leaf page"). A
+//! page does not name its table, so each page is tried with the key and value widths of each table.
+//! Transactions, certificates and registers are kept only if they match a checksum, digest, signature or
+//! root; other rows only have to look plausible. The file may also contain older versions of pages, so a row
+//! may be found several times.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -27,7 +31,7 @@ use crate::log::register_record::RegisterRecord;
 const PAGE_BYTES: u64 = 4096;
 /// First byte of a leaf page.
 const LEAF: u8 = 1;
-/// Longest leaf that is read: twice that of the longest value.
+/// The longest leaf that is read: twice the size of a leaf with the longest value.
 const LEAF_BYTES_MAX: usize = 256 * 1024;
 /// All log positions are below this, so that JSON numbers represent them exactly.
 const POSITIONS_END: u64 = 1 << 53;
@@ -40,11 +44,14 @@ pub(super) struct PageScan {
     file: File,
     /// Log entries, sorted by position.
     log: Vec<(u64, ValueLocation)>,
+    /// The pieces of large bodies, by position and number of the piece, each with all versions that were
+    /// found.
     segments: BTreeMap<(u64, u32), Vec<ValueLocation>>,
     certificates: BTreeMap<[u8; 32], Bytes>,
     /// The highest value found for each entry of the `meta` table.
     meta: BTreeMap<&'static str, u64>,
-    /// What looks like rows of the `starts` table. Any leaf with two numbers does.
+    /// Rows that may belong to the `starts` table. Any leaf that maps numbers to numbers looks like that
+    /// table, so some may be wrong.
     pub(super) starts: BTreeMap<u64, u64>,
     /// The highest position of each cursor: cursors only move forward.
     pub(super) cursors: BTreeMap<String, u64>,
@@ -54,7 +61,8 @@ pub(super) struct PageScan {
     pub(super) registers: BTreeMap<Vec<u8>, RegisterRecord>,
 }
 
-/// Keys and values of a leaf page, if it can be one of a table with these widths; `None`: of variable width.
+/// Parses a page as a leaf of a table with these key and value widths, where `None` means a variable width.
+/// Returns the byte ranges of each key and value, or `None` if the page cannot be such a leaf.
 fn leaf_rows(
     page: &[u8],
     key_width: Option<usize>,
@@ -64,7 +72,8 @@ fn leaf_rows(
     if *page.first()? != LEAF || count == 0 {
         return None;
     }
-    // A table of end offsets for the keys, another one for the values, each only where the width varies.
+    // After its 4-byte header, a leaf lists the end offsets of the keys and then of the values. Each list
+    // exists only if the width varies.
     let mut next = 4;
     let mut read_ends = |width: Option<usize>| {
         if width.is_some() {
@@ -101,8 +110,8 @@ fn number(bytes: &[u8]) -> Option<u64> {
 }
 
 impl PageScan {
-    /// Reads all pages of a file. Pages that the disk cannot read are skipped. Without `with_keys` the idempotency keys, which may be
-    /// millions, are left out.
+    /// Scans all pages of a file, and skips those that the disk cannot read. Idempotency keys, of which there
+    /// may be millions, are collected only if `with_keys` is set.
     pub(super) fn read(path: &Path, with_keys: bool) -> io::Result<Self> {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
@@ -123,6 +132,7 @@ impl PageScan {
             if scan.file.read_exact_at(&mut page[..first], offset).is_err() || page[0] != LEAF {
                 continue;
             }
+            // A leaf may span several pages. If the following pages are unreadable, try the first alone.
             let all = (length - offset).min(LEAF_BYTES_MAX as u64) as usize;
             let read = if scan.file.read_exact_at(&mut page[..all], offset).is_ok() { all } else { first };
             scan.add_page(offset, &page[..read]);
@@ -138,12 +148,14 @@ impl PageScan {
     fn add_page(&mut self, offset: u64, page: &[u8]) {
         let location = |value: &Range<usize>| offset + value.start as u64..offset + value.end as u64;
         let rows = |key, value| leaf_rows(page, key, value).unwrap_or_default();
+        // The log: position -> entry.
         for (key, value) in rows(Some(8), None) {
             let Some(position) = number(&page[key]) else { continue };
             if LogEntry::read(position, &page[value.clone()]).is_some() {
                 self.log.push((position, location(&value)));
             }
         }
+        // Large bodies: (position, number of the piece) -> piece.
         for (key, value) in rows(Some(12), None) {
             let (position, segment) = page[key].split_at(8);
             if let (Some(position), Ok(segment)) = (number(position), segment.try_into())
@@ -153,12 +165,14 @@ impl PageScan {
                 self.segments.entry((position, segment)).or_default().push(location(&value));
             }
         }
+        // Certificates: digest -> certificate.
         for (key, value) in rows(Some(32), None) {
             let digest = certificate_digest(&page[value.clone()]);
             if digest.as_bytes() == &page[key] {
                 self.certificates.insert(*digest.as_bytes(), Bytes::copy_from_slice(&page[value]));
             }
         }
+        // Private registers: id -> record.
         for (key, value) in rows(Some(16), None) {
             let key = &page[key];
             if let Some(record) = read_register(key, &page[value])
@@ -168,7 +182,8 @@ impl PageScan {
             }
         }
         for (key, value) in rows(Some(8), Some(8)) {
-            // A row of `starts`: the first position of a start is derived from the clock, and lies far above the last position before it.
+            // A row of `starts`: the first position of a start is derived from the clock, and lies far above
+            // the last position before it.
             if let (Some(begin), Some(last)) = (number(&page[key]), number(&page[value]))
                 && last < begin
                 && (1 << 50..POSITIONS_END).contains(&begin)
@@ -176,6 +191,7 @@ impl PageScan {
                 self.starts.insert(begin, last);
             }
         }
+        // Idempotency keys: key -> (time of acceptance, transaction id).
         for (key, value) in rows(None, Some(40)) {
             let (accepted, id) = page[value].split_at(8);
             if let (Ok(key), Some(accepted), Some(id)) =
@@ -191,7 +207,8 @@ impl PageScan {
         self.add_numbers(&numbers.collect::<Option<Vec<_>>>().unwrap_or_default());
     }
 
-    /// Adds a page that maps names to numbers: of the `meta` table, recognised by its `META_FORMAT` entry, or of the cursors.
+    /// Adds a page that maps names to numbers: of the `meta` table, recognised by its `META_FORMAT` entry, or
+    /// of the cursors.
     fn add_numbers(&mut self, numbers: &[(&str, u64)]) {
         if numbers.iter().any(|(name, _)| *name == META_FORMAT) {
             for known in [META_INCARNATION, META_HEAD, META_FLOOR, META_STORE, META_GROUP] {
@@ -234,7 +251,8 @@ impl PageScan {
         Some(value)
     }
 
-    /// The transaction at a position, if an intact version was found: the one that was published last.
+    /// The intact transaction at a position that `is_wanted` accepts. If several versions were found, returns
+    /// the one that was published last.
     pub(super) fn transaction(
         &self,
         position: u64,
@@ -255,7 +273,8 @@ impl PageScan {
             .max_by_key(|version| version.envelope.key())
     }
 
-    /// A body in segments. Positions are not assigned twice, so all versions of a segment are the same.
+    /// Reads a large body from its pieces (segments). Positions are not assigned twice, so all versions of a
+    /// piece are the same.
     fn read_segments(&self, position: u64, length: u64) -> Option<Bytes> {
         let mut body = BytesMut::new();
         for segment in 0..length.div_ceil(SEGMENT_BYTES as u64) {

@@ -1,5 +1,5 @@
-//! The files and tables of formats 3 to 6, as far as an import reads them. Format 3 lacks the tables of private registers, and format 4
-//! [`NEW_IDS`].
+//! The files and tables of formats 3 to 6, as far as an import reads them. Format 3 lacks the tables of
+//! private registers, and format 4 [`NEW_IDS`].
 
 use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 
@@ -37,8 +37,8 @@ pub(crate) const META_LABELLED: &str = "labelled";
 pub(crate) const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 /// Position -> encoded `LogEntry`.
 pub(crate) const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-/// One row for each start: the position before its first one -> the last position of the start before. The positions between them were
-/// never assigned by this store.
+/// One row for each start: the position before its first one -> the last position of the start before. The
+/// positions between them were never assigned by this store.
 pub(crate) const STARTS: TableDefinition<u64, u64> = TableDefinition::new("starts");
 /// Transaction id -> position.
 pub(crate) const IDS: TableDefinition<&[u8; 32], u64> = TableDefinition::new("ids");
@@ -51,14 +51,15 @@ pub(crate) const CERTIFICATES: TableDefinition<&[u8; 32], &[u8]> = TableDefiniti
 /// A second copy of each certificate: thousands of transactions depend on one.
 pub(crate) const CERTIFICATE_COPIES: TableDefinition<&[u8; 32], &[u8]> =
     TableDefinition::new("certificate_copies");
-/// By (publication time, id): transactions that clients submitted here and that no other peer is known to hold, and own ones that are set
-/// aside.
+/// By (publication time, id): transactions that clients submitted here and that no other peer is known to
+/// hold, and own ones that are set aside.
 pub(crate) const OUTBOX: TableDefinition<&[u8; 40], ()> = TableDefinition::new("outbox");
 /// Idempotency key -> (when it was accepted, Unix ms; transaction id).
 pub(crate) const IDEMPOTENCY_KEYS: TableDefinition<&str, (u64, &[u8; 32])> = TableDefinition::new("keys");
 /// Cursor -> last acknowledged position.
 pub(crate) const CURSORS: TableDefinition<&str, u64> = TableDefinition::new("cursors");
-/// Cursor -> runs of positions acknowledged beyond its position: pairs of little-endian numbers, both included.
+/// Cursor -> runs of positions acknowledged beyond its position: pairs of little-endian numbers, both
+/// included.
 pub(crate) const CURSORS_AHEAD: TableDefinition<&str, &[u8]> = TableDefinition::new("cursors_ahead");
 /// Cursor -> encoded `CursorFilter` of its last subscriber.
 pub(crate) const CURSOR_FILTERS: TableDefinition<&str, &[u8]> = TableDefinition::new("cursor_wants");
@@ -68,7 +69,8 @@ pub(crate) const REMOVED_LABELS: TableDefinition<(&[u8; 32], &str), u64> = Table
 pub(crate) const PEER_RECORDS: TableDefinition<&[u8; 32], &[u8]> = TableDefinition::new("records");
 /// Id of a private register -> encoded `RegisterRecord`.
 pub(crate) const REGISTERS: TableDefinition<&[u8; 16], &[u8]> = TableDefinition::new("registers");
-/// (Register, origin) -> the highest (incarnation, sequence) among its private transactions that were removed.
+/// (Register, origin) -> the highest (incarnation, sequence) among its private transactions that were
+/// removed.
 pub(crate) const REMOVED_NUMBERS: TableDefinition<RegisterOrigin, (u64, u64)> =
     TableDefinition::new("removed_numbers");
 /// Former position -> encoded `LogEntry` of a transaction that is set aside.

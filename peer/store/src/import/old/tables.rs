@@ -39,7 +39,8 @@ pub(super) fn attempt<T>(work: impl FnOnce() -> Result<T, redb::Error>) -> Resul
 
 #[derive(Default)]
 pub(crate) struct OldState {
-    /// The number that ties the journal to the database, and the last group of the journal that the database has.
+    /// The number that ties the journal to the database, and the last group of the journal that the database
+    /// has.
     pub(super) store: Option<u64>,
     pub(crate) group: u64,
     /// Without the positions of the transactions.
@@ -184,7 +185,8 @@ impl OldState {
         );
     }
 
-    /// A damaged cursor starts again from the beginning: its subscriber gets transactions twice, but misses none.
+    /// A damaged cursor starts again from the beginning: its subscriber gets transactions twice, but misses
+    /// none.
     fn read_cursors(&mut self, tables: &mut TableReader<'_>) {
         let cursors = &mut self.cursors;
         let mut damaged = Vec::new();

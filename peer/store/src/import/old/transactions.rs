@@ -1,7 +1,10 @@
-//! Reads the transactions of a store of formats 3 to 6 in the order of their positions.
+//! Reads the transactions of a store of the old formats 3 to 6 (a redb database) in the order of their
+//! positions. This includes those that are *set aside*: hidden, because their private register does not allow
+//! them.
 //!
-//! An intact store is read along its `log` table. From the first damage on, each position that the tables, the index of ids or the raw
-//! pages know is tried by itself, so that an unreadable page costs only what is on it.
+//! An intact store is read by iterating over its `log` table. From the first damage on, the reader tries each
+//! position separately, so that an unreadable page costs only the transactions on it. It learns the positions
+//! from the tables, from the index of ids, and from a scan of the file's raw pages.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -26,18 +29,21 @@ use crate::state::positions;
 
 /// Rows that are read from the log at a time.
 const BATCH_ROWS: usize = 1024;
-/// Certificates that stay in memory (guess: those of a large network for some days).
+/// The most certificates that are cached (guess: those of a large network for some days).
 const CERTIFICATES_CACHED_MAX: usize = 16_384;
 
 /// A position, and the encoded entry there.
 type LogRow = (u64, Vec<u8>);
+/// Receives each transaction. The last argument says whether damage has been found so far.
 type Visit<'v> = dyn FnMut(OldTransaction, Placement, bool) -> Result<(), OpenError> + 'v;
 
 pub(super) struct Reader<'a> {
+    /// `None` if the database does not open.
     tables: Option<&'a ReadTransaction>,
     state: &'a OldState,
     findings: &'a mut Findings,
     signatures: SignatureCache,
+    /// A cache of certificates, by digest.
     certificates: HashMap<Bytes, Bytes>,
 }
 
@@ -50,8 +56,9 @@ impl<'a> Reader<'a> {
         Self { tables, state, findings, signatures: SignatureCache::default(), certificates: HashMap::new() }
     }
 
-    /// Visits the transactions after a position, up to which there are `count`. If it meets damage, returns the same two
-    /// numbers for the place before it.
+    /// Visits the transactions after the position `after`, until it meets damage. `count` is the number of
+    /// transactions up to `after`. Returns `None` at the end of the log. At damage, returns the new `after`
+    /// and `count`, from which `visit_damaged` continues.
     pub(super) fn visit_intact(
         &mut self,
         (mut after, mut count): (u64, u64),
@@ -78,6 +85,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reports a loss if `count` differs from the number of transactions that the database has noted.
     fn check_count(&mut self, count: u64) {
         if self.state.transactions != Some(count) {
             let message = format!(
@@ -87,13 +95,15 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Visits the transactions after a position in a damaged store. Up to that position there are `count`.
+    /// Visits the transactions after the position `after` in a damaged store, and reports those that cannot
+    /// be read. `count` is the number of transactions up to `after`.
     pub(super) fn visit_damaged(
         &mut self,
         (after, mut count): (u64, u64),
         pages: &PageScan,
         visit: &mut Visit<'_>,
     ) -> Result<(), OpenError> {
+        // `indexed` has the positions in the index of ids, and `held` those that must have a transaction.
         let mut indexed = RoaringTreemap::new();
         let mut held = self.state.set_aside.clone();
         let mut indexed_at = HashMap::new();
@@ -113,20 +123,24 @@ impl<'a> Reader<'a> {
         for position in positions::after(&candidates, after) {
             let row = self.tables.map(|tables| (tables, attempt(|| read_one(tables, position))));
             let from_tables = match &row {
-                // A damaged position hides its row from the tables, and may hide those beside it.
+                // The tables have no row here. Trust that only if the position need not have one: a damaged
+                // key hides its row from the tables, and may hide the rows beside it.
                 Some((_, Ok(None))) if !held.contains(position) => continue,
                 Some((tables, Ok(Some(row)))) => self.read_row(tables, position, row),
                 _ => None,
             };
-            // An old page may also show a transaction that retention has removed since.
+            // An old page may show a transaction that retention has removed since. If the index of ids is
+            // intact, skip the positions that the database does not know.
             let is_known = indexed.contains(position) || held.contains(position);
             let is_known = is_known || position <= self.state.summary.head && matches!(row, Some((_, Ok(_))));
             if !is_known && has_ids {
                 continue;
             }
-            // A damaged position can equal that of another row. The index says which of the two belongs here.
-            let is_indexed =
-                |it: &OldTransaction| indexed_at.get(&position) == Some(&id_prefix(it.envelope.id()));
+            // A damaged key can equal the position of another row. The index of ids says which of the two
+            // rows belongs here.
+            let is_indexed = |candidate: &OldTransaction| {
+                indexed_at.get(&position) == Some(&id_prefix(candidate.envelope.id()))
+            };
             let found = match from_tables {
                 Some(transaction) if is_indexed(&transaction) => Some(transaction),
                 other => pages.transaction(position, &self.signatures, is_indexed).or(other),
@@ -156,8 +170,9 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Calls `visit` for each id in the index, with its position, and whether that surely has a transaction: retention may have
-    /// removed one of [`NEW_IDS`]. Returns whether all could be read.
+    /// Calls `visit` for each id in the index, with its position and whether that position must have a
+    /// transaction. That is not certain for an id in [`NEW_IDS`], whose transaction retention may have
+    /// removed. Returns whether the whole index could be read.
     fn visit_ids(&self, mut visit: impl FnMut(TxId, u64, bool)) -> bool {
         let Some(tables) = self.tables else { return false };
         let visited = attempt(|| {
@@ -219,14 +234,15 @@ fn id_prefix(id: TxId) -> [u8; 8] {
     id.as_bytes().as_chunks().0[0]
 }
 
-/// The first rows after a position, of the log and of the transactions that are set aside. `None`: their positions do not ascend, or
-/// go beyond the `head`.
+/// Reads the next rows after the position `after`, from the log and from the table of set-aside transactions.
+/// Returns `None` if their positions do not ascend or exceed `head`, which means damage.
 fn read_batch(tables: &ReadTransaction, after: u64, head: u64) -> Result<Option<Vec<LogRow>>, redb::Error> {
     let mut rows = Vec::new();
     for table in [Some(tables.open_table(LOG)?), open_if_exists(tables, SET_ASIDE_LOG)?].into_iter().flatten()
     {
         let mut previous = after;
-        // One more, whose position shows whether that of the last one is too high.
+        // Read one more row than the batch needs: its position shows whether damage has made the last row's
+        // position too high.
         for row in table.range(after.saturating_add(1)..)?.take(BATCH_ROWS + 1) {
             let (position, row) = row.map(|(position, row)| (position.value(), row))?;
             if position <= previous || position > head {

@@ -140,7 +140,7 @@ impl Model {
             match (self.allows(row.header()), row.is_set_aside) {
                 (true, true) => {
                     self.rows.remove(&position);
-                    self.head = self.head + 1;
+                    self.head += 1;
                     row.is_set_aside = false;
                     self.rows.insert(self.head, row);
                 }
