@@ -1,4 +1,7 @@
 //! Delays the next dial after a failed one: exponential backoff with jitter, for each address or peer.
+//!
+//! A peer is *cut off* while it has no link to the wider network. Its waits are then shortened
+//! (`cut_off_wait_max`).
 
 use std::time::Duration;
 
@@ -11,19 +14,22 @@ use crate::types::Time;
 const RETRY_MIN: Duration = Duration::from_millis(200);
 /// Longest wait: a peer that comes back is dialled within half a minute. Guess.
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// Longest initial wait for a bootstrap address. When a whole network starts at once, DNS names appear seconds after the peers that
-/// resolve them (Kubernetes caches "no such name" for 5 s).
+/// Longest initial wait for a bootstrap address. When a whole network starts at once, DNS names appear
+/// seconds after the peers that resolve them (Kubernetes caches "no such name" for 5 s).
 const INITIAL_RETRY_MAX: Duration = Duration::from_secs(2);
 /// Number of failures for which `INITIAL_RETRY_MAX` applies: about half a minute.
 const INITIAL_FAILURES: u32 = 18;
 /// Doublings until `RETRY_MAX` is reached for certain.
 const DOUBLINGS_MAX: u32 = 8;
-/// Longest total wait in which a peer that is cut off tries all addresses of a member. Guess: submissions wait for that link.
+/// Longest total wait in which a peer that is cut off tries all addresses of a member. Guess: submissions
+/// wait for that link.
 const CUT_OFF_ROUND: Duration = Duration::from_secs(4);
-/// Lengthens that round in a larger network, so that all peers together dial one address about twice a second. Guess.
+/// Lengthens `CUT_OFF_ROUND` in a larger network, so that all peers together dial one address about twice a
+/// second. Guess.
 const CUT_OFF_ROUND_PER_PEER: Duration = Duration::from_millis(500);
 
-/// The longest wait of a peer that is cut off, after one of a member's `addresses` has not answered.
+/// The longest wait of a peer that is cut off, after a dial was not answered. `addresses` is the number of
+/// addresses of the remote peer, which share one round.
 pub(crate) fn cut_off_wait_max(network_size: usize, addresses: usize) -> Duration {
     CUT_OFF_ROUND.max(CUT_OFF_ROUND_PER_PEER * network_size as u32) / addresses.max(1) as u32
 }
@@ -38,13 +44,14 @@ pub(crate) struct Retry {
 }
 
 impl Retry {
-    /// Waits between half and the whole of the doubled backoff.
+    /// Records a failure. The backoff doubles, and the next attempt waits for a random time between half and
+    /// all of it.
     pub(crate) fn failed(&mut self, now: Time, rng: &mut ChaCha8Rng) {
         self.wait(RETRY_MAX, now, rng);
     }
 
-    /// As [`Retry::failed`], with short waits for the first half minute.
-    pub(crate) fn failed_at_first(&mut self, now: Time, rng: &mut ChaCha8Rng) {
+    /// As [`Retry::failed`], with short waits for the first half minute. Used for bootstrap addresses.
+    pub(crate) fn failed_with_short_waits(&mut self, now: Time, rng: &mut ChaCha8Rng) {
         self.wait(if self.failures < INITIAL_FAILURES { INITIAL_RETRY_MAX } else { RETRY_MAX }, now, rng);
     }
 
@@ -132,12 +139,12 @@ mod tests {
         let mut retry = Retry::default();
         let mut now = Time::ZERO;
         while retry.failures < INITIAL_FAILURES {
-            retry.failed_at_first(now, &mut rng);
+            retry.failed_with_short_waits(now, &mut rng);
             assert!(retry.next.since(now) <= INITIAL_RETRY_MAX);
             now = retry.next;
         }
         assert!(now > Time::ZERO + Duration::from_secs(18), "{now:?}");
-        retry.failed_at_first(now, &mut rng);
+        retry.failed_with_short_waits(now, &mut rng);
         assert!(retry.next.since(now) >= RETRY_MAX / 2);
     }
 }

@@ -1,13 +1,17 @@
-//! The configured bootstrap addresses, at which a starting peer finds its first peers. `Bootstrap` tells `DialScheduler` which are due.
-//! Each is dialled until a peer there is linked, and again when no known peer is at that address any more. These links do not count towards
-//! those that a peer needs for spreading transactions, because thousands of peers bootstrap from the same few addresses.
+//! The configured bootstrap addresses, at which a starting peer finds its first peers. `Bootstrap` tells
+//! `DialScheduler` which addresses are due for a dial.
 //!
-//! A known peer may claim one of these addresses in its record. The claim postpones the dial but is not trusted: colluding peers
-//! could claim every address of an honest peer and tell a newcomer only about each other (an eclipse attack: Heilman et al., USENIX
-//! Security 2015). So after a start each address is dialled once, or as many of them as it takes to be sure of meeting an honest
-//! peer.
+//! An address is dialled until a peer there is linked (connected), and again when no known peer is at that
+//! address any more. These links do not count towards those that a peer needs for spreading transactions,
+//! because thousands of peers bootstrap from the same few addresses.
 //!
-//! A service name resolves to many peers, and each dial picks one at random. It is therefore dialled as if it were many addresses.
+//! A known peer may claim one of these addresses in its *record*, its signed self-description. The claim
+//! postpones the dial but is not trusted: colluding peers could claim every address of an honest peer and
+//! tell a newcomer only about each other (an eclipse attack: Heilman et al., USENIX Security 2015). So after
+//! a start each address is dialled once, or as many of them as it takes to be sure of meeting an honest peer.
+//!
+//! A service name resolves to many peers, and each dial picks one at random. It is therefore dialled as if it
+//! were many addresses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,13 +28,14 @@ use crate::view::BootstrapView;
 /// Bootstrap addresses taken from the configuration; the rest is ignored.
 const ADDRESSES_MAX: usize = 256;
 
-/// Once this many peers have answered at bootstrap addresses, claims to the remaining addresses are trusted. If 3 in 10 bootstrap
-/// peers collude, all 16 do with a probability of 0.3^16, or 4 in 10^9.
+/// Once this many peers have answered at bootstrap addresses, claims to the remaining addresses are trusted.
+/// If 3 in 10 bootstrap peers collude, all 16 do with a probability of 0.3^16, or 4 in 10^9.
 const PEERS_MET_MIN: usize = 16;
-/// An address that a known peer claims is dialled within this time, but not in its first sixth, which a starting network needs to
-/// link up. Guess.
+/// An address that a known peer claims is dialled within this time, but not in its first sixth, which a
+/// starting network needs to link up. Guess.
 const CLAIM_CHECK_DELAY_MAX: Duration = Duration::from_secs(60);
-/// Lengthens the wait of a peer that is cut off, so that many addresses that time out leave room for other dials. Guess.
+/// The wait of a peer that is cut off (has no link to the wider network) may grow by this much for each
+/// bootstrap address, so that many addresses that time out leave room for other dials. Guess.
 const CUT_OFF_WAIT_PER_ADDRESS: Duration = Duration::from_secs(2);
 
 /// Which peer is at a bootstrap address.
@@ -38,9 +43,10 @@ const CUT_OFF_WAIT_PER_ADDRESS: Duration = Duration::from_secs(2);
 enum AddressOwner {
     #[default]
     Unknown,
-    /// Unconfirmed: this peer claims the address. The address is dialled from the given time on.
+    /// The peer is assumed to be at the address: its record claims the address, or it was one answer of a
+    /// service name. A dial checks that from the given time on.
     Claimed(PeerId, Time),
-    /// This peer answered at the address.
+    /// The given peer answered at the address.
     Peer(PeerId),
     /// The local peer's own address: never dialled again.
     Own,
@@ -56,7 +62,8 @@ struct BootstrapAddress {
     met: usize,
     /// How often the local peer reached itself here. A name may resolve to other peers as well.
     reached_self: usize,
-    /// The incarnation of the process that closed the last link to this peer in favour of a duplicate of the local peer; otherwise 0.
+    /// Set if the peer at this address closed its last link to the local peer in favour of another process
+    /// with the local peer's identity: the incarnation (start number) of the remote process. Otherwise 0.
     superseded_by: u64,
     /// Error of the last dial; empty if it succeeded.
     last_error: DialFailure,
@@ -69,7 +76,8 @@ pub(crate) struct Bootstrap {
 }
 
 impl Bootstrap {
-    /// Replaces the list and shuffles it, so that peers do not all dial the same address first. Addresses that remain keep their state.
+    /// Replaces the list and shuffles it, so that peers do not all dial the same address first. Addresses
+    /// that remain keep their state.
     pub(crate) fn replace(&mut self, mut addresses: Vec<Address>, rng: &mut ChaCha8Rng) {
         let mut old = std::mem::take(&mut self.entries);
         addresses.truncate(ADDRESSES_MAX);
@@ -84,19 +92,21 @@ impl Bootstrap {
         }
     }
 
-    /// Records that `peer` claims these addresses. The claim is assumed true for a while at addresses where no peer is known yet.
+    /// Records that `peer` claims these addresses. The claim is assumed true for a while at addresses where
+    /// no peer is known yet.
     pub(crate) fn claimed(&mut self, addresses: &[Address], peer: &PeerId, now: Time, rng: &mut ChaCha8Rng) {
         for entry in &mut self.entries {
             if entry.owner == AddressOwner::Unknown && addresses.contains(&entry.address) {
-                entry.owner = AddressOwner::Claimed(*peer, next_visit(now, rng));
+                entry.owner = AddressOwner::Claimed(*peer, next_claim_check(now, rng));
                 // The address is not dialled for a while, so an error would outlast its cause.
                 entry.last_error = DialFailure::default();
             }
         }
     }
 
-    /// Returns the addresses to dial now and marks them as being dialled. `settled`: whether a peer needs no dial here, because
-    /// it is linked, reachable at an address of its record, or banned.
+    /// Returns at most `slots` addresses to dial now, and marks them as being dialled. `own` are the local
+    /// peer's addresses. `settled` tells whether a peer needs no dial here, because it is linked, reachable
+    /// at an address of its record, or banned.
     pub(crate) fn due(
         &mut self,
         now: Time,
@@ -115,7 +125,7 @@ impl Bootstrap {
         due
     }
 
-    /// When the next address is to be dialled.
+    /// When the next address is to be dialled. The arguments are those of `due`.
     pub(crate) fn next(&self, own: &[Address], settled: impl Fn(&PeerId) -> bool) -> Option<Time> {
         let met = self.met();
         self.entries.iter().filter_map(|entry| entry.next(own, met, &settled)).min()
@@ -142,7 +152,7 @@ impl Bootstrap {
             entry.reached_self += 1;
             if address.is_name() && entry.reached_self < PEERS_MET_MIN {
                 // The name may resolve to other peers too.
-                entry.retry.failed_at_first(now, rng);
+                entry.retry.failed_with_short_waits(now, rng);
             } else {
                 entry.owner = AddressOwner::Own;
             }
@@ -152,7 +162,7 @@ impl Bootstrap {
         let is_service = address.is_service();
         entry.met = if is_service { entry.met + 1 } else { 1 };
         entry.owner = if is_service && entry.met < PEERS_MET_MIN {
-            AddressOwner::Claimed(peer, next_visit(now, rng))
+            AddressOwner::Claimed(peer, next_claim_check(now, rng))
         } else {
             AddressOwner::Peer(peer)
         };
@@ -169,7 +179,7 @@ impl Bootstrap {
         self.entry(address).map_or(1, |entry| {
             entry.dialling = false;
             entry.last_error = error;
-            entry.retry.failed_at_first(now, rng);
+            entry.retry.failed_with_short_waits(now, rng);
             entry.retry.failures
         })
     }
@@ -187,8 +197,8 @@ impl Bootstrap {
         self.entries.iter_mut().map(|entry| &mut entry.retry)
     }
 
-    /// Records that the peer at this address refused the link, and blocks dials until `next`. Returns the number of consecutive
-    /// failures, or `None` if it is not a bootstrap address.
+    /// Records that the peer at this address refused the link, and blocks dials until `next`. Returns the
+    /// number of consecutive failures, or `None` if it is not a bootstrap address.
     pub(crate) fn refused(
         &mut self,
         address: &Address,
@@ -209,7 +219,8 @@ impl Bootstrap {
         }
     }
 
-    /// The process of `peer` with this incarnation prefers another process with the local peer's identity. Blocks dials until `next`.
+    /// Records that the process of `peer` with this incarnation prefers another process with the local peer's
+    /// identity. Blocks dials to the addresses of `peer` until `next`.
     pub(crate) fn superseded(&mut self, peer: &PeerId, incarnation: u64, next: Time) {
         for entry in self.entries_of(*peer) {
             entry.superseded_by = incarnation;
@@ -217,8 +228,11 @@ impl Bootstrap {
         }
     }
 
-    /// Records a link to a process of `peer`. If a later process of `peer` has superseded the local peer's link, both identities run
-    /// twice. The addresses are then dialled again, or the four processes would form two pairs that never notice each other.
+    /// Records a link to the process of `peer` with this incarnation.
+    ///
+    /// If a later process of `peer` has just closed a link in favour of a duplicate of the local peer, both
+    /// identities run twice. The addresses of `peer` are then dialled again, or the four processes would form
+    /// two pairs that never notice each other.
     pub(crate) fn linked(&mut self, peer: &PeerId, incarnation: u64) {
         for entry in self.entries_of(*peer) {
             if incarnation < std::mem::take(&mut entry.superseded_by) {
@@ -229,7 +243,7 @@ impl Bootstrap {
 
     fn entries_of(&mut self, peer: PeerId) -> impl Iterator<Item = &mut BootstrapAddress> {
         self.entries.iter_mut().filter(move |entry| {
-            matches!(entry.owner, AddressOwner::Claimed(there, _) | AddressOwner::Peer(there) if there == peer)
+            matches!(entry.owner, AddressOwner::Claimed(owner, _) | AddressOwner::Peer(owner) if owner == peer)
         })
     }
 
@@ -274,7 +288,8 @@ impl Bootstrap {
     }
 }
 
-fn next_visit(now: Time, rng: &mut ChaCha8Rng) -> Time {
+/// A random time for the dial that checks who is at a claimed address.
+fn next_claim_check(now: Time, rng: &mut ChaCha8Rng) -> Time {
     let most = CLAIM_CHECK_DELAY_MAX.as_micros() as u64;
     now + Duration::from_micros(rng.random_range(most / 6..=most))
 }
@@ -285,14 +300,14 @@ impl BootstrapAddress {
         self.owner == AddressOwner::Own || self.owner == AddressOwner::Unknown && self.reached_self > 0
     }
 
-    /// When to dial the address next, if at all. `met`: peers that have answered at bootstrap addresses.
+    /// When to dial the address next, if at all. `met` is the number of answers at all bootstrap addresses.
     fn next(&self, own: &[Address], met: usize, settled: impl Fn(&PeerId) -> bool) -> Option<Time> {
         if self.dialling || own.contains(&self.address) {
             return None;
         }
         match &self.owner {
-            AddressOwner::Claimed(peer, visit) if settled(peer) => {
-                (met < PEERS_MET_MIN).then(|| self.retry.next.max(*visit))
+            AddressOwner::Claimed(peer, check_at) if settled(peer) => {
+                (met < PEERS_MET_MIN).then(|| self.retry.next.max(*check_at))
             }
             AddressOwner::Peer(peer) if settled(peer) => None,
             AddressOwner::Own => None,

@@ -1,13 +1,15 @@
-//! Dials the peers that this peer needs in addition to its regular links. The regular links follow the *grid*, which groups peers
-//! into rows by their ids and ignores what they store. `Connector` dials those first, and then calls this file for links to:
+//! Dials the peers that this peer needs in addition to its regular links. The regular links follow the
+//! *grid*, which groups peers into rows by their ids and ignores what they store. `Connector` dials those
+//! first, and then calls this file for links to:
 //!
 //! - the other members of this peer's private registers (its *co-members*);
 //! - the peers with which it replicates cursors for failover;
-//! - other sites (`site_links.rs`);
+//! - other sites, which are groups of nearby peers such as one cluster (`site_links.rs`);
 //! - other failure domains, if applications wait for a copy there;
 //! - peers that hold all open registers, if some peers are *partial* (hold only some).
 //!
-//! A co-member that cannot be dialled is reached through a relay: a peer that is linked to both.
+//! A co-member that cannot be dialled is reached through a relay: a peer that is linked to both. A *shortcut*
+//! is a link over a LAN or through NATs to a peer that could not be dialled.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,13 +30,15 @@ use crate::view::Size;
 
 /// How often missing links are looked for. Guess: they are also needed when the grid changes or a link ends.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a peer leaves the first dial to the grid, or to the other side. Guess: two WAN handshakes.
+/// How long a peer holds back its first dial, so that the dials for the grid or the remote peer can open the
+/// link first. Guess: two WAN handshakes.
 const FIRST_DIAL_DELAY: Duration = Duration::from_millis(1500);
-/// Pending dials; further ones wait for the next check.
+/// Maximum number of pending dials. Further ones wait for the next check.
 const DIALS_MAX: usize = 16;
 /// Peers with all open registers that a partial peer links to: one may be down, and one behind.
 const FULL_HOLDERS: usize = 3;
-/// Peers outside a failure domain that are linked to as holders, for the same reason.
+/// Peers outside a failure domain that this peer links to, so that they can hold copies: one may be down, and
+/// one behind.
 const OUTSIDE_HOLDERS: usize = 3;
 
 /// A peer to which a link is wanted.
@@ -43,8 +47,10 @@ struct Target {
     retry: Retry,
     /// Since when the link to this peer has been missing; `None` while the link exists.
     missing_since: Option<Time>,
-    /// Incarnation of its record at the last attempt. A peer that has started again is dialled at once.
+    /// The incarnation (start number) in the target's record at the last attempt. A target that has restarted
+    /// since is dialled at once.
     incarnation: Option<u64>,
+    /// Whether a dial to the target is pending.
     is_dialled: bool,
     last_error: Option<String>,
 }
@@ -53,16 +59,21 @@ struct Target {
 #[derive(Debug, Default)]
 pub(crate) struct CoMembers {
     targets: BTreeMap<PeerId, Target>,
-    /// The version of the registers, and the checksum, partial peers and exposed peers of the member table, that `targets` was computed from.
+    /// The inputs that `targets` was computed from: the version of the register table, the checksum of the
+    /// known peers, the number of partial peers, and the number of peers that other sites can dial. `None`
+    /// forces a recomputation.
     computed_from: Option<(u64, u64, u16, usize)>,
+    /// The peers with which this peer replicates cursors.
     cursor_keepers: Vec<PeerId>,
-    /// Callers have waited for a holder outside these.
+    /// The failure domains outside which an application has waited for a copy.
     wanted_outside: FailureDomains,
+    /// The pending dials, each with its target.
     pub(crate) operations: Operations<PeerId>,
 }
 
-/// The members that `me` links to, most important first: all of a small set; in a large one those at distances 1, 2, 4, ... in both
-/// directions on the ring of ids, so that both ends want each link. `set` is sorted and contains `me`.
+/// The members that `me` links to, most important first: all of a small set; in a large one those at
+/// distances 1, 2, 4, ... in both directions on the ring of ids, so that both ends want each link. `set` is
+/// sorted and contains `me`.
 fn neighbours_in(set: &[PeerId], me: &PeerId) -> Vec<PeerId> {
     let own = set.partition_point(|peer| peer < me);
     let len = set.len();
@@ -70,8 +81,8 @@ fn neighbours_in(set: &[PeerId], me: &PeerId) -> Vec<PeerId> {
     distances.flat_map(|distance| [set[(own + distance) % len], set[(own + len - distance) % len]]).collect()
 }
 
-/// The peers with all open registers that this peer should link to; empty if no peer is partial. With partial peers, the grid alone
-/// connects neither the full peers to each other nor every partial peer to a full peer.
+/// The peers with all open registers that this peer should link to; empty if no peer is partial. With partial
+/// peers, the grid alone connects neither the full peers to each other nor every partial peer to a full peer.
 fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
     let is_partial = ctx.config.holds.is_partial();
     if !is_partial && directory.members.known.partial == 0 {
@@ -88,8 +99,8 @@ fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
     neighbours_in(&full, &ctx.me)
 }
 
-/// Those of these peers that are outside this peer's failure domain, from as many sites as possible. Peers that hold all registers and can
-/// be dialled come first.
+/// Chooses up to `OUTSIDE_HOLDERS` of `peers` that are outside this peer's failure domain, from as many sites
+/// as possible. Peers that hold all registers and can be dialled come first.
 fn outside_holders<'a>(
     domain: FailureDomain,
     peers: impl Iterator<Item = &'a PeerId>,
@@ -108,6 +119,8 @@ fn outside_holders<'a>(
             by_site.entry(member.location.site).or_default().push((rank, *peer));
         }
     }
+    // Sorting by the position within the site takes the best peer of every site before the second best of
+    // any.
     let mut ranked = Vec::new();
     for mut peers in by_site.into_values() {
         peers.sort_unstable();
@@ -117,8 +130,9 @@ fn outside_holders<'a>(
     ranked.into_iter().take(OUTSIDE_HOLDERS).map(|(_, (_, peer))| peer).collect()
 }
 
-/// Links to the peers that may relay to `peer`, best first. Those in its row come first, because `peer` is linked to every peer of its row
-/// that can be dialled. This peer's site goes before a third one, which may be lost.
+/// The links to the peers that may relay to `peer`, best first. Relays in the row of `peer` come first,
+/// because `peer` is linked to every peer of its row that can be dialled. A relay in this peer's site is
+/// preferred to one in another site, which may be lost.
 fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links, sites: &Sites) -> Vec<&'a Session> {
     let serves = |session: &&Session| {
         session.capabilities.knows_registers && session.transport != TransportKind::Relayed
@@ -145,12 +159,13 @@ impl CoMembers {
         self.computed_from = None;
     }
 
-    /// A member has another site or zone than before.
+    /// Recomputes the targets at the next check, because a member has moved to another site or zone.
     pub(super) fn note_moved(&mut self) {
         self.computed_from = None;
     }
 
-    /// Returns whether that is new.
+    /// Asks for links to peers outside this peer's `domain` from now on. Returns `false` if they were wanted
+    /// already.
     pub(super) fn want_outside(&mut self, domain: FailureDomain) -> bool {
         let is_new = !self.wanted_outside.contains(domain);
         if is_new {
@@ -183,7 +198,8 @@ impl CoMembers {
         }
     }
 
-    /// Recomputes the wanted links after a change. They take at most half of the links, nearest neighbours of all sets first.
+    /// Recomputes the wanted links if their inputs have changed. They take at most half of `links_max`: the
+    /// first choice of every list of peers, then the second choice of every list, and so on.
     fn update_targets(&mut self, directory: &Directory, ctx: &Context) {
         let exposed = ctx.sites.others().chain(ctx.sites.own()).map(|site| site.exposed).sum();
         let from = (ctx.registers.version, directory.checksum(), directory.members.known.partial, exposed);
@@ -217,8 +233,8 @@ impl CoMembers {
         }
     }
 
-    /// Dials the wanted peers that have no link, and those whose link is relayed or a shortcut although they have an address.
-    /// `may_dial`: whether a peer is not being dialled for the grid.
+    /// Dials the wanted peers that have no link, and those whose link is relayed or a shortcut although they
+    /// have an address. `may_dial` returns `false` for a peer that is already being dialled for the grid.
     pub(super) fn dial(
         &mut self,
         banned: &BTreeSet<PeerId>,
@@ -228,8 +244,9 @@ impl CoMembers {
         ctx: &mut Context,
     ) {
         self.update_targets(directory, ctx);
-        // A relayed link may outlive its purpose. It would keep the grid from dialling, although it carries no open transactions.
-        // So would a shortcut to a peer that has found an address since.
+        // A relayed link to a peer that can be dialled is replaced by a direct one. It carries no
+        // transactions of open registers, but would keep the grid from dialling that peer. The same holds for
+        // a shortcut to a peer that has found an address since.
         for peer in links.relayed().chain(links.shortcuts().map(|session| &session.peer.id)) {
             if self.targets.len() < ctx.config.links_max && directory.is_dialable(peer, &ctx.sites) {
                 self.targets.entry(*peer).or_default();
@@ -248,6 +265,7 @@ impl CoMembers {
             let addresses = ranked.unwrap_or_default();
             let is_provisional = links.active_link_to(peer).is_some_and(|session| !session.is_ordinary());
             if reached.binary_search(peer).is_ok() && (!is_provisional || addresses.is_empty()) {
+                // The backoff is cleared only once the link has lasted for a while.
                 if links
                     .active_link_to(peer)
                     .is_some_and(|session| now.since(session.since.time) >= FIRST_DIAL_DELAY)
@@ -263,6 +281,7 @@ impl CoMembers {
             }
             // The side that can dial the other goes first; if both or neither can, the lower id does.
             let goes_first = (addresses.is_empty(), ctx.me) < (ctx.config.advertise.is_empty(), *peer);
+            // A grid of one row links all peers, so the grid's own dial gets time to open this link.
             let is_for_grid = !addresses.is_empty() && directory.link_rows(&ctx.sites).is_single();
             let wait = FIRST_DIAL_DELAY * (u32::from(!goes_first) + u32::from(is_for_grid));
             let is_due = *target.missing_since.get_or_insert(now) + wait <= now && target.retry.next <= now;
@@ -273,7 +292,8 @@ impl CoMembers {
             }
             // Direct and relayed attempts alternate, each with the next address or relay.
             let attempt = target.retry.failures as usize;
-            // A cluster name of another site is tried second.
+            // If the peer's addresses are not expected to work from here (cluster names of another site), the
+            // relay is tried first.
             let goes_direct = attempt.is_multiple_of(2) == directory.is_dialable(peer, &ctx.sites);
             let is_direct = !addresses.is_empty() && may_dial(peer) && (is_provisional || goes_direct);
             let relays = if is_direct || is_provisional {
@@ -286,6 +306,7 @@ impl CoMembers {
             if !is_direct && relay.is_none() && addresses.is_empty() {
                 continue;
             }
+            // The backoff is set before the dial, as if it had failed already.
             target.retry.failed(now, &mut ctx.rng);
             if is_direct || relay.is_some() {
                 target.is_dialled = true;

@@ -1,7 +1,13 @@
 //! Opens and maintains this peer's links (its connections to other peers).
 //!
-//! On `Timer::Dial`, `Connector` starts the dials that `DialScheduler` and `CoMembers` have chosen, and closes links that are no
-//! longer needed. When a dial fails or a link ends, it sets the backoff for the next dial.
+//! On `Timer::Dial`, `Connector` starts the dials that `DialScheduler` and `CoMembers` have chosen, and
+//! closes links that are no longer needed. When a dial fails or a link ends, it sets the backoff for the next
+//! dial.
+//!
+//! A *member* is a known peer. The *grid* divides the members into rows, and so decides which links this peer
+//! needs. A *visit* is a link that the grid does not need. A *shortcut* is a link over a LAN or through NATs
+//! to a peer that could not be dialled. This peer is *cut off* while it has no link to the wider network.
+//! Each side opens a link with a *hello* frame, and may end it with a *goodbye* frame.
 
 use std::time::Duration;
 
@@ -33,10 +39,12 @@ use crate::view::PeerView;
 const REFUSAL_BACKOFF: Duration = Duration::from_secs(30);
 /// Maximum jitter for the dial after a lost link. Guess.
 const REDIAL_JITTER_US: u64 = 100_000;
-/// Longer than the transport takes for a dial (20 s) and a hello.
+/// A certificate that became known within this time may have changed during a dial. Longer than the transport
+/// takes for a dial (20 s) and a hello.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(40);
 
-/// The dials for the grid and for shared registers.
+/// Owns the three sources of dials: the grid and bootstrap addresses, the extra links such as those for
+/// private registers, and the search for low-latency links.
 #[derive(Debug, Default)]
 pub(crate) struct Connector {
     pub(crate) dial_scheduler: DialScheduler,
@@ -66,19 +74,23 @@ impl Connector {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// Keeps links to some peers outside this peer's failure domain from now on. The grid may have none, or only to a site that is lost.
+    /// Keeps links to some peers outside this peer's failure domain from now on. The grid may have none, or
+    /// only to a site that is lost.
     pub(crate) fn want_links_outside(&mut self, domain: FailureDomain, ctx: &mut Context) {
         if self.co_members.want_outside(domain) {
             ctx.wake_at(Timer::Dial, ctx.now.time);
         }
     }
 
-    /// Whether this peer needs a link to that peer even if it has to be relayed, as for a shared private register.
+    /// Whether this peer needs a link to `peer` even if the link has to be relayed, as for a shared private
+    /// register.
     pub(crate) fn needs_link(&self, peer: &PeerId) -> bool {
         self.co_members.wants(peer)
     }
 
-    /// Whether a peer is neither shut out nor has just declined a link. Failed dials to its advertised addresses do not matter.
+    /// Whether a shortcut to `peer` may be tried: `peer` is not shut out, and has not just declined a link.
+    /// For a peer that can be dialled the backoff is ignored, because it may come from failed dials to the
+    /// advertised addresses.
     pub(crate) fn allows_shortcut(&self, peer: &PeerId, directory: &Directory, ctx: &Context) -> bool {
         let is_due = directory.is_dialable(peer, &ctx.sites)
             || self.dial_scheduler.contacts.next(peer).is_none_or(|at| at <= ctx.now.time);
@@ -99,9 +111,11 @@ impl Connector {
     pub(super) fn certificate_changed(&mut self, links: &Links, ctx: &mut Context) {
         let now = ctx.now.time;
         if links.is_cut_off() {
-            // One attempt is not enough: a pending dial has the old certificate, and other peers may not trust the new one yet.
+            // One attempt is not enough: a pending dial has the old certificate, and other peers may not
+            // trust the new one yet.
             self.retries_mut().for_each(|retry| retry.restart_backoff(now));
-            // A refused certificate can look like an overloaded peer, which narrows the window.
+            // A refused certificate can look like an overloaded remote peer, which has lowered the limit on
+            // concurrent dials.
             self.dial_scheduler.window = DialWindow::default();
         } else {
             self.retries_mut().for_each(|retry| retry.end_backoff(now));
@@ -114,7 +128,8 @@ impl Connector {
         bootstrap.retries_mut().chain(contacts.retries_mut()).chain(self.co_members.retries_mut())
     }
 
-    /// Dials the peers that the grid or the configuration asks for, and those that may be gone. `is_caught_up`: see [`Connector::close_visits`].
+    /// Runs on `Timer::Dial`: closes unneeded visits and starts all dials that are due. Visits stay open
+    /// until this peer `is_caught_up`.
     pub(crate) fn dial(
         &mut self,
         is_caught_up: bool,
@@ -135,8 +150,8 @@ impl Connector {
         self.co_members.dial(&dial_scheduler.banned, may_dial, directory, links, ctx);
     }
 
-    /// Closes visits (links that the grid does not need) once the grid's links are up and this peer has caught up. Otherwise the
-    /// few bootstrap peers would keep a link to every peer in the network.
+    /// Closes visits (links that the grid does not need) once the grid's links are up and this peer has
+    /// caught up. Otherwise the few bootstrap peers would keep a link to every peer in the network.
     pub(super) fn close_visits(
         &self,
         is_caught_up: bool,
@@ -146,7 +161,8 @@ impl Connector {
     ) {
         let rows = directory.link_rows(&ctx.sites);
         let is_wanted = |peer: &PeerId| self.co_members.wants(peer) || self.near_links.wants(peer);
-        // This runs after every change of a link, and near links stay for good.
+        // This function runs after every change of a link, and wanted visits stay open for good. So return
+        // early if all visits are wanted.
         if rows.is_single() || !is_caught_up || links.visited().all(is_wanted) {
             return;
         }
@@ -154,10 +170,12 @@ impl Connector {
         let mut visits = Vec::new();
         for session in links.active().filter(|session| !session.is_shortcut()) {
             let row = rows.row(&session.peer.id, session.location);
-            // A peer that answers only at a bootstrap address would be dialled there again at once.
+            // A peer of another site that answers only at a bootstrap address keeps its link. Otherwise it
+            // would be dialled there again at once.
             let is_only_way =
                 session.reachable && !session.location.is_exposed && ctx.sites.is_foreign(session.location);
-            // Reports that its peer is missing are ignored while the link stands, so it has to end as a failure.
+            // A silent link is left to end as a failure, because reports that its peer is missing are ignored
+            // while the link stands.
             let is_silent = || session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval);
             if session.visit && !is_only_way && !is_wanted(&session.peer.id) && !is_silent() {
                 visits.push((session.link, session.peer.id, row));
@@ -166,6 +184,7 @@ impl Connector {
             }
         }
         let own = rows.grid.row(&ctx.me);
+        // Keep the visits into this peer's own row, and into rows that still lack links.
         visits.retain(|(_, _, row)| *row != own && needed.missing(*row) == 0);
         for (link, peer, _) in visits {
             links.retire(link, GoodbyeReason::Unused, ctx);
@@ -195,7 +214,8 @@ impl Connector {
         }
     }
 
-    /// Backs off after a failed dial. The first failure since a member's last link is reported to other peers.
+    /// Backs off after a failed dial. The first failure since a member's last link is reported to other
+    /// peers.
     pub(crate) fn dial_failed(
         &mut self,
         op: OpId,
@@ -208,7 +228,8 @@ impl Connector {
         self.co_members.dial_ended(op, Some(&error));
         let now = ctx.now.time;
         let is_unfinished = matches!(error, DialError::Unfinished(_));
-        // No neighbour can report that the remote peer is back, and that peer may be unable to dial this one.
+        // While this peer is cut off, no linked peer can report that the remote peer is back, and the remote
+        // peer may be unable to dial this one. So the backoff is kept short.
         let is_urgent = matches!(error, DialError::Unreachable(_)) && links.is_cut_off();
         let (address, peer, failures) = match self.dial_scheduler.end(op) {
             Some(DialPurpose::Bootstrap(address)) => {
@@ -219,7 +240,8 @@ impl Connector {
                 }
                 (address, None, failures)
             }
-            // It was not expected to answer, so that says nothing about it.
+            // A member of another site without an address for other sites was not expected to answer, so the
+            // failure does not count against it.
             Some(DialPurpose::Member { peer, .. })
                 if directory.is_foreign(&peer, ctx) && !directory.is_dialable(&peer, &ctx.sites) =>
             {
@@ -229,7 +251,8 @@ impl Connector {
             Some(DialPurpose::Member { peer, address, .. }) => {
                 let contacts = &mut self.dial_scheduler.contacts;
                 let was_gone = contacts.get(&peer).is_some_and(|contact| contact.is_gone);
-                // It may have dialled this peer meanwhile, or answer through a relay.
+                // The member is not gone if it is linked: it may have dialled this peer meanwhile, or answer
+                // through a relay.
                 let failures = if is_unfinished || links.is_linked(&peer) {
                     contacts.unfinished(&peer, error.to_string(), now, &mut ctx.rng)
                 } else {
@@ -286,7 +309,8 @@ impl Connector {
         let Some(session) = links.get_mut(link) else { return };
         let peer = session.peer.id;
         match reason {
-            // The other link takes over when its hello arrives, unless it leads to another process with this peer's identity. A relayed
+            // The link stays open until the hello of its replacement arrives. If none arrives, the remote
+            // peer prefers another process with this peer's identity, which `superseded` records. A relayed
             // link is no sign of such a process, because its replacement may fail with the relay.
             GoodbyeReason::Duplicate
                 if is_active
@@ -322,8 +346,9 @@ impl Connector {
         ctx.event(Event::DialFailed { address, peer, failures: failures.unwrap_or(1), error });
     }
 
-    /// Handles the loss of the last link to a peer. If that peer prefers another process with this peer's identity, returns how many times
-    /// in a row it has done so.
+    /// Handles the loss of the last link to a peer, and sets the backoff according to how the link ended. If
+    /// the remote peer prefers another process with this peer's identity, returns how many links in a row it
+    /// has closed for that reason.
     pub(super) fn last_link_ended(
         &mut self,
         session: &Session,
@@ -358,7 +383,8 @@ impl Connector {
         } else if session.closure.unused
             && !is_silent_since_report(session, directory, &dial_scheduler.contacts)
         {
-            // If all its links were visits, this peer now dials those that its grid needs, possibly the same peers.
+            // Both sides agreed to close a visit, which is no failure. If all its links were visits, this
+            // peer now dials those that its grid needs, possibly the same peers.
             dial_scheduler.contacts.note_closed(peer, session.liveness.last_received.wall, next);
         } else if session.was_active {
             let can_be_dialled = directory.is_dialable(&peer, &ctx.sites);
@@ -370,7 +396,7 @@ impl Connector {
                 can_be_dialled,
             );
             dial_scheduler.bootstrap.lost(&peer, next);
-            // Long waits may have begun while this peer still had links.
+            // The current backoffs may be long, because they began while this peer still had links.
             if links.is_cut_off() {
                 let most = cut_off_wait_max(directory.network_size(), 1);
                 self.retries_mut().for_each(|retry| retry.shorten_backoff(most, now));
@@ -395,7 +421,8 @@ impl Connector {
             self.dial_scheduler.contacts.note_link_duration(peer, now.since(session.since.time));
         }
         if session.closure.misbehaved {
-            // A single protocol error on an established link delays the redial by only a second, so that transfers resume.
+            // A single protocol error on an established link delays the redial by only a second, so that
+            // transfers resume.
             if !session.was_active || ctx.reputation.of(&peer, now) > points(EvidenceKind::Protocol) {
                 let wait = ctx.jitter(REFUSAL_BACKOFF);
                 self.dial_scheduler.hold(&peer, now + wait);
@@ -449,8 +476,11 @@ impl Connector {
     }
 }
 
-/// Whether the end of this link says nothing about its peer. A shortcut ends when a NAT forgets it, so the peers with ordinary links
-/// detect failures. But their report is ignored while a shortcut stands, which then has to end as a failure.
+/// Whether the end of this link is no sign that the remote peer has failed.
+///
+/// A shortcut ends whenever a NAT forgets it, so failures are left to the peers with ordinary links to
+/// detect. A link that only served to exchange LAN addresses is no sign either. But if the remote peer has
+/// been reported missing, the report was ignored while this link stood, so the end has to count as a failure.
 fn is_dispensable(session: &Session, directory: &Directory, contacts: &Contacts) -> bool {
     let peer = &session.peer.id;
     let is_reported = || {
@@ -464,8 +494,9 @@ fn is_dispensable(session: &Session, directory: &Directory, contacts: &Contacts)
     (session.is_shortcut() || was_for_addresses) && !session.closure.superseded && !is_reported()
 }
 
-/// Whether the peer was reported missing after its last frame on this link and its last record. The report was ignored because of the
-/// link, and further ones are ignored as repeats, so the link has to end as a failure.
+/// Whether the remote peer was reported missing after its last frame on this link and after its last record.
+/// That report was ignored because of the link, and further reports are ignored as repeats, so the end of the
+/// link has to count as a failure.
 fn is_silent_since_report(session: &Session, directory: &Directory, contacts: &Contacts) -> bool {
     let peer = &session.peer.id;
     let heard_at = session.liveness.last_received.time;
@@ -473,8 +504,9 @@ fn is_silent_since_report(session: &Session, directory: &Directory, contacts: &C
     known.is_some_and(|(member, contact)| contact.is_reported_since(heard_at.max(member.received_at)))
 }
 
-/// Asks the transport to check a newly dialled link if the remote peer's certificate may have changed during the dial. If the hello
-/// carries a newer record, `Membership::apply_record` asks instead, once that record is verified.
+/// Asks the transport to check a newly dialled link if the remote peer's certificate may have changed during
+/// the dial. If the hello carries a newer record, `Membership::apply_record` asks instead, once that record
+/// is verified.
 pub(super) fn check_certificate(
     link: LinkId,
     peer: &PeerId,

@@ -1,8 +1,12 @@
-//! Decides what to dial and when: bootstrap addresses, members (known peers) that the grid needs, and members that may be gone.
-//! `Connector` calls `DialScheduler::dial` whenever `Timer::Dial` fires.
+//! Decides what to dial and when: bootstrap addresses, members (known peers) that the grid needs, and members
+//! that may be gone. `Connector` calls `DialScheduler::dial` whenever `Timer::Dial` fires.
 //!
-//! The *grid* divides the peers into rows. A peer needs a link to every member of its own row, and a few links into each other row. A link
-//! that the grid does not need is a *visit*. The peer's connectivity state follows from whether the needed links are up.
+//! The *grid* divides the peers into rows. A peer needs a link to every member of its own row, and a few
+//! links into each other row. A link that the grid does not need is a *visit*. The peer's connectivity state
+//! follows from whether the needed links are up.
+//!
+//! A *candidate* is a member that the grid wants dialled. A *forgotten* peer is a former member that was
+//! dropped as unreachable. This peer is *cut off* while it has no link to the wider network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,25 +26,27 @@ use crate::network::site::Sites;
 use crate::types::{Address, OpId, PeerId, Time};
 use crate::view::{Size, State};
 
-/// Delay from a change of members or links to the next dials, so that a burst of changes costs one scan of the members. Well
-/// below the two WAN round trips that a dial takes. Guess.
+/// Delay from a change of members or links to the next dials, so that a burst of changes costs one scan of
+/// the members. Well below the two WAN round trips that a dial takes. Guess.
 pub(super) const DIAL_PAUSE: Duration = Duration::from_millis(25);
 /// The peer with the higher id lets the other dial first for this long, so that duplicate links are rare.
 pub(super) const HIGHER_ID_WAIT: Duration = Duration::from_secs(1);
-/// While the grid lacks links, candidates are recomputed at least this often: a member that was skipped because of a pending dial
-/// may be needed after all. Guess.
+/// While the grid lacks links, candidates are recomputed at least this often: a member that was skipped
+/// because of a pending dial may be needed after all. Guess.
 const CANDIDATES_TTL: Duration = Duration::from_secs(10);
-/// Delay from a new link until the candidates are recomputed. The link may have been the last one missing, and the reported state depends
-/// on that. Guess.
+/// Delay from a new link until the candidates are recomputed. The link may have been the last one missing,
+/// and the reported state depends on that. Guess.
 const RECHECK_AFTER_LINK: Duration = Duration::from_secs(1);
-/// How long after its start a peer waits for its dials before it counts as caught up. Guess: a handshake around the world.
+/// How long after its start a peer waits for its dials before it counts as caught up. Guess: a handshake
+/// around the world.
 const FIRST_DIALS_WAIT: Duration = Duration::from_secs(3);
 
 /// What a dial is for.
 #[derive(Debug)]
 pub(crate) enum DialPurpose {
     Bootstrap(Address),
-    /// `visit`: the dial only checks that the member is alive, or how near it is; the grid does not need the link.
+    /// `visit`: the dial only checks that the member is alive, or how near it is; the grid does not need the
+    /// link.
     Member {
         peer: PeerId,
         address: Address,
@@ -54,15 +60,18 @@ pub(crate) enum DialPurpose {
 #[derive(Debug, Default)]
 pub(crate) struct DialScheduler {
     pub(crate) bootstrap: Bootstrap,
+    /// The backoff and the failures of each member.
     pub(crate) contacts: Contacts,
     pub(super) banned: BTreeSet<PeerId>,
     /// Peers that the network has shut out. The state does not count their links as missing.
     pub(super) excluded: BTreeSet<PeerId>,
     pub(crate) operations: Operations<DialPurpose>,
-    /// Cached dial candidates, best last; `None`: recompute them. `list_until` is when the cache expires.
-    list: Option<Vec<PeerId>>,
-    list_until: Option<Time>,
-    /// Whether the grid needed further dials when `list` was computed, also ones that wait for their backoff.
+    /// Cached dial candidates, best last. `None` if they must be recomputed.
+    cached_candidates: Option<Vec<PeerId>>,
+    /// When the cached candidates expire.
+    candidates_until: Option<Time>,
+    /// Whether the grid needed further dials when the candidates were computed, including dials that wait for
+    /// their backoff.
     needs_dials: bool,
     /// Forgotten peers that wait to be dialled.
     forgotten: BTreeMap<PeerId, Address>,
@@ -70,6 +79,7 @@ pub(crate) struct DialScheduler {
     dialling: usize,
     /// Limit on pending dials.
     pub(crate) window: DialWindow,
+    /// The connectivity state that was last reported in an event.
     last_state: State,
 }
 
@@ -82,7 +92,8 @@ impl DialScheduler {
         ]
     }
 
-    /// Dials a forgotten peer once, when the other dials leave room. If it answers, its hello makes it a member again.
+    /// Dials a forgotten peer once, when the other dials leave room. If it answers, its hello makes it a
+    /// member again.
     pub(crate) fn recheck(&mut self, peer: PeerId, address: Address, ctx: &mut Context) {
         if self.forgotten.len() < TOMBSTONES_MAX {
             self.forgotten.insert(peer, address);
@@ -92,12 +103,12 @@ impl DialScheduler {
 
     /// Recomputes the dial candidates after `DIAL_PAUSE`.
     pub(super) fn invalidate_candidates(&mut self, ctx: &mut Context) {
-        self.list = None;
+        self.cached_candidates = None;
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
     }
 
-    /// Handles a change of a member or its link. Recomputes the dial candidates only if the grid is affected: in a large network
-    /// members join and leave all the time, and that seldom matters.
+    /// Handles a change of a member or its link. Recomputes the dial candidates only if the grid is affected:
+    /// in a large network members join and leave all the time, and that seldom matters.
     pub(super) fn changed(&mut self, peer: &PeerId, directory: &Directory, links: &Links, ctx: &mut Context) {
         if matters_to_grid(peer, directory, links, ctx) {
             self.invalidate_candidates(ctx);
@@ -106,10 +117,11 @@ impl DialScheduler {
         }
     }
 
-    /// Handles a lost link or a failed dial: schedules dials, and recomputes the candidates if the grid is affected.
+    /// Handles a lost link or a failed dial: schedules dials, and recomputes the candidates if the grid is
+    /// affected.
     pub(super) fn lost(&mut self, peer: &PeerId, directory: &Directory, links: &Links, ctx: &mut Context) {
         if matters_to_grid(peer, directory, links, ctx) {
-            self.list = None;
+            self.cached_candidates = None;
         }
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
     }
@@ -117,7 +129,7 @@ impl DialScheduler {
     /// Replaces the set of banned peers and recomputes the dial candidates at once.
     pub(crate) fn set_banned(&mut self, banned: BTreeSet<PeerId>, ctx: &mut Context) {
         self.banned = banned;
-        self.list = None;
+        self.cached_candidates = None;
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
@@ -139,6 +151,8 @@ impl DialScheduler {
         self.bootstrap.lost(peer, until);
     }
 
+    /// Starts the dials that are due, as far as the limits allow: bootstrap addresses first, then the grid's
+    /// candidates, members that may be gone, and forgotten peers. Sets `Timer::Dial` for the next dial.
     pub(super) fn dial(&mut self, directory: &Directory, links: &Links, ctx: &mut Context) {
         let now = ctx.now.time;
         let room = ctx.config.links_max.saturating_sub(links.len() + self.dialling);
@@ -148,7 +162,8 @@ impl DialScheduler {
         let is_linked = !links.is_cut_off();
         let banned = &self.banned;
         let is_settled = |peer: &PeerId| {
-            // A peer learns its addresses only over ordinary links.
+            // A shortcut (a link over a LAN or through NATs) is not enough: a peer learns its own addresses
+            // only over ordinary links.
             links.is_reached_without_shortcut(peer)
                 || is_linked && directory.is_dialable(peer, &ctx.sites)
                 || banned.contains(peer)
@@ -158,28 +173,29 @@ impl DialScheduler {
         for address in due {
             self.begin(DialPurpose::Bootstrap(address.clone()), address, None, ctx);
         }
-        if self.list.is_none() || self.list_until.is_some_and(|until| until <= now) {
-            let (list, again, needs_dials) = self.candidates(directory, links, ctx);
-            let later = needs_dials.then_some(now + CANDIDATES_TTL);
-            self.list = Some(list);
-            self.list_until = again.into_iter().chain(later).min();
+        if self.cached_candidates.is_none() || self.candidates_until.is_some_and(|until| until <= now) {
+            let (list, retry_at, needs_dials) = self.candidates(directory, links, ctx);
+            let expires_at = needs_dials.then_some(now + CANDIDATES_TTL);
+            self.cached_candidates = Some(list);
+            self.candidates_until = retry_at.into_iter().chain(expires_at).min();
             self.needs_dials = needs_dials;
             self.note_state(directory, links, ctx);
         } else if links.is_cut_off() || self.last_state != State::Online && !self.needs_dials {
-            // The last link has ended, or the last pending dial may have succeeded. Neither recomputes the candidates.
+            // The last link has ended, or the last pending dial may have succeeded. Neither recomputes the
+            // candidates.
             self.note_state(directory, links, ctx);
         }
         let (mut suspected, next_suspected) = self.suspected(directory, ctx);
-        let mut list = self.list.take().unwrap_or_default();
-        let had_any = !list.is_empty();
+        let mut list = self.cached_candidates.take().unwrap_or_default();
+        let had_candidates = !list.is_empty();
         self.dial_from(&mut list, width, directory, links, ctx);
-        self.list.get_or_insert(list);
-        if had_any {
+        self.cached_candidates.get_or_insert(list);
+        if had_candidates {
             self.recheck_if_degraded(now);
         }
         self.dial_from(&mut suspected, width, directory, links, ctx);
         self.dial_forgotten(width, directory, links, ctx);
-        next = next.into_iter().chain(self.list_until).chain(next_suspected).min();
+        next = next.into_iter().chain(self.candidates_until).chain(next_suspected).min();
         // Due dials that did not start wait for a free slot. The end of a dial sets this timer again.
         ctx.wake_at(Timer::Dial, next.filter(|next| *next > now));
     }
@@ -215,7 +231,8 @@ impl DialScheduler {
         }
     }
 
-    /// `member` has an address.
+    /// Dials the member at the address whose turn it is. The caller must make sure that `member` has an
+    /// address.
     fn dial_member(&mut self, peer: PeerId, member: &Member, visit: bool, ctx: &mut Context) {
         let addresses = &member.record.record.addresses;
         let turn = self.contacts.dialling(peer, addresses.len());
@@ -229,13 +246,13 @@ impl DialScheduler {
         ctx.output(Output::Dial { op, address, expect });
     }
 
-    /// If the state is degraded and no dial is pending or planned, schedules an early check of the grid's links. A dial that ends
-    /// triggers its own check.
+    /// If the state is degraded and no dial is pending or planned, schedules an early check of the grid's
+    /// links. A dial that ends triggers its own check.
     pub(super) fn recheck_if_degraded(&mut self, now: Time) {
-        let is_over = self.dialling == 0 && self.list.as_ref().is_none_or(Vec::is_empty);
-        if self.last_state == State::Degraded && self.needs_dials && is_over {
+        let is_idle = self.dialling == 0 && self.cached_candidates.as_ref().is_none_or(Vec::is_empty);
+        if self.last_state == State::Degraded && self.needs_dials && is_idle {
             let soon = now + RECHECK_AFTER_LINK;
-            self.list_until = Some(self.list_until.map_or(soon, |until| until.min(soon)));
+            self.candidates_until = Some(self.candidates_until.map_or(soon, |until| until.min(soon)));
         }
     }
 
@@ -258,6 +275,7 @@ impl DialScheduler {
             let Some(peer) = list.pop() else { break };
             let row = directory.link_row(&peer, &ctx.sites);
             let suspected = self.contacts.is_suspected(&peer);
+            // A member whose row has enough links is dialled only if it may be gone, and then as a visit.
             let is_full = row != own && linked.missing(row) == 0;
             if is_full && !suspected
                 || reached.binary_search(&peer).is_ok()
@@ -280,8 +298,8 @@ impl DialScheduler {
         }
     }
 
-    /// Returns the members to dial now (best last), the time at which a wanted member's backoff ends, and whether the grid needs
-    /// any dial beyond the pending ones.
+    /// Returns the members to dial now (best last), the time at which a wanted member's backoff ends, and
+    /// whether the grid needs any dial beyond the pending ones.
     fn candidates(
         &self,
         directory: &Directory,
@@ -290,18 +308,20 @@ impl DialScheduler {
     ) -> (Vec<PeerId>, Option<Time>, bool) {
         let now = ctx.now.time;
         let reached = &links.reached();
-        // When a whole network starts, both sides would dial, so the higher id waits. A peer without an address cannot be dialled
-        // and does not wait.
-        let higher = ctx.began.time + HIGHER_ID_WAIT;
-        let waits = higher > now && !ctx.config.advertise.is_empty();
+        // When a whole network starts, both sides would dial, so the higher id waits. A peer without an
+        // address cannot be dialled and does not wait.
+        let wait_ends = ctx.began.time + HIGHER_ID_WAIT;
+        let waits = wait_ends > now && !ctx.config.advertise.is_empty();
         // While the best candidates are in backoff, the grid uses others that can be dialled now.
         let linked = self.links_by_row(reached, directory, links, &ctx.sites);
         let mut ready = Picker::new(ctx.me, &directory.wanted_grid, &linked);
-        // Peers of a site that has no address for others may answer at their cluster names. Few are tried, and none is missed.
+        // If no peer of another site has an address for outsiders, its peers may still answer at their
+        // cluster names. They are picked separately, so that only a few are tried and they do not count as
+        // missing links.
         let mut unlikely = ready.clone();
         let mut waiting = Vec::new();
         self.for_each_candidate(reached, &linked, directory, ctx, |peer, member, row, at| {
-            let at = if waits && *peer < ctx.me { at.max(higher) } else { at };
+            let at = if waits && *peer < ctx.me { at.max(wait_ends) } else { at };
             if !member.is_dialable(&ctx.sites) {
                 unlikely.candidate(peer, row);
             } else if at <= now {
@@ -310,6 +330,7 @@ impl DialScheduler {
                 waiting.push((*peer, row, at));
             }
         });
+        // `wanted` is what the grid would choose if no member were in backoff.
         let mut all = ready.clone();
         for (peer, row, _) in &waiting {
             all.candidate(peer, *row);
@@ -317,18 +338,22 @@ impl DialScheduler {
         let wanted = all.wanted();
         let unlikely = unlikely.wanted();
         let place = |peer: &PeerId| waiting.binary_search_by_key(peer, |(peer, ..)| *peer).ok();
-        let unlikely_again =
+        let unlikely_retry_at =
             unlikely.iter().filter_map(|peer| self.contacts.next(peer)).filter(|at| *at > now);
-        let again = wanted.iter().filter_map(place).map(|place| waiting[place].2).chain(unlikely_again).min();
+        let retry_at =
+            wanted.iter().filter_map(place).map(|place| waiting[place].2).chain(unlikely_retry_at).min();
         let mut list = ready.wanted();
         list.extend(unlikely);
         list.reverse();
-        (list, again, !wanted.is_empty())
+        (list, retry_at, !wanted.is_empty())
     }
 
-    /// Calls `visit_member`, in id order and with its row and the time of the next attempt, for each member of a row that lacks links, unless
-    /// it has no suitable address, is linked or being dialled. `linked`: see [`DialScheduler::links_by_row`]. Links, contacts and the member table are all sorted by
-    /// id, so one pass is enough.
+    /// Calls `visit_member` for each member of this peer's row or of a row that lacks links, with the
+    /// member's row and the time of its next attempt. Skips members that have no suitable address, or are
+    /// banned, linked or being dialled.
+    ///
+    /// `linked` comes from [`DialScheduler::links_by_row`]. Links, contacts and the member table are all
+    /// sorted by id, so one pass is enough.
     fn for_each_candidate(
         &self,
         reached: &[PeerId],
@@ -361,7 +386,8 @@ impl DialScheduler {
         }
     }
 
-    /// Members that may be gone and are dialled even if the grid does not need them. Returns those due now, and when the next is due.
+    /// Members that may be gone and are dialled even if the grid does not need them. Returns those due now,
+    /// and when the next is due.
     fn suspected(&self, directory: &Directory, ctx: &Context) -> (Vec<PeerId>, Option<Time>) {
         let now = ctx.now.time;
         let all = self.contacts.suspected().filter(|(peer, _)| !self.contacts.dialled.contains(peer));
@@ -377,18 +403,20 @@ impl DialScheduler {
         (due, next)
     }
 
-    /// Counts by row the peers that are linked, in a handshake or being dialled, except for visits. `reached`: see [`Links::reached`].
+    /// Counts by row the peers that are linked, in a handshake or being dialled, except for visits. `reached`
+    /// lists the peers that are linked or in a handshake, sorted by id.
     fn links_by_row(&self, reached: &[PeerId], directory: &Directory, links: &Links, sites: &Sites) -> Tally {
         let mut linked = count_by_row(reached, directory, links, sites);
         // Two peers that dial each other count as one link, and a peer that was banned meanwhile as none.
-        let counts = |peer: &&PeerId| reached.binary_search(peer).is_err() && !self.banned.contains(peer);
-        for peer in self.contacts.dialled.iter().filter(counts) {
+        let is_counted = |peer: &&PeerId| reached.binary_search(peer).is_err() && !self.banned.contains(peer);
+        for peer in self.contacts.dialled.iter().filter(is_counted) {
             linked.add(directory.link_row(peer, sites), true);
         }
         linked
     }
 
-    /// The peer's connectivity state. Only established links count, so that repeated dials of a peer that hangs do not change it.
+    /// The peer's connectivity state. Only established links count, so that repeated dials of a peer that
+    /// hangs do not change it.
     pub(crate) fn state(&self, directory: &Directory, links: &Links, ctx: &Context) -> State {
         if ctx.lifecycle.phase != Phase::Running || ctx.lifecycle.is_draining {
             return State::Draining;
@@ -405,7 +433,8 @@ impl DialScheduler {
         }
     }
 
-    /// Whether the grid needs a link to a member that has none. Members that cannot or may not be linked do not count.
+    /// Whether the grid needs a link to a member that has none. Members that cannot or may not be linked do
+    /// not count.
     fn lacks_link(&self, directory: &Directory, links: &Links, ctx: &Context) -> bool {
         let active = links.active_links().iter().map(|(peer, _)| peer);
         let linked = count_by_row(active, directory, links, &ctx.sites);
@@ -452,6 +481,7 @@ fn count_by_row<'a>(
     let mut linked = Tally::new(directory.link_rows(sites));
     let members = &directory.members;
     let visited: BTreeSet<&PeerId> = links.visited().collect();
+    // A hidden member is one without an address.
     let has_hidden = members.known.hidden > 0;
     let is_hidden = |peer: &PeerId| members.get(peer).is_some_and(|member| !member.is_reachable);
     for peer in peers.into_iter().filter(|peer| !visited.contains(peer)) {
@@ -460,7 +490,8 @@ fn count_by_row<'a>(
     linked
 }
 
-/// Whether gaining or losing a link to this peer changes the dial candidates: it is in the local peer's row, or in a row that lacks links.
+/// Whether gaining or losing a link to this peer changes the dial candidates: it is in the local peer's row,
+/// or in a row that lacks links.
 fn matters_to_grid(peer: &PeerId, directory: &Directory, links: &Links, ctx: &Context) -> bool {
     let rows = directory.link_rows(&ctx.sites);
     let row = directory.link_row(peer, &ctx.sites);
@@ -469,9 +500,10 @@ fn matters_to_grid(peer: &PeerId, directory: &Directory, links: &Links, ctx: &Co
     if row == rows.grid.row(&ctx.me) || is_unknown {
         return true;
     }
-    let there = links.active_links().iter().filter(|(other, _)| directory.link_row(other, &ctx.sites) == row);
+    let in_row =
+        links.active_links().iter().filter(|(other, _)| directory.link_row(other, &ctx.sites) == row);
     let mut linked = Tally::new(rows);
-    for link in there.filter_map(|(_, link)| links.get(*link)).filter(|link| !link.visit) {
+    for link in in_row.filter_map(|(_, link)| links.get(*link)).filter(|link| !link.visit) {
         linked.add(row, link.reachable);
     }
     linked.missing(row) > 0

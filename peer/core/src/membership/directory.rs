@@ -1,8 +1,13 @@
-//! `Directory`: this peer's view of the network, which other subsystems read. It holds the records (signed self-descriptions) of all known
-//! peers, and the *grid* that follows from them: the division of the peers into rows, through which transactions spread.
+//! `Directory`: this peer's view of the network, which other subsystems read. It holds the records (signed
+//! self-descriptions) of all known peers (the *members*), and the *grid* that follows from them: the division
+//! of the peers into rows, through which transactions spread.
 //!
-//! When the row count changes, links for the new count are dialled at once and the old links are kept, so both sets exist for a
-//! while (docs/internals/dissemination.md). Transactions are routed by the old count until the new links are up.
+//! A *site* is a group of nearby peers, such as one cluster. In a network of several sites each site has its
+//! own grid, and the members of other sites are *foreign*.
+//!
+//! When the row count changes, links for the new count are dialled at once and the old links are kept, so
+//! both sets exist for a while (docs/internals/dissemination.md). Transactions are routed by the old count
+//! until the new links are up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,10 +29,11 @@ use crate::network::site::{Location, Seniority, Site, SiteId, Sites};
 use crate::types::bounds::ROWS_MAX;
 use crate::types::{PeerId, Time};
 
-/// Routing switches to the new row count after this time at the latest, because some members may be unreachable. Guess: a few dial
-/// attempts.
+/// Routing switches to the new row count after this time at the latest, because some members may be
+/// unreachable. Guess: a few dial attempts.
 const GRID_SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// Percentage of the links for a row count that must be up before routing switches to it. Guess: announcements cover the rest.
+/// Percentage of the links for a row count that must be up before routing switches to it. Guess:
+/// announcements cover the rest.
 const LINKED_PERCENT_MIN: usize = 90;
 
 /// The members and their rows.
@@ -37,12 +43,15 @@ pub(crate) struct Directory {
     /// This peer's record, once signed, and since when it has had its current certificate.
     own: Option<(Arc<SignedRecord>, Time)>,
     pub(super) members: MemberTable,
-    /// The grid that links are dialled for. `wanted_since` is when it began to differ from `routing_grid`.
+    /// The grid that links are dialled for.
     pub(crate) wanted_grid: Grid,
+    /// When `wanted_grid` began to differ from `routing_grid`.
     wanted_since: Time,
-    /// The grid that transactions are routed by. After a change of the row count it follows `wanted_grid` once the new links are up.
+    /// The grid that transactions are routed by. After a change of the row count it follows `wanted_grid`
+    /// once the new links are up.
     pub(crate) routing_grid: Grid,
-    /// In a network of several sites: the members of this peer's, which alone are in its grid.
+    /// In a network of several sites, the counts for this peer's site, whose members alone are in its grid.
+    /// Otherwise `None`.
     local: Option<LocalMembers>,
 }
 
@@ -50,7 +59,7 @@ pub(crate) struct Directory {
 #[derive(Debug)]
 struct LocalMembers {
     count: usize,
-    /// As [`super::KnownRecords::dialable`].
+    /// The number of these members that have an address, in each of `ROWS_MAX` rows.
     dialable: Vec<u16>,
 }
 
@@ -77,7 +86,8 @@ impl Directory {
         self.local.as_ref().map_or(self.members.len(), |local| local.count) + 1
     }
 
-    /// The site of a member, unless that is this peer's.
+    /// The site of a member of another site. `None` for a member of this peer's site, and for an unknown
+    /// peer.
     pub(crate) fn foreign_site(&self, peer: &PeerId, ctx: &Context) -> Option<SiteId> {
         let member = self.local.as_ref().and_then(|_| self.members.get(peer))?;
         ctx.sites.foreign(member.location.site).map(|site| site.id)
@@ -138,7 +148,7 @@ impl Directory {
         self.members.digest(self.own().map(|own| &**own))
     }
 
-    /// This peer's record, then all others by id; limited to `part` if given.
+    /// This peer's record, then all others by id. If `part` is given, only the records in its range of ids.
     pub(super) fn records(&self, part: Option<&Marks>) -> impl Iterator<Item = MarkedRecord<'_>> {
         let own = self.own().filter(|own| part.is_none_or(|part| part.covers(&own.peer)));
         own.map(|own| (short_id(own), own)).into_iter().chain(self.members.records(part))
@@ -163,12 +173,14 @@ impl Directory {
         Grid::new(rows, self.local.as_ref().map_or(&self.members.known.dialable, |local| &local.dialable), me)
     }
 
-    /// Recomputes the sites. Returns whether they need other links than before.
+    /// Recomputes `ctx.sites` from the members' records. Returns whether the sites need other links than
+    /// before.
     fn update_sites(&mut self, ctx: &mut Context) -> bool {
         let known = &self.members.known;
         let config = &ctx.config;
         let location = Location::of(&ctx.uri, &config.site, &config.advertise);
         let has_others = known.sites.keys().any(|site| *site != location.site);
+        // The network is split into sites only if every peer supports that.
         let sites = if has_others && known.without_sites == 0 && config.knows_sites {
             let mut claimed = known.sites.clone();
             let me = Site::of_peer(location, !config.advertise.is_empty());
@@ -183,6 +195,8 @@ impl Directory {
         is_changed
     }
 
+    /// Counts the other members of this peer's site. Also sets `ctx.sites.seniority`: how many of them hold
+    /// all open registers and started before this peer, and which of those started first.
     fn count_local(&self, ctx: &mut Context) -> LocalMembers {
         let mut local = LocalMembers { count: 0, dialable: vec![0; ROWS_MAX as usize] };
         let mut earliest = (ctx.incarnation, self.me);
@@ -201,18 +215,21 @@ impl Directory {
         local
     }
 
-    /// Recomputes the sites and the wanted grid after a possible change of members. Returns whether other links are needed.
+    /// Recomputes the sites and the wanted grid after a possible change of members. Returns whether other
+    /// links are needed.
     pub(super) fn update_rows(&mut self, ctx: &mut Context) -> bool {
         let was_split = ctx.sites.is_split();
-        let has_other_sites = self.update_sites(ctx);
-        let has_other_grid = self.update_grid(ctx);
+        let sites_changed = self.update_sites(ctx);
+        let grid_changed = self.update_grid(ctx);
         if was_split != ctx.sites.is_split() {
-            // The old rows were of other peers.
+            // The grid now covers other peers (one site instead of all, or the reverse), so the old rows are
+            // useless.
             self.use_wanted_rows();
         }
-        has_other_sites || has_other_grid
+        sites_changed || grid_changed
     }
 
+    /// Recomputes the wanted grid. Returns whether it has changed.
     fn update_grid(&mut self, ctx: &mut Context) -> bool {
         let from = self.wanted_grid.rows;
         let to = ctx.config.rows.unwrap_or_else(|| grid::rows(self.grid_size(), from));
@@ -239,7 +256,7 @@ impl Directory {
     pub(super) fn settle_rows(&mut self, banned: &BTreeSet<PeerId>, links: &Links, ctx: &mut Context) {
         if self.routing_grid != self.wanted_grid {
             let until = self.wanted_since + GRID_SWITCH_TIMEOUT;
-            if until <= ctx.now.time || self.is_linked(banned, links, &ctx.sites) {
+            if until <= ctx.now.time || self.has_wanted_links(banned, links, &ctx.sites) {
                 self.use_wanted_rows();
             } else {
                 ctx.wake_at(Timer::Dial, until);
@@ -247,10 +264,11 @@ impl Directory {
         }
     }
 
-    /// Whether nearly the whole own row and nearly all other rows with reachable members have a link.
-    fn is_linked(&self, banned: &BTreeSet<PeerId>, links: &Links, sites: &Sites) -> bool {
+    /// Whether enough links of the wanted grid are up: to `LINKED_PERCENT_MIN` of this peer's row, and into
+    /// that share of the other rows. Only members of this site that have an address and are not banned count.
+    fn has_wanted_links(&self, banned: &BTreeSet<PeerId>, links: &Links, sites: &Sites) -> bool {
         let own = self.wanted_grid.row(&self.me);
-        // By row: has a member that can be dialled, has a link.
+        // For each other row: whether it has a member that can be dialled, and whether it has a link.
         let mut others = vec![(false, false); self.wanted_grid.rows as usize];
         let mut row_members = 0;
         let mut linked_row_members = 0;
@@ -268,10 +286,10 @@ impl Directory {
                 *slot = (true, slot.1 || linked);
             }
         }
-        let rows_there = others.iter().filter(|(there, _)| *there).count();
+        let rows_dialable = others.iter().filter(|(is_dialable, _)| *is_dialable).count();
         let rows_linked = others.iter().filter(|(_, linked)| *linked).count();
         linked_row_members * 100 >= row_members * LINKED_PERCENT_MIN
-            && rows_linked * 100 >= rows_there * LINKED_PERCENT_MIN
+            && rows_linked * 100 >= rows_dialable * LINKED_PERCENT_MIN
     }
 
     /// Whether this peer has fewer than half of the links expected for the network's size.

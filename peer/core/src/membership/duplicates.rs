@@ -1,15 +1,19 @@
-//! Detects two processes that run under one identity, distinguishes that from a restart, and reports it. The later process stays, and the earlier
-//! one backs off. Each start of a process has a number, its *incarnation*, which it puts in its *record*, its signed self-description.
+//! Detects two processes that run under one identity, distinguishes that from a restart, and reports it. The
+//! later process stays, and the earlier one backs off. Each start of a process has a number, its
+//! *incarnation*, which it puts in its *record*, its signed self-description.
 //!
-//! Of two starts of one identity the later one wins: on every peer its record and links replace those of the earlier one. But a
-//! restarted peer also leaves records and links behind, and after a clock was set back they may even look later. So only the
-//! following proves that two processes run:
-//! - for other peers: both processes answer a ping while the earlier one's new link is being closed. A hello alone may have
-//!   outlived the process that sent it;
-//! - for the earlier process: other peers keep closing its links for longer than the link of a dead process survives;
-//! - for the later process: a record of the earlier one was signed after the later one started (sequences and incarnations are wall times).
+//! Of two starts of one identity the later one wins: on every peer its record and links replace those of the
+//! earlier one. But a restarted peer also leaves records and links behind, and after a clock was set back
+//! they may even look later. So only the following proves that two processes run:
+//! - for other peers: both processes answer a ping while the earlier one's new link is being closed. A hello
+//!   alone may have outlived the process that sent it;
+//! - for the earlier process: other peers keep closing its links for longer than the link of a dead process
+//!   survives;
+//! - for the later process: a record of the earlier one was signed after the later one started (a record's
+//!   sequence number and its incarnation are both wall times).
 //!
 //! A link is *superseded* when a peer closes it in favour of a link to a later process of the same identity.
+//! The *rival* is another process with this peer's own identity.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,9 +30,11 @@ use crate::message::Message;
 use crate::types::{Address, LinkId, PeerId, Time, WallTime};
 use crate::view::{DuplicateView, Size};
 
-/// Assumed maximum clock skew between two machines. Guess: without time servers, clocks drift by seconds a week.
+/// Assumed maximum clock skew between two machines. Guess: without time servers, clocks drift by seconds a
+/// week.
 const CLOCK_SKEW_MAX_MS: u64 = 10_000;
-/// The same identity is reported again after this time, while both processes run. Guess: seldom enough for a log.
+/// The same identity is reported again after this time, while both processes run. Guess: seldom enough for a
+/// log.
 const REPORT_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// Maximum number of identities remembered as reported. Further ones are not reported until entries expire.
 const REPORTED_MAX: usize = 64;
@@ -37,13 +43,13 @@ const SUPERSEDED_LINKS_MAX: usize = 64;
 
 /// A later process without a sign of life for this long counts as ended: its links have timed out by then.
 const RIVAL_TIMEOUT: Duration = Duration::from_secs(20);
-/// A duplicate is certain once one member has superseded this many links in a row. The backoffs between them add up to at least 15
-/// s, by when the link of a dead process has timed out.
+/// A duplicate is certain once one member has superseded this many links in a row. The backoffs between them
+/// add up to at least 15 s, by when the link of a dead process has timed out.
 const SUPERSEDED_TIMES_MIN: u8 = 5;
 /// Interval for checking whether a later start has ended. Guess.
 const RIVAL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// If no member has superseded a link to this process for this long, the later start and its links have ended. The backoffs between
-/// the first `SUPERSEDED_TIMES_MIN` attempts add up to the same time.
+/// If no member has superseded a link to this process for this long, the later start and its links have
+/// ended. The backoffs between the first `SUPERSEDED_TIMES_MIN` attempts add up to the same time.
 const SUPERSEDED_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A link that is being closed in favour of one to a later process of the same identity.
@@ -74,7 +80,9 @@ impl SupersededLink {
 /// State of duplicate detection.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates {
+    /// When each identity was last reported as a duplicate.
     reported: BTreeMap<PeerId, Time>,
+    /// The links to earlier processes of other peers that are being closed.
     superseded: BTreeMap<LinkId, SupersededLink>,
     rival: Option<Rival>,
     /// When this process began, ms since the Unix epoch.
@@ -89,7 +97,10 @@ pub(crate) struct Duplicates {
 #[derive(Debug)]
 struct Rival {
     record: Arc<SignedRecord>,
+    /// When `record` was verified here.
     at: Time,
+    /// Whether the process is proven to run. Otherwise `record` may have been left behind by a process that
+    /// has ended.
     runs: bool,
 }
 
@@ -107,8 +118,9 @@ impl Duplicates {
         ctx.wake_at(Timer::Exchange, self.rival_ends_at(ctx.incarnation));
     }
 
-    /// Chooses the incarnation for this peer's record. Other peers reject records older than the one they know, so it must exceed
-    /// that of a later start that has ended. A leaving peer assumes that no other process runs.
+    /// Chooses the incarnation for this peer's record. Other peers reject records older than the one they
+    /// know, so it must exceed that of a later start that has ended. A leaving peer assumes that no other
+    /// process runs.
     pub(super) fn choose_incarnation(&mut self, leaving: bool, ctx: &Context) -> u64 {
         let now = ctx.now.time;
         let until = self.rival_ends_at(ctx.incarnation);
@@ -120,8 +132,8 @@ impl Duplicates {
         self.advertised_incarnation(ctx.incarnation)
     }
 
-    /// Forgets another process with this peer's identity once it has ended. Returns whether this peer must sign a new record, because
-    /// that was a later start.
+    /// Forgets the rival once it has ended. Returns whether this peer must sign a new record, because it has
+    /// raised its incarnation above the rival's.
     pub(super) fn check_rival_ended(&mut self, ctx: &mut Context) -> bool {
         self.expire(ctx.incarnation, ctx.now.time);
         let advertised = self.advertised_incarnation(ctx.incarnation);
@@ -131,8 +143,8 @@ impl Duplicates {
         is_raised
     }
 
-    /// A member has closed a link to this process in favour of another process, `times` in a row. Returns whether this peer must sign a
-    /// new record.
+    /// Handles a link to this process that a member has closed in favour of another process, for `times`
+    /// links in a row. Returns whether this peer must sign a new record.
     pub(super) fn own_link_superseded(
         &mut self,
         times: u8,
@@ -148,6 +160,7 @@ impl Duplicates {
         self.needs_new_record(signed, ctx.now.wall)
     }
 
+    /// Emits the warning about the rival, at most once in `REPORT_INTERVAL`.
     fn report_rival(&mut self, ctx: &mut Context) {
         if self.should_report(&ctx.me, ctx.now.time)
             && let Some(warning) = self.own_warning(ctx.incarnation, &ctx.config.advertise)
@@ -160,8 +173,8 @@ impl Duplicates {
         }
     }
 
-    /// Handles `link` being superseded by one to a later process. Pings both, because either may have ended unnoticed, and sends
-    /// the later record to the earlier process.
+    /// Handles `link` being superseded by one to a later process. Pings both, because either may have ended
+    /// unnoticed, and sends the later record to the earlier process.
     pub(crate) fn supersede_link(
         &mut self,
         link: LinkId,
@@ -176,7 +189,8 @@ impl Duplicates {
             let record = Message::Records { records: vec![known], news: false, routed: false };
             links.send(link, SendPriority::Control, record, ctx);
         }
-        // A slow link would outlive a dead process for so long that the restarted one takes it for a duplicate.
+        // With a long measured round trip, the link would outlive a dead process for so long that the
+        // restarted process takes it for a duplicate.
         if let Some(session) = links.get_mut(later) {
             session.forget_rtt();
         }
@@ -192,7 +206,8 @@ impl Duplicates {
         }
     }
 
-    /// Handles the end of a link. If it was superseded and both processes answered the ping, reports a duplicate identity.
+    /// Handles the end of a link. If it was superseded and both processes answered the ping, reports a
+    /// duplicate identity.
     pub(crate) fn link_ended(
         &mut self,
         session: &Session,
@@ -207,6 +222,7 @@ impl Duplicates {
         let peer = session.peer.id;
         let Some(link) = links.active_link_to(&peer).map(|later| later.link) else { return };
         if let Some(record) = record.clone() {
+            // The earlier process's record lets the later process detect the duplicate too.
             let record = Message::Records { records: vec![record], news: true, routed: false };
             links.send(link, SendPriority::Control, record, ctx);
         }
@@ -225,22 +241,28 @@ impl Duplicates {
         mine.max(self.raised_incarnation)
     }
 
-    /// When a known start with a higher incarnation can be considered ended. Other peers keep its record until they get one with a still
-    /// higher incarnation. Such a start exists if the store has lost its incarnation and the clock was set back since.
+    /// When a rival with a higher incarnation can be considered ended; `None` if there is none, or it is
+    /// proven to run.
+    ///
+    /// Such a rival may be a past start of this peer, if the store has lost its incarnation and the clock was
+    /// set back since. Other peers keep the rival's record until they get one with a still higher
+    /// incarnation.
     fn rival_ends_at(&self, mine: u64) -> Option<Time> {
         let advertised = self.advertised_incarnation(mine);
         let later = |rival: &&Rival| !rival.runs && rival.record.record.incarnation > advertised;
         self.rival.as_ref().filter(later).map(|rival| rival.at + RIVAL_TIMEOUT)
     }
 
-    /// The start with the higher incarnation has ended: raises the incarnation in this peer's record above it.
+    /// The start with the higher incarnation has ended: raises the incarnation in this peer's record above
+    /// it.
     fn overtake_rival(&mut self) {
         let Some(rival) = self.rival.take() else { return };
         self.raised_incarnation =
             self.raised_incarnation.max(rival.record.record.incarnation.saturating_add(1));
     }
 
-    /// Whether the record of an earlier start was signed after this start, with incarnation `mine`, had begun.
+    /// Whether the record of an earlier start was signed after this start, with incarnation `mine`, had
+    /// begun.
     fn both_run(&self, earlier: &Record, mine: u64) -> bool {
         // An incarnation is slightly after its start time, or long after it if the clock was set back.
         let in_step = mine.saturating_sub(self.began) <= INCARNATION_SPREAD_MS + 1;
@@ -258,16 +280,17 @@ impl Duplicates {
         ]
     }
 
-    /// Whether a record with this peer's identity comes from another process and should be verified. `mine`: this start's incarnation.
-    /// `is_news`: the record is being spread now, and is no stored copy that this peer has asked for.
+    /// Whether a record with this peer's identity comes from another process and should be verified. `mine`:
+    /// this start's incarnation. `is_news`: the record is being spread now, as opposed to a stored copy that
+    /// this peer has asked for.
     pub(crate) fn should_verify(&self, record: &SignedRecord, mine: u64, is_news: bool) -> bool {
         let is_later = record.record.incarnation > self.advertised_incarnation(mine);
         let is_other = is_later || is_news && self.both_run(&record.record, mine);
         is_other && self.rival.as_ref().is_none_or(|rival| record.record.is_newer_than(&rival.record.record))
     }
 
-    /// Stores a verified record that another process signed under this peer's identity. Returns whether that process is certain to be
-    /// running.
+    /// Stores a verified record that another process signed under this peer's identity. Returns whether that
+    /// process is certain to be running.
     fn note_rival(&mut self, record: Arc<SignedRecord>, mine: u64, now: Time) -> bool {
         let knew = self.rival.as_ref().is_some_and(|rival| rival.runs);
         let runs = knew || record.record.incarnation < mine;
@@ -275,13 +298,14 @@ impl Duplicates {
         runs
     }
 
-    /// Records that other peers keep closing links to this process. Returns whether the process that they prefer is known.
+    /// Records that other peers keep closing links to this process. Returns whether the process that they
+    /// prefer is known.
     fn note_superseded(&mut self) -> bool {
         self.rival.as_mut().map(|rival| rival.runs = true).is_some()
     }
 
-    /// Whether this peer should sign a new record to prove to a later process that both run. Only a record signed well after the start
-    /// of that process proves it. `signed`: when the current record was signed.
+    /// Whether this peer should sign a new record to prove to a later process that both run. Only a record
+    /// signed well after the start of that process proves it. `signed`: when the current record was signed.
     fn needs_new_record(&self, signed: u64, wall: WallTime) -> bool {
         let Some(rival) = &self.rival else { return false };
         // A process signs its first record when it begins.
@@ -310,8 +334,8 @@ impl Duplicates {
         is_new
     }
 
-    /// Forgets an earlier process that has been silent for long. A later one is never forgotten this way: other peers exclude this
-    /// process until it restarts.
+    /// Forgets an earlier process that has been silent for long. A later one is never forgotten this way:
+    /// other peers exclude this process until it restarts.
     fn expire(&mut self, mine: u64, now: Time) {
         let has_ended = |rival: &mut Rival| {
             rival.record.record.incarnation < mine && now.since(rival.at) >= 2 * REPORT_INTERVAL
@@ -323,8 +347,8 @@ impl Duplicates {
     pub(crate) fn own_warning(&self, incarnation: u64, addresses: &[Address]) -> Option<DuplicateView> {
         let Record { uri, incarnation: theirs, addresses: there, .. } =
             &self.rival.as_ref().filter(|rival| rival.runs)?.record.record;
-        let mine = places(addresses);
-        let there = places(there);
+        let mine = format_addresses(addresses);
+        let there = format_addresses(there);
         let is_displaced = *theirs > incarnation;
         // Operators before 0.4.0 look for the words "that started later".
         let when = if is_displaced { "later" } else { "earlier" };
@@ -337,15 +361,16 @@ impl Duplicates {
 
 /// The warning for users about another peer's duplicate identity.
 fn duplicate_warning(uri: &str, earlier: &[Address], later: &[Address]) -> String {
-    let earlier = places(earlier);
-    let later = places(later);
+    let earlier = format_addresses(earlier);
+    let later = format_addresses(later);
     format!(
         "two processes run as {uri}: one at {earlier}, and one at {later} that started later. This peer keeps to the later one. Stop one of \
          them, or give it a certificate of its own"
     )
 }
 
-fn places(addresses: &[Address]) -> String {
+/// Formats addresses for a warning.
+fn format_addresses(addresses: &[Address]) -> String {
     if addresses.is_empty() {
         return "an unknown address".to_owned();
     }

@@ -1,22 +1,25 @@
-//! Chooses which members to evict when the table of members (known peers) is full. A member's *introducer* is the peer
-//! that first sent its record.
+//! Chooses which members to evict when the table of members (known peers) is full. A member's *introducer* is
+//! the peer that first sent its record.
 //!
-//! A peer that introduces thousands of members, real or fake, must not crowd out those that other peers introduce. So members are
-//! grouped by introducer, and those of the most frequent introducer by the network of their address. The largest group loses a
-//! member to any smaller group (as in Bitcoin's address tables, Heilman et al., USENIX Security 2015). Each eviction makes the
-//! groups more equal, so evictions end. If all addresses are in one network, as those of pods are, the network has no effect.
+//! A peer that introduces thousands of members, real or fake, must not crowd out those that other peers
+//! introduce. So members are grouped by introducer, and those of the most frequent introducer by the network
+//! of their address. The largest group loses a member to any smaller group (as in Bitcoin's address tables,
+//! Heilman et al., USENIX Security 2015). Each eviction makes the groups more equal, so evictions end. If all
+//! addresses are in one network, as those of pods are, the network has no effect.
 
 use crate::types::{Address, PeerId};
 
-/// Introducers and networks are hashed to one byte, which adds nothing to a member's size. An occasional collision is harmless.
+/// Introducers and networks are hashed to one byte, which adds nothing to a member's size. An occasional
+/// collision is harmless.
 const GROUPS: usize = 256;
 
-/// Group of the peer that first sent a member's record. 0: the member sent it itself, or it was loaded from an earlier run.
+/// Group of the peer that first sent a member's record. 0: the member sent it itself, or it was loaded from
+/// an earlier run.
 pub(crate) fn introducer(member: &PeerId, from: &PeerId) -> u8 {
     if member == from { 0 } else { 1 + (from.prefix() % (GROUPS as u64 - 1)) as u8 }
 }
 
-/// The network of an address, in one byte.
+/// Hashes the network part of an address to one byte. 0 for a member without an address.
 fn network(address: Option<&Address>) -> u8 {
     let Some(address) = address else { return 0 };
     // FNV-1a, folded.
@@ -26,8 +29,8 @@ fn network(address: Option<&Address>) -> u8 {
     (mixed >> 32 ^ mixed) as u8
 }
 
-/// The network part of an address: 16 bits of IPv4, 32 of IPv6, the last two labels of a name. All single-label host names share
-/// one unnamed network.
+/// The network part of an address: 16 bits of IPv4, 32 of IPv6, the last two labels of a name. All
+/// single-label host names share one unnamed network.
 fn network_text(address: &str) -> &str {
     let until_nth =
         |text: &'static str, host: &str, n| host.match_indices(text).nth(n).map_or(host.len(), |(at, _)| at);
@@ -42,10 +45,13 @@ fn network_text(address: &str) -> &str {
     if host.contains('.') { &host[end..] } else { "" }
 }
 
-/// How many members of a full member table each introducer has, and each network among those of the most frequent one.
+/// The sizes of the groups in a full member table, which decide whether a newcomer is admitted and which
+/// group loses a member for it.
 #[derive(Debug)]
 pub(crate) struct EvictionQuota {
+    /// The number of members for each introducer.
     introducers: [u16; GROUPS],
+    /// The number of members in each network, among those of the most frequent introducer only.
     networks: [u16; GROUPS],
     /// The most frequent introducer, and among its members the most frequent network.
     most: (u8, u8),
@@ -57,14 +63,15 @@ impl EvictionQuota {
         let mut introducers = [0; GROUPS];
         let mut networks = [0; GROUPS];
         members.clone().for_each(|(introducer, _)| introducers[usize::from(introducer)] += 1);
-        let most = fullest(&introducers);
+        let most = largest_group(&introducers);
         for (_, address) in members.filter(|(introducer, _)| *introducer == most) {
             networks[usize::from(network(address))] += 1;
         }
-        Self { introducers, networks, most: (most, fullest(&networks)) }
+        Self { introducers, networks, most: (most, largest_group(&networks)) }
     }
 
-    /// Whether a member may be evicted for a newcomer with this introducer and address.
+    /// Whether a member may be evicted for a newcomer with this introducer and address. That is so if the
+    /// newcomer's group would still be smaller than the largest group is now.
     pub(crate) fn admits(&self, introducer: u8, address: Option<&Address>) -> bool {
         let fewer = |counts: &[u16; GROUPS], group: u8, most: u8| {
             counts[usize::from(group)] + 1 < counts[usize::from(most)]
@@ -79,7 +86,8 @@ impl EvictionQuota {
     }
 }
 
-fn fullest(counts: &[u16; GROUPS]) -> u8 {
+/// The group with the most members.
+fn largest_group(counts: &[u16; GROUPS]) -> u8 {
     (0..=u8::MAX).max_by_key(|group| counts[usize::from(*group)]).unwrap_or(0)
 }
 

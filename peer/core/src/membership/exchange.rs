@@ -1,7 +1,11 @@
-//! `Exchange`: compares records (the signed self-descriptions of peers) with a linked peer, and so repairs what gossip missed. It runs on
-//! every new link, and with a random link on `Timer::Exchange`.
+//! `Exchange`: compares records (the signed self-descriptions of peers) with a linked peer, and so repairs
+//! what gossip missed. It runs on every new link, and with a random link on `Timer::Exchange`.
 //!
-//! The interval is short after an exchange that found something and doubles otherwise, as in Trickle (RFC 6206).
+//! A request lists a short id for each record that the requester has. The answer contains the records that
+//! the list lacks.
+//!
+//! The interval is short after an exchange that found something and doubles otherwise, as in Trickle (RFC
+//! 6206).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,26 +21,27 @@ use crate::links::Links;
 use crate::message::{Marks, Message};
 use crate::types::{LinkId, Time};
 
-/// Rate limit for records (1 KB each) sent in responses: this burst, then one per `RESPONSE_RECORD_INTERVAL`. When a network of 100 starts,
-/// all peers ask the few bootstrap peers within the same second. Guess.
+/// Rate limit for records (1 KB each) sent in responses: this burst, then one per `RESPONSE_RECORD_INTERVAL`.
+/// When a network of 100 starts, all peers ask the few bootstrap peers within the same second. Guess.
 const RESPONSE_RECORDS_BURST: u32 = 16_384;
 const RESPONSE_RECORD_INTERVAL: Duration = Duration::from_millis(1);
-/// Requests on new links: this many at once, then one per `REQUEST_INTERVAL`.
+/// Rate limit for requests on new links: this many at once, then one per `REQUEST_INTERVAL`.
 const REQUESTS_BURST: u32 = 4;
 const REQUEST_INTERVAL: Duration = Duration::from_secs(2);
 /// The same link is not asked again within this time.
 const LINK_REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// Interval between exchanges while they find new records: gossip misses some peers at startup, when few links are up. A request
-/// takes 8 bytes per member, so this costs at most 8 KB a second. Guess: a few round trips.
+/// Interval between exchanges while they find new records: gossip misses some peers at startup, when few
+/// links are up. A request takes 8 bytes per member, so this costs at most 8 KB a second. Guess: a few round
+/// trips.
 const EXCHANGE_PAUSE_MIN: Duration = Duration::from_millis(250);
 const EXCHANGE_PAUSE_PER_MEMBER: Duration = Duration::from_millis(1);
-/// Maximum interval after a request from a peer that knows other members, which means that gossip missed one of the two or is in
-/// flight. Guess: all peers should forget a dead member within a minute, even those that learned of it late, and a request (8 KB
-/// for a thousand peers) is cheap at this rate.
+/// Maximum interval after a sign that a remote peer knows other members than this peer: gossip has missed one
+/// of the two peers, or is still in flight. Guess: all peers should forget a dead member within a minute,
+/// even those that learned of it late, and a request (8 KB for a thousand peers) is cheap at this rate.
 const EXCHANGE_PAUSE_DIFFERENT: Duration = Duration::from_secs(8);
 
-/// Rate limiter (generic cell rate algorithm): allows `burst` at once, then one per `every`. `spent_until` is when the full burst
-/// is available again. Returns how many of `wanted` are allowed.
+/// Rate limiter (generic cell rate algorithm): allows `burst` at once, then one per `every`. `spent_until` is
+/// when the full burst is available again. Returns how many of `wanted` are allowed.
 fn allow(spent_until: &mut Time, burst: u32, every: Duration, wanted: usize, now: Time) -> usize {
     let from = now.max(*spent_until);
     let room = (every * burst).saturating_sub(from.since(now)).as_micros() / every.as_micros();
@@ -48,8 +53,11 @@ fn allow(spent_until: &mut Time, burst: u32, every: Duration, wanted: usize, now
 /// The fields of a received [`Message::RecordsRequest`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RecordsRequest<'a> {
+    /// The most records to send in the answer; 0 for no limit.
     pub(crate) limit: u32,
+    /// The digest of all of the requester's records.
     pub(crate) digest: &'a [u8],
+    /// The short ids of the requester's records in one range of peer ids. `None` asks for all records.
     pub(crate) known: Option<&'a Marks>,
 }
 
@@ -58,8 +66,11 @@ pub(crate) struct RecordsRequest<'a> {
 pub(crate) struct Exchange {
     /// Links that were asked for records, and when.
     asked: BTreeMap<LinkId, Time>,
+    /// The state of the rate limiter for requests on new links; see `allow`.
     requests_spent_until: Time,
+    /// The state of the rate limiter for records in answers.
     answers_spent_until: Time,
+    /// The current interval between exchanges, before `interval` applies its bounds.
     pause: Duration,
     /// Whether an exchange, rather than gossip, delivered a record since the last exchange began.
     found_record: bool,
@@ -72,7 +83,8 @@ impl Exchange {
         ctx.wake_in(Timer::Exchange, next);
     }
 
-    /// Schedules the exchange after the one that has just begun. Doubles the interval unless the previous exchange found something.
+    /// Schedules the exchange after the one that has just begun. Doubles the interval unless the previous
+    /// exchange found something.
     pub(super) fn schedule_with_backoff(&mut self, directory: &Directory, ctx: &mut Context) {
         if !std::mem::take(&mut self.found_record) {
             self.pause = self.interval(directory, ctx) * 2;
@@ -102,8 +114,8 @@ impl Exchange {
         self.pause = self.pause.min(EXCHANGE_PAUSE_DIFFERENT);
     }
 
-    /// Compares a remote peer's member checksum, see [`Directory::checksum`]. A difference means that gossip missed one of
-    /// the two peers or is still in flight.
+    /// Compares a remote peer's member checksum, see [`Directory::checksum`]. A difference means that gossip
+    /// missed one of the two peers or is still in flight.
     pub(crate) fn compare_checksum(&mut self, checksum: u64, directory: &Directory, ctx: &mut Context) {
         if checksum != 0 && checksum != directory.checksum() {
             self.note_difference();
@@ -111,7 +123,8 @@ impl Exchange {
         }
     }
 
-    /// Sends a records request, unless a rate limit forbids it; `unprompted` as for [`Exchange::may_ask`].
+    /// Sends a records request, unless a rate limit forbids it. `unprompted` requests, such as those on new
+    /// links, share a further limit.
     pub(crate) fn request_records(
         &mut self,
         link: LinkId,
@@ -146,6 +159,7 @@ impl Exchange {
         }
         self.note_difference();
         self.schedule(directory, ctx);
+        // First report the peers that the requester still lists, although they are gone.
         let suspected = contacts.suspected();
         let missed = suspected.filter(|(_, contact)| contact.is_gone).map(|(peer, _)| peer);
         let gone = known.map(|known| directory.members.gone_but_listed(known, missed)).unwrap_or_default();
@@ -155,10 +169,12 @@ impl Exchange {
         let limit = if limit == 0 { usize::MAX } else { limit as usize };
         let Difference { mut missing_remotely, is_missing_locally } =
             marks::compare(known, directory.records(known));
-        // Otherwise records of dead peers would spread from newcomer to newcomer, which have no tombstones for them.
+        // Records of members that may be gone are held back. Otherwise records of dead peers would spread
+        // from newcomer to newcomer, because newcomers have no tombstones that reject them.
         missing_remotely.retain(|record| !contacts.is_suspected(&record.peer));
+        // If the requester lacks nothing, it still gets one empty frame as the answer.
         let nothing = missing_remotely.is_empty().then(Vec::new);
-        let count = self.may_answer(missing_remotely.len().min(limit), ctx.now.time);
+        let count = self.take_answer_quota(missing_remotely.len().min(limit), ctx.now.time);
         for records in pack(missing_remotely.into_iter().take(count)).into_iter().chain(nothing) {
             links.send(
                 link,
@@ -176,7 +192,8 @@ impl Exchange {
         self.asked.remove(&link);
     }
 
-    /// Whether the link may be asked for records now. `unprompted` requests, such as those on new links, share a rate limit.
+    /// Whether the link may be asked for records now. `unprompted` requests, such as those on new links,
+    /// share a rate limit.
     fn may_ask(&mut self, link: LinkId, now: Time, unprompted: bool) -> bool {
         let recently = self.asked.get(&link).is_some_and(|at| now.since(*at) < LINK_REQUEST_INTERVAL_MIN);
         let spent_until = &mut self.requests_spent_until;
@@ -188,7 +205,7 @@ impl Exchange {
     }
 
     /// How many of `wanted` records may go out now in an answer.
-    fn may_answer(&mut self, wanted: usize, now: Time) -> usize {
+    fn take_answer_quota(&mut self, wanted: usize, now: Time) -> usize {
         allow(&mut self.answers_spent_until, RESPONSE_RECORDS_BURST, RESPONSE_RECORD_INTERVAL, wanted, now)
     }
 }

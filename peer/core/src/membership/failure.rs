@@ -1,7 +1,10 @@
-//! Failure detection for members (the other known peers): failed dials, lost links, and how long each member has been unreachable.
-//! `Connector` records these in `Contacts`, and asks it when a member may be dialled again and when to forget a member.
+//! Failure detection for members (the other known peers): failed dials, lost links, and how long each member
+//! has been unreachable. `Connector` records these in `Contacts`, and asks it when a member may be dialled
+//! again and when to forget a member.
 //!
-//! `forget_after` is the configured time after which an unreachable member is forgotten.
+//! A member is *suspected* from a lost link, a failed dial or another peer's report until its next sign of
+//! life. It is *gone* once a dial was not answered, or if it cannot be dialled at all. It is *forgotten*
+//! (dropped from the member table) after it has been unreachable for about `forget_after`, a configured time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,55 +15,59 @@ use rand_chacha::ChaCha8Rng;
 use super::backoff::Retry;
 use crate::types::{PeerId, Time, WallTime};
 
-/// Multiplier of `forget_after` for a member whose link was lost and that answers dials too slowly. Guess: longer than a machine
-/// stays busy while a network starts.
+/// Multiplier of `forget_after` for a member whose link was lost and that answers dials too slowly. Guess:
+/// longer than a machine stays busy while a network starts.
 const SLOW_MEMBER_FACTOR: u32 = 5;
-/// Divisor of `forget_after` for a member that other peers also report missing. Guess: with 15 s until a silent link is closed,
-/// plus the time for the report to spread, all peers forget it within a minute.
+/// Divisor of `forget_after` for a member that other peers also report missing. Guess: with 15 s until a
+/// silent link is closed, plus the time for the report to spread, all peers forget it within a minute.
 pub(crate) const REPORTED_MISSING_DIVISOR: u32 = 4;
-/// Divisor of `forget_after`: the time that an undialable member has to reconnect before it is reported missing. Guess: it redials within
-/// seconds. Adding the 15 s from `REPORTED_MISSING_DIVISOR` and 15 s until a silent link is closed, all peers forget it within a minute too.
+/// Divisor of `forget_after`: the time that an undialable member has to reconnect before it is reported
+/// missing. Guess: it redials within seconds. Adding the 15 s from `REPORTED_MISSING_DIVISOR` and 15 s until
+/// a silent link is closed, all peers forget it within a minute too.
 pub(crate) const RECONNECT_DIVISOR: u32 = 8;
 
-/// Backoff for dialling a member that prefers another process with this peer's identity; doubles up to `SUPERSEDED_WAIT_MAX`. Dials
-/// continue because the other process may end. Guess.
+/// Backoff for dialling a member that prefers another process with this peer's identity; doubles up to
+/// `SUPERSEDED_WAIT_MAX`. Dials continue because the other process may end. Guess.
 const SUPERSEDED_WAIT_MIN: Duration = Duration::from_secs(2);
 const SUPERSEDED_WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// How long no member is forgotten after a cut may have ended: a dial from before times out, and two further addresses are tried.
+/// When a network partition may have ended, gone members are not forgotten for this long. That is time for an
+/// earlier dial to time out, and for two further addresses to be tried.
 const GRACE_AFTER_CUT: Duration = Duration::from_secs(8);
 
-/// Link duration after which a member is never evicted from a full member table. Guess: a peer must serve this long to earn that.
+/// Link duration after which a member is never evicted from a full member table. Guess.
 pub(crate) const ANCHORED_AFTER: Duration = Duration::from_secs(10 * 60);
 
 /// Dial and link history of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Contact {
     pub(super) retry: Retry,
-    /// The member once had a link for [`ANCHORED_AFTER`]. It is never evicted from a full member table, so that a flood of newcomers
-    /// cannot displace all long-known members.
+    /// The member once had a link for [`ANCHORED_AFTER`]. It is never evicted from a full member table, so
+    /// that a flood of newcomers cannot displace all long-known members.
     pub(crate) is_anchor: bool,
-    /// Which of the record's addresses comes next.
+    /// The index of the next address to dial, modulo the number of addresses in the member's record.
     address: usize,
-    /// Since when neither a dial nor a link worked.
+    /// Since when the member has been suspected; `None` if it is not.
     unreachable: Option<Time>,
-    /// A dial since `unreachable` was not answered, or the member cannot be dialled.
+    /// A dial since `unreachable` was not answered, or the member cannot be dialled at all.
     pub(super) is_gone: bool,
     /// The member cannot be dialled, its link was lost, and it has not been reported missing yet.
     awaits_reconnect: bool,
-    /// How many times in a row the member closed a link in favour of another process with this peer's identity.
+    /// How many times in a row the member closed a link in favour of another process with this peer's
+    /// identity.
     superseded: u8,
     /// The member is not forgotten before this time. It is set once while the member is unreachable.
     grace_ends: Option<Time>,
     /// When another peer last reported the member missing.
     missed: Option<Time>,
     pub(crate) last_error: Option<String>,
+    /// When the last frame arrived on the member's last link.
     pub(crate) last_seen: Option<WallTime>,
 }
 
 impl Contact {
-    /// Whether the member may be gone: its link was lost or a dial failed, with no sign of life since. Such a member is dialled
-    /// even if the grid does not need it.
+    /// Whether the member may be gone: its link was lost or a dial failed, with no sign of life since. Such a
+    /// member is dialled even if the grid does not need it.
     pub(crate) fn is_suspected(&self) -> bool {
         self.unreachable.is_some()
     }
@@ -93,7 +100,7 @@ impl Contacts {
         self.all.get(peer)
     }
 
-    /// See [`Contact::is_suspected`].
+    /// Whether the member may be gone: it has been unreachable, with no sign of life since.
     pub(crate) fn is_suspected(&self, peer: &PeerId) -> bool {
         self.get(peer).is_some_and(Contact::is_suspected)
     }
@@ -109,7 +116,8 @@ impl Contacts {
         (!self.dialled.contains(peer)).then(next)
     }
 
-    /// A dial starts; returns which of `addresses` to take.
+    /// Records the start of a dial to a member that has this number of `addresses`. Returns the index of the
+    /// address to dial.
     pub(crate) fn dialling(&mut self, peer: PeerId, addresses: usize) -> usize {
         self.dialled.insert(peer);
         self.all.entry(peer).or_default().address % addresses.max(1)
@@ -125,7 +133,8 @@ impl Contacts {
         contact.failed(error, now, rng)
     }
 
-    /// Like [`Contacts::failed`], for a peer that is linked, or answered but did not finish the handshake in time. Does not mark it as gone.
+    /// Like [`Contacts::failed`], for a peer that is linked, or answered but did not finish the handshake in
+    /// time. Does not mark it as gone.
     pub(crate) fn unfinished(
         &mut self,
         peer: &PeerId,
@@ -137,7 +146,8 @@ impl Contacts {
         self.all.get_mut(peer).map_or(1, |contact| contact.failed(error, now, rng))
     }
 
-    /// Backs off after a dial that had little chance.
+    /// Backs off after a failed dial that was not expected to succeed. Neither suspects the member nor
+    /// records an error.
     pub(crate) fn unanswered(&mut self, peer: &PeerId, now: Time, rng: &mut ChaCha8Rng) {
         self.dialled.remove(peer);
         if let Some(contact) = self.all.get_mut(peer) {
@@ -163,7 +173,8 @@ impl Contacts {
         self.dialled.remove(peer);
     }
 
-    /// Records an established link. If the member seemed gone, a cut may have ended, so the others that failed are dialled again at once.
+    /// Records an established link. If the member seemed gone, a network partition may have ended, so the
+    /// other gone members are dialled again at once.
     pub(crate) fn linked(&mut self, peer: PeerId, now: Time) {
         if self.get(&peer).is_some_and(|contact| contact.is_gone) {
             for other in &self.suspected {
@@ -180,13 +191,14 @@ impl Contacts {
     }
 
     /// Records how long a link lasted.
-    pub(crate) fn note_link_duration(&mut self, peer: PeerId, long: Duration) {
-        if long >= ANCHORED_AFTER {
+    pub(crate) fn note_link_duration(&mut self, peer: PeerId, duration: Duration) {
+        if duration >= ANCHORED_AFTER {
             self.all.entry(peer).or_default().is_anchor = true;
         }
     }
 
-    /// Records a lost link and blocks dials until `next`.
+    /// Records a lost link, whose last frame arrived at `seen`. Suspects the member, and blocks dials until
+    /// `next`.
     pub(crate) fn lost(&mut self, peer: PeerId, seen: WallTime, now: Time, next: Time, can_be_dialled: bool) {
         self.suspected.insert(peer);
         let contact = self.all.entry(peer).or_default();
@@ -205,7 +217,8 @@ impl Contacts {
         contact.retry.hold_until(next);
     }
 
-    /// The member prefers another process with this peer's identity. Returns how many times in a row, and when to dial it again.
+    /// Records that the member closed a link in favour of another process with this peer's identity. Returns
+    /// how many times in a row it has done so, and when to dial it again.
     pub(crate) fn superseded(
         &mut self,
         peer: PeerId,
@@ -228,7 +241,8 @@ impl Contacts {
         self.all.entry(*peer).or_default().last_error = Some(why);
     }
 
-    /// Resets the backoff and the address rotation, as after a newer record. Blocks dials until `next`.
+    /// Resets the backoff and the address rotation, as after a newer record. Blocks dials until `next`,
+    /// unless that is `Time::ZERO`.
     pub(crate) fn renewed(&mut self, peer: &PeerId, next: Time) {
         if let Some(contact) = self.all.get_mut(peer) {
             contact.retry.reset();
@@ -246,7 +260,8 @@ impl Contacts {
         self.dialled.remove(peer);
     }
 
-    /// Records a report that the member is missing. Returns `false` if the previous report was less than `again_after` ago.
+    /// Records a report that the member is missing. Returns `false` if the previous report was less than
+    /// `again_after` ago.
     pub(crate) fn missed(&mut self, peer: PeerId, now: Time, again_after: Duration) -> bool {
         let contact = self.all.entry(peer).or_default();
         if contact.missed.is_some_and(|at| now.since(at) < again_after) {
@@ -256,7 +271,8 @@ impl Contacts {
         true
     }
 
-    /// Marks an unlinked member as possibly gone and blocks dials until `next`. Returns whether it was not marked before.
+    /// Marks an unlinked member as possibly gone and blocks dials until `next`. Returns whether it was not
+    /// marked before.
     pub(crate) fn suspect(&mut self, peer: PeerId, now: Time, next: Time, can_be_dialled: bool) -> bool {
         let contact = self.all.entry(peer).or_default();
         let is_new = contact.unreachable.is_none();
@@ -269,7 +285,8 @@ impl Contacts {
         is_new
     }
 
-    /// Returns, once each, the undialable members that have not reconnected in time. Other peers may still have a link to them.
+    /// Returns, once each, the undialable members that have not reconnected in time. Other peers may still
+    /// have a link to them.
     pub(crate) fn take_not_reconnected(&mut self, now: Time, forget_after: Duration) -> Vec<PeerId> {
         let mut overdue = Vec::new();
         for peer in &self.suspected {
@@ -294,7 +311,8 @@ impl Contacts {
         }
     }
 
-    /// Restarts the unreachable timers: this peer had no link at all, so that time does not count against other members.
+    /// Restarts the unreachable timers: this peer had no link at all, so that time does not count against
+    /// other members.
     pub(crate) fn restart_after_isolation(&mut self, now: Time) {
         for peer in &self.suspected {
             if let Some(contact) = self.all.get_mut(peer) {
@@ -303,8 +321,10 @@ impl Contacts {
         }
     }
 
-    /// Members that have been unreachable for `forget_after`. The time is divided by [`REPORTED_MISSING_DIVISOR`] if other peers also report
-    /// the member missing, and multiplied by [`SLOW_MEMBER_FACTOR`] if it always answered, but too late.
+    /// The members to forget now, because they have been unreachable for `forget_after`. That time is divided
+    /// by [`REPORTED_MISSING_DIVISOR`] for a gone member that other peers also report missing. It is
+    /// multiplied by [`SLOW_MEMBER_FACTOR`] for a member that is not gone, because it answers dials, only too
+    /// late.
     pub(crate) fn unreachable(&self, now: Time, forget_after: Duration) -> Vec<PeerId> {
         let expired = |contact: &Contact| {
             let Some(since) = contact.unreachable else { return false };

@@ -1,8 +1,11 @@
-//! Spreads membership changes by gossip. `Gossip` queues new *records* (the signed self-descriptions of peers) and reports of
-//! unreachable peers, and forwards them in batches on `Timer::News`.
+//! Spreads membership changes by gossip. `Gossip` queues new *records* (the signed self-descriptions of
+//! peers) and reports of unreachable peers, and forwards them in batches on `Timer::News`.
 //!
-//! Each peer forwards an item once, over a few of its links, so the item reaches all peers in a few hops. A peer that misses a
-//! record gets it from the periodic comparison in `exchange.rs`.
+//! Each peer forwards an item once, over a few of its links, so the item reaches all peers in a few hops. A
+//! peer that misses a record gets it from the periodic comparison in `exchange.rs`.
+//!
+//! *News* are the records that wait to be forwarded. The *fan-out* is the number of links that an item is
+//! sent on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,30 +24,31 @@ use crate::types::bounds::{GRID_PEERS_MIN, MISSED_PER_FRAME_MAX, RECORDS_PER_FRA
 use crate::types::{LinkId, PeerId, Time};
 use crate::view::Size;
 
-/// Fan-out of forwarded records if there is a grid; without one they go to all links. Guess: with 4 copies push gossip misses 2 %
-/// of the peers (e^-4), which the periodic exchange repairs within seconds. With 8, a starting network of 1,000 reads each record
-/// eight times.
+/// Fan-out of forwarded records in a large network; in a small one they go to all links. Guess: with 4 copies
+/// push gossip misses 2 % of the peers (e^-4), which the periodic exchange repairs within seconds. With 8, a
+/// starting network of 1,000 reads each record eight times.
 const NEWS_FAN_OUT: usize = 4;
-/// Fan-out of the records of leaving peers, which no exchange repairs. With 12 copies six peers in a million are missed (e^-12;
-/// with 8 the soak test found one peer in 150 networks that missed one).
+/// Fan-out of the records of leaving peers, which no exchange repairs. With 12 copies six peers in a million
+/// are missed (e^-12; with 8 the soak test found one peer in 150 networks that missed one).
 const LEAVING_FAN_OUT: usize = 12;
-/// The same between sites, where a peer may have only a few links, and those to exposed peers with many. With 12 the soak test found one
-/// peer in 400 networks that missed one.
+/// Replaces `LEAVING_FAN_OUT` in a network of several sites. There a peer may have only a few links, all to
+/// peers that have many. With 12 the soak test found one peer in 400 networks that missed a record.
 const LEAVING_FAN_OUT_SITES: usize = 48;
 /// News waits this long to be batched into one frame. Guess.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
-/// Batching delay for a record that only renews another and so is not urgent. By default a network of 1,000 produces one a second.
-/// Guess, well below the hour after which the previous record would expire.
+/// Batching delay for a record that only renews another and so is not urgent. By default a network of 1,000
+/// produces one a second. Guess, well below the hour after which the previous record would expire.
 const BATCH_DELAY_PERIODIC: Duration = Duration::from_secs(10);
-/// Minimum interval between batches of news, so that many peers joining in a row cause few frames. Guess: the five hops to a
-/// thousand peers then take about a second.
+/// Minimum interval between batches of news, so that many peers joining in a row cause few frames. Guess: the
+/// five hops to a thousand peers then take about a second.
 const BATCH_INTERVAL_MIN: Duration = Duration::from_millis(250);
 /// Maximum number of records queued as news. Further ones are left to the periodic exchange.
 const NEWS_MAX: usize = 1024;
 /// Maximum number of missing members queued for reporting. Other peers detect the rest when they dial them.
 const MISSED_MAX: usize = 1024;
-/// Bytes of records in one frame, unless a single record is longer. A link's read buffer stays as large as the longest frame it has
-/// read, and every link starts with records. Eight typical records make a frame as long as the largest push.
+/// Bytes of records in one frame, unless a single record is longer. A link's read buffer stays as large as
+/// the longest frame it has read, and every link starts with records. Eight typical records make a frame as
+/// long as the largest push.
 const RECORD_BYTES_PER_FRAME_MAX: usize = 8 * 1024;
 
 /// Records in lists that each fit a frame.
@@ -53,6 +57,7 @@ type Frames = Vec<Vec<Arc<SignedRecord>>>;
 /// What waits to be forwarded.
 #[derive(Debug, Default)]
 pub(crate) struct Gossip {
+    /// The newest queued record of each peer.
     news: BTreeMap<PeerId, Arc<SignedRecord>>,
     /// Missing members still to be reported.
     missed: BTreeSet<Missing>,
@@ -80,7 +85,8 @@ impl Gossip {
         ctx.wake_at(Timer::News, self.add_news(record, periodic, ctx.now.time));
     }
 
-    /// Reports a member missing: the first dial since its last link failed, or it cannot be dialled and has not reconnected.
+    /// Reports a member missing: the first dial since its last link failed, or it cannot be dialled and has
+    /// not reconnected.
     pub(super) fn report_missing(
         &mut self,
         peer: &PeerId,
@@ -93,6 +99,8 @@ impl Gossip {
         }
     }
 
+    /// Queues a report of a missing member. A peer without a link to the wider network drops it, because that
+    /// peer cannot tell which members have failed.
     pub(super) fn forward_missing(&mut self, missing: Missing, links: &Links, ctx: &mut Context) {
         if !links.is_cut_off() && self.missed.len() < MISSED_MAX {
             self.missed.insert(missing);
@@ -103,7 +111,9 @@ impl Gossip {
     /// Forwards queued records and reports of missing members.
     pub(crate) fn send_batch(&mut self, directory: &Directory, links: &mut Links, ctx: &mut Context) {
         let mut all: Vec<LinkId> = links.active_links().iter().map(|(_, link)| *link).collect();
-        // A shortcut carries news only if one of its ends is cut off. The remote peer shows that by choosing this peer as its watcher.
+        // A shortcut (a link over a LAN or through NATs) carries news only if one of its ends is cut off from
+        // the wider network. A remote peer shows that it is cut off by asking this peer to keep the heartbeat
+        // on the link (`is_watch_link`).
         if !links.is_cut_off() {
             for spare in links.shortcuts().filter(|session| !session.is_watch_link()) {
                 all.retain(|link| *link != spare.link);
@@ -138,7 +148,7 @@ impl Gossip {
         }
     }
 
-    /// Queues a record for forwarding and returns when to send it.
+    /// Queues a record for forwarding and returns when to send it. Returns `None` if the queue is full.
     fn add_news(&mut self, record: Arc<SignedRecord>, periodic: bool, now: Time) -> Option<Time> {
         if self.news.len() >= NEWS_MAX && !self.news.contains_key(&record.peer) {
             return None;
@@ -148,7 +158,8 @@ impl Gossip {
         Some(self.next_batch_at.max(now + wait))
     }
 
-    /// Takes at most one frame of missing members: an isolated peer finds all members missing, and each receiver dials those reported.
+    /// Takes at most one frame of missing members: an isolated peer finds all members missing, and each
+    /// receiver dials those reported.
     fn take_missed(&mut self) -> Vec<Missing> {
         std::iter::from_fn(|| self.missed.pop_first()).take(MISSED_PER_FRAME_MAX).collect()
     }

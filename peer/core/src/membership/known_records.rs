@@ -1,8 +1,8 @@
-//! The map of all members (known peers) except the local peer, each with its newest record, the description that it has signed of itself.
-//! Digests and counts over the members are updated with each change.
+//! The map of all members (known peers) except the local peer, each with its newest record, the description
+//! that it has signed of itself. Digests and counts over the members are updated with each change.
 //!
-//! Peers that start with the same records share one map, copied on write. This matters only in the simulator, where thousands of
-//! peers would otherwise each build and keep a map of thousands of members.
+//! Peers that start with the same records share one map, copied on write. This matters only in the simulator,
+//! where thousands of peers would otherwise each build and keep a map of thousands of members.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -24,11 +24,12 @@ pub(crate) struct Member {
     pub(super) received_at: Time,
     /// Whether the record has an address. Cached, so that a scan of thousands of members reads no record.
     pub(crate) is_reachable: bool,
-    /// Cached for the same reason.
+    /// The member's site, and whether other sites can dial it. Cached for the same reason.
     pub(crate) location: Location,
     /// One-byte hash of the peer that first sent its record, see [`super::eviction::introducer`].
     pub(super) introducer: u8,
-    /// When the first record with this certificate arrived, in whole seconds; zero if it was loaded at startup.
+    /// When the first record with this certificate arrived, in whole seconds; zero if it was loaded at
+    /// startup.
     pub(super) certificate_since_s: u32,
     /// The record's short id in records requests.
     pub(super) mark: [u8; 8],
@@ -43,7 +44,8 @@ impl Member {
         Self { record, received_at, is_reachable, location, introducer, certificate_since_s, mark }
     }
 
-    /// See [`Sites::can_dial`].
+    /// Whether this peer can expect to dial the member: it has an address, and one for other sites if it is
+    /// in another site.
     pub(crate) fn is_dialable(&self, sites: &Sites) -> bool {
         sites.can_dial(self.location, self.is_reachable)
     }
@@ -54,25 +56,29 @@ impl Member {
     }
 }
 
-/// The newest verified record of each peer that has not left, sorted by id, with digests and counts. The initial set is built once
-/// and shared, so that thousands of simulated peers do not each sort and sum the records.
+/// The newest verified record of each peer that has not left, sorted by id, with digests and counts. The
+/// initial set is built once and shared, so that thousands of simulated peers do not each sort and sum the
+/// records.
 #[derive(Debug, Clone, Default)]
 pub struct KnownRecords {
     /// Shared by all peers that started with the same records.
     all: Arc<BTreeMap<PeerId, Member>>,
-    /// An entry of `all` that is hidden: the local peer.
+    /// The local peer, if the shared map contains it. Every read skips this entry.
     excluded: Option<PeerId>,
+    /// Order-independent digest of the members' records.
     pub(crate) digest: Fingerprint,
     /// Wrapping sum of the members' id prefixes.
     pub(crate) sum: u64,
-    /// Number of dialable members in each of `ROWS_MAX` rows; empty until the first member is added.
+    /// Number of members with an address in each of `ROWS_MAX` rows (groups by id); empty until the first
+    /// member is added.
     pub(crate) dialable: Vec<u16>,
-    /// Number of members that cannot be dialled.
+    /// Number of members without an address.
     pub(crate) hidden: u16,
     /// Number of members that hold only some of the open registers.
     pub(crate) partial: u16,
-    /// The sites that members claim, and the number of members that cannot spread by sites.
+    /// The sites that the members' records name, with their member counts.
     pub(crate) sites: BTreeMap<SiteId, Site>,
+    /// Number of members whose software cannot spread transactions by sites.
     pub(crate) without_sites: u16,
 }
 
@@ -112,18 +118,18 @@ impl KnownRecords {
     /// Adds a member, which must not be present yet.
     pub(crate) fn insert(&mut self, member: Member) {
         self.count(&member, true);
-        self.own().insert(member.record.peer, member);
+        self.map_mut().insert(member.record.peer, member);
     }
 
     pub(crate) fn remove(&mut self, peer: &PeerId) -> Option<Member> {
         self.get(peer)?;
-        let member = self.own().remove(peer)?;
+        let member = self.map_mut().remove(peer)?;
         self.count(&member, false);
         Some(member)
     }
 
     /// The map for writing; copied first if it is shared.
-    fn own(&mut self) -> &mut BTreeMap<PeerId, Member> {
+    fn map_mut(&mut self) -> &mut BTreeMap<PeerId, Member> {
         let all = Arc::make_mut(&mut self.all);
         if let Some(excluded) = self.excluded.take() {
             all.remove(&excluded);
@@ -164,12 +170,12 @@ impl KnownRecords {
 }
 
 impl From<Vec<Arc<SignedRecord>>> for KnownRecords {
-    /// Drops records beyond `KNOWN_MEMBERS_MAX`.
+    /// Keeps the newest record of each peer, unless it says that the peer leaves. Drops records beyond
+    /// `KNOWN_MEMBERS_MAX`.
     fn from(mut records: Vec<Arc<SignedRecord>>) -> Self {
-        let newer_last = |record: &Arc<SignedRecord>| (record.record.incarnation, record.record.sequence);
-        records.sort_by(|one, other| {
-            one.peer.cmp(&other.peer).then_with(|| newer_last(other).cmp(&newer_last(one)))
-        });
+        let version = |record: &Arc<SignedRecord>| (record.record.incarnation, record.record.sequence);
+        records
+            .sort_by(|one, other| one.peer.cmp(&other.peer).then_with(|| version(other).cmp(&version(one))));
         records.dedup_by_key(|record| record.peer);
         records.retain(|record| !record.record.leaving);
         records.truncate(KNOWN_MEMBERS_MAX);

@@ -1,7 +1,8 @@
-//! Finds the difference between two peers' sets of *records*, the signed self-descriptions of the peers that they know.
+//! Finds the difference between two peers' sets of *records*, the signed self-descriptions of the peers that
+//! they know.
 //!
-//! The requesting peer lists a short id, or *mark*, for each record that it has. From that list the other peer works out which
-//! records to send, and whether it lacks any itself.
+//! The requesting peer lists a short id, or *mark*, for each record that it has. From that list the other
+//! peer works out which records to send, and whether it lacks any itself.
 
 use std::sync::Arc;
 
@@ -27,7 +28,8 @@ pub(crate) fn short_id(record: &SignedRecord) -> [u8; 8] {
     mark(&record.peer, &record.record).prefix().to_be_bytes()
 }
 
-/// Chooses the id range that a request covers: all `count` records, or a random part that fits in a frame.
+/// Chooses the range of peer ids that a request covers: all ids if the marks of `count` records fit in a
+/// frame, or else a random part. The result lists no marks yet.
 pub(crate) fn choose_part(count: usize, rng: &mut impl Rng) -> Marks {
     // Ids are hashes: a part is seldom larger than twice its share.
     let part_bits = (2 * count).div_ceil(RECORD_MARKS_MAX).next_power_of_two().trailing_zeros();
@@ -41,7 +43,8 @@ pub(crate) fn list<'a>(part: &Marks, records: impl Iterator<Item = MarkedRecord<
     Marks { part_bits: part.part_bits, part: part.part, marks }
 }
 
-/// Compares the requester's short ids with `records`, which must cover the same part. Without `known`, it lacks all records.
+/// Compares the requester's short ids (`known`) with this peer's `records`, which must cover the same range
+/// of ids. Without `known`, the requester is taken to lack all records.
 pub(crate) fn compare<'a>(
     known: Option<&Marks>,
     records: impl Iterator<Item = MarkedRecord<'a>>,

@@ -1,5 +1,9 @@
-//! `MemberTable`: the newest verified record (signed self-description) of every known peer, or *member*, and tombstones of those that are gone.
-//! It decides whether a received record changes anything, and knows nothing of links.
+//! `MemberTable`: the newest verified record (signed self-description) of every known peer, or *member*, and
+//! tombstones of those that are gone. It decides whether a received record changes anything, and knows
+//! nothing of links.
+//!
+//! A *tombstone* keeps the old record of a former member from adding that member again. The table has a size
+//! limit; `eviction.rs` sorts the members into groups, and a full table evicts from the largest group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,6 +30,7 @@ pub(crate) enum Change {
     Renewed,
     /// A known member leaves.
     Left,
+    /// The record was not newer than the known one, found no room, or said that an unknown peer leaves.
     None,
 }
 
@@ -33,10 +38,10 @@ pub(crate) enum Change {
 #[derive(Debug, Default)]
 pub(crate) struct MemberTable {
     pub(super) known: KnownRecords,
-    /// When this peer began.
+    /// When this peer started. Records loaded from earlier runs count as received at this time.
     began: Time,
     pub(super) tombstones: Tombstones,
-    /// Lower bound of the arrival times of all members' records.
+    /// Lower bound of the arrival times of all members' records, which saves `stale` most of its scans.
     oldest: Time,
     /// Decides which members to evict once the member table is full.
     quota: Option<Box<EvictionQuota>>,
@@ -58,13 +63,15 @@ impl MemberTable {
         })
     }
 
+    /// Whether the full table would evict a member for this newcomer.
     fn admits(&self, record: &SignedRecord, from: &PeerId) -> bool {
         let introducer = eviction::introducer(&record.peer, from);
         self.quota.as_ref().is_some_and(|quota| quota.admits(introducer, record.record.addresses.first()))
     }
 
-    /// If the member table is full, evicts a member for a newcomer: the one with the oldest record in the largest group, unless
-    /// `is_kept`. Returns the evicted record. It gets no tombstone, so other peers may introduce it again.
+    /// If the member table is full, evicts a member for a newcomer: the one with the oldest record in the
+    /// largest group, unless `is_kept`. Returns the evicted record. It gets no tombstone, so other peers may
+    /// introduce it again.
     pub(crate) fn make_room(
         &mut self,
         record: &SignedRecord,
@@ -91,8 +98,9 @@ impl MemberTable {
         self.quota = is_full.then(|| Box::new(EvictionQuota::of(members)));
     }
 
-    /// Forgotten or `missed` members whose exact record the remote peer still lists, at most one frame of them. That peer has not
-    /// received the report, or learned of them afterwards.
+    /// Reports of the peers that are gone, but whose exact record the remote peer still lists in `known`; at
+    /// most one frame of them. They are the peers with a tombstone, and the members in `missed`. The remote
+    /// peer has not received the earlier report, or learned of these peers afterwards.
     pub(crate) fn gone_but_listed<'a>(
         &self,
         known: &Marks,
@@ -118,7 +126,8 @@ impl MemberTable {
         self.update_quota();
     }
 
-    /// Adds a verified record received from `from`. A full member table accepts no new member: see [`MemberTable::make_room`].
+    /// Adds a verified record received from `from`. A full member table accepts no new member: see
+    /// [`MemberTable::make_room`].
     pub(crate) fn apply(&mut self, record: Arc<SignedRecord>, from: &PeerId, now: Time) -> Change {
         let peer = record.peer;
         let has_room = self.known.len() < KNOWN_MEMBERS_MAX || self.known.get(&peer).is_some();
@@ -171,7 +180,7 @@ impl MemberTable {
         self.known.members()
     }
 
-    /// The members' records by id; limited to `part` if given.
+    /// The members' records by id. If `part` is given, only those in its range of ids.
     pub(crate) fn records(&self, part: Option<&Marks>) -> impl Iterator<Item = MarkedRecord<'_>> {
         let all = PeerId::from_bytes([0; 32])..=PeerId::from_bytes([u8::MAX; 32]);
         self.known.range(part.map_or(all, Marks::covered)).map(|(_, member)| (member.mark, &member.record))

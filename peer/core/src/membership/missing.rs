@@ -1,12 +1,14 @@
-//! Reports of missing members. A peer that receives one dials the member to confirm.
+//! Handles reports that a member (a known peer) is missing. A peer that receives a report dials the member to
+//! confirm it.
 //!
-//! This is like SWIM's suspicion messages (Das, Gupta, Motivala, DSN 2002), but a report is not trusted. It only makes the receiver
-//! dial a member that it has no link to, and the receiver forwards it only if that dial fails. So a false report reaches only the
-//! sender's linked peers and costs each one dial.
+//! This is like SWIM's suspicion messages (Das, Gupta, Motivala, DSN 2002), but a report is not trusted. It
+//! only makes the receiver dial a member that it has no link to, and the receiver forwards it only if that
+//! dial fails. So a false report reaches only the sender's linked peers and costs each one dial.
 //!
-//! A member that cannot be dialled, at all or from other sites, is reported by the peers whose links to it were lost and not restored,
-//! and every receiver that cannot dial it forwards the report. If the member is alive, it receives the report too and signs a newer
-//! record, as SWIM's members refute a suspicion.
+//! A member that cannot be dialled, at all or from other sites, is reported by the peers whose links to it
+//! were lost and not restored, and every receiver that cannot dial it forwards the report. If the member is
+//! alive, it receives the report too and signs a newer record (signed self-description), as SWIM's members
+//! refute a suspicion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +37,8 @@ const UNKNOWN_MAX: usize = 1024;
 /// Applies the reports of other peers.
 #[derive(Debug, Default)]
 pub(super) struct MissingReports {
-    /// Reports about peers that are not known here. Their records may still arrive from a peer that has not seen the report.
+    /// Reports about peers that are not known here. Their records may still arrive from a peer that has not
+    /// seen the report.
     unknown: BTreeMap<PeerId, (Missing, Time)>,
 }
 
@@ -44,7 +47,8 @@ impl MissingReports {
         Size { name: "unknown peers reported missing", len: self.unknown.len(), max: UNKNOWN_MAX }
     }
 
-    /// Applies a report about another peer. Returns whether that peer is unknown here and was not reported before.
+    /// Applies a report about another peer. Returns whether that peer is unknown here and was not reported
+    /// before.
     pub(super) fn apply(
         &mut self,
         missing: &Missing,
@@ -61,7 +65,8 @@ impl MissingReports {
         false
     }
 
-    /// Remembers, for the duration `lifetime`, a report about a missing peer that is not known here. Returns whether the report is new.
+    /// Remembers, for the duration `lifetime`, a report about a missing peer that is not known here. Returns
+    /// whether the report is new.
     fn note_unknown(&mut self, missing: Missing, now: Time, lifetime: Duration) -> bool {
         let is_current = |(_, at): &(Missing, Time)| now.since(*at) < lifetime;
         if self.unknown.get(&missing.peer).is_some_and(is_current) {
@@ -84,7 +89,8 @@ impl MissingReports {
     }
 }
 
-/// The report that a newly linked peer has to refute: it was reported missing or forgotten, and some members cannot dial it.
+/// Returns the report that a newly linked peer has to refute with a newer record. There is one if that peer
+/// was reported missing or forgotten, and some members cannot dial it to find out that it is alive.
 pub(super) fn unrefuted_report(
     peer: &PeerId,
     directory: &Directory,
@@ -112,23 +118,27 @@ fn suspect_member(
     let forget_after = ctx.config.forget_after;
     let known = &member.record.record;
     let can_be_dialled = member.is_dialable(&ctx.sites);
-    // For a dialable member a dial decides, so a newer record of the same process is ignored. Otherwise it refutes the report.
-    let counts = if can_be_dialled {
+    // If the member can be dialled, a dial decides, so the report counts even if the same process has signed
+    // a newer record. If it cannot be dialled, any newer record refutes the report.
+    let is_applicable = if can_be_dialled {
         known.incarnation <= missing.incarnation
     } else {
         known.incarnation == missing.incarnation
             && (known.sequence..=sequence_max(ctx.now)).contains(&missing.sequence)
     };
-    if !counts || !contacts.missed(missing.peer, now, forget_after) {
+    if !is_applicable || !contacts.missed(missing.peer, now, forget_after) {
         return;
     }
+    // This peer has a link to the member. If some peers cannot dial the member, pass the report to the
+    // member, so that it refutes it.
     if let Some(link) = links.active_link_to(&missing.peer).map(|session| session.link) {
         if !ctx.sites.can_all_dial(member.location, member.is_reachable) {
             links.send(link, SendPriority::Control, Message::Missed { peers: vec![*missing] }, ctx);
         }
         return;
     }
-    // The report has come over a shortcut, and this peer could not pass it on for the member to refute.
+    // This peer has only links over a LAN or through NATs, and none to the wider network. It could not pass
+    // the report on for the member to refute.
     if links.linked() > 0 && links.is_cut_off() {
         return;
     }

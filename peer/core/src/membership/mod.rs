@@ -1,7 +1,9 @@
-//! Network membership: discovers peers, exchanges their *records* (signed self-descriptions), dials them and forgets unreachable ones.
+//! Network membership: discovers peers, exchanges their *records* (signed self-descriptions), dials them and
+//! forgets unreachable ones.
 //!
-//! The known peers, or *members*, are divided into the rows of a *grid*, which decides which links this peer needs: to all of its own row,
-//! and a few into each other row. A link that the grid does not need is a *visit*.
+//! The known peers, or *members*, are divided into the rows of a *grid*, which decides which links this peer
+//! needs: to all of its own row, and a few into each other row. A link that the grid does not need is a
+//! *visit*. A member that stays unreachable is *forgotten*: it is dropped from the member table.
 //!
 //! | part | owns | timer |
 //! |---|---|---|
@@ -15,8 +17,8 @@
 //! | `Search` | the schedule of dials to forgotten peers | `Forget` |
 //! | `Duplicates` | the detection of two processes with one identity | |
 //!
-//! `Membership` holds the parts and handles what concerns several of them: above all, that a member joins, renews its record or is
-//! forgotten (`Timer::Forget`).
+//! `Membership` holds the parts and handles what concerns several of them: above all, that a member joins,
+//! renews its record or is forgotten (`Timer::Forget`).
 
 mod backoff;
 mod bootstrap;
@@ -76,13 +78,15 @@ pub use self::known_records::KnownRecords;
 pub(crate) use self::own_record::SignReason;
 pub(crate) use self::verification::{ReceivedRecord, RecordSource};
 
-/// A routed record that arrives sooner than this after the same peer's previous record is treated as gossip, whose rate is limited. Guess.
+/// A routed record (a renewal that is relayed row by row, see `renewals.rs`) that arrives sooner than this
+/// after the same peer's previous record is treated as gossip, whose rate is limited. Guess.
 const RELAY_PAUSE: Duration = Duration::from_secs(10);
-/// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer never dials it.
+/// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer
+/// never dials it.
 const LEASE_REFRESHES: u32 = 4;
 
-/// What the subsystem that spreads transactions borrows for one input: the members and their grid, the links to some of them, and the
-/// context with the time, the configuration and the queue of outputs.
+/// What the subsystem that spreads transactions borrows for one input: the members and their grid, the links
+/// to some of them, and the context with the time, the configuration and the queue of outputs.
 pub(crate) struct Network<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) links: &'a mut Links,
@@ -130,11 +134,12 @@ impl Membership {
         self.exchange.schedule(&self.directory, ctx);
     }
 
+    /// Bundles the directory with the links and the context, for the subsystem that spreads transactions.
     pub(crate) fn network<'a>(&'a self, links: &'a mut Links, ctx: &'a mut Context) -> Network<'a> {
         Network { directory: &self.directory, links, ctx }
     }
 
-    /// This peer's hello for a new link.
+    /// This peer's hello, the first frame on a new link.
     pub(crate) fn hello(&self, ctx: &Context) -> Hello {
         handshake::hello(self.directory.routing_grid.rows, self.directory.own().cloned(), ctx)
     }
@@ -150,6 +155,7 @@ impl Membership {
         }
     }
 
+    /// Recomputes the grid, and the dial candidates if other links are needed.
     fn update_rows(&mut self, ctx: &mut Context) {
         if self.directory.update_rows(ctx) {
             self.connector.dial_scheduler.invalidate_candidates(ctx);
@@ -167,7 +173,8 @@ impl Membership {
         self.connector.certificate_changed(links, ctx);
     }
 
-    /// Handles the result of signing this peer's record. Returns whether its departure has now been announced.
+    /// Handles the result of signing this peer's record, and spreads the record. Returns whether this peer
+    /// has now announced that it leaves.
     pub(crate) fn record_signed(
         &mut self,
         op: OpId,
@@ -176,6 +183,7 @@ impl Membership {
         ctx: &mut Context,
     ) -> bool {
         let Some((reason, is_outdated)) = self.own_record.signed(op, ctx.now.time) else { return false };
+        // A plain renewal is sent row by row if the links allow it. Any other record is gossiped.
         let mut is_routed = false;
         if let Some(record) = &record {
             let refresh_ms = ctx.config.refresh_interval.as_millis() as u64;
@@ -195,7 +203,8 @@ impl Membership {
         false
     }
 
-    /// Requests verification of a received record if it would change anything. If its peer was forgotten here, dials that instead.
+    /// Requests verification of a received record if it would change anything. Otherwise, if the record's
+    /// peer was forgotten here, dials that peer to see whether it is back.
     pub(crate) fn receive_record(&mut self, received: ReceivedRecord, ctx: &mut Context) {
         let ReceivedRecord { record, from, source } = &received;
         let is_wanted = if record.peer == ctx.me {
@@ -212,6 +221,8 @@ impl Membership {
         }
     }
 
+    /// Handles the result of verifying a received record: applies a valid record, and counts an invalid one
+    /// against the peer at fault.
     pub(crate) fn record_verified(
         &mut self,
         op: OpId,
@@ -268,6 +279,8 @@ impl Membership {
             Change::Joined => {
                 ctx.output(Output::SaveRecord { record: record.clone() });
                 ctx.event(Event::PeerJoined { peer, uri });
+                // The lower id dials first, so that duplicate links are rare. A peer without an address
+                // cannot be dialled, so it never waits.
                 let is_first = ctx.me < peer || ctx.config.advertise.is_empty();
                 let wait = if is_first { Duration::ZERO } else { HIGHER_ID_WAIT };
                 self.connector.dial_scheduler.contacts.renewed(&peer, now + wait);
@@ -311,19 +324,21 @@ impl Membership {
             if from_itself {
                 renewals::relay(record, &self.directory, links, ctx);
             }
-            // Only a plain renewal stops here. Any other record is gossiped too, even if the sender marked it as routed.
+            // Only a plain renewal stops here. Any other record is gossiped too, even if the sender marked it
+            // as routed.
             if periodic {
                 return;
             }
         }
-        // Also forward a renewal that came in a response: it may have overtaken the gossip, which would otherwise stop here.
+        // Also forward a renewal that came in a response: it may have overtaken the gossip, which would
+        // otherwise stop here.
         if news || from_itself || change == Change::Renewed {
             self.gossip.forward_record(record.clone(), periodic, ctx);
         }
     }
 
-    /// If the member table is full, evicts a member of the largest group for a newcomer. Never evicts a member that is linked, is being
-    /// dialled, or once had a long-lived link.
+    /// If the member table is full, evicts a member of the largest group for a newcomer. Never evicts a
+    /// member that is linked, is being dialled, or once had a long-lived link.
     fn make_room(&mut self, record: &SignedRecord, from: &PeerId, links: &Links, ctx: &mut Context) {
         let members = &mut self.directory.members;
         if !members.wants(record, from) {
@@ -363,7 +378,8 @@ impl Membership {
         );
     }
 
-    /// Compares records with a random linked peer, renews this peer's record, and forgets members whose record is too old.
+    /// Compares records with a random linked peer, renews this peer's record, and forgets members whose
+    /// record is too old.
     pub(crate) fn exchange_records(&mut self, is_caught_up: bool, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         if let Some((_, link)) = links.active_links().choose(&mut ctx.rng) {
@@ -383,8 +399,8 @@ impl Membership {
         self.exchange.schedule_with_backoff(&self.directory, ctx);
     }
 
-    /// Handles a report of missing members. Echoes those that are unknown here, so that the sender need not wait long for
-    /// confirmation from other peers.
+    /// Handles a report of missing members. Echoes those that are unknown here, so that the sender need not
+    /// wait long for confirmation from other peers.
     pub(crate) fn receive_missing(
         &mut self,
         link: LinkId,
@@ -398,7 +414,8 @@ impl Membership {
         }
     }
 
-    /// Processes a report. Returns the peers that are unknown here and were not reported before.
+    /// Applies reports of missing peers, and refutes one about this peer. Returns the reports about peers
+    /// that are unknown here and were not reported before.
     fn apply_missing(&mut self, peers: &[Missing], links: &mut Links, ctx: &mut Context) -> Vec<Missing> {
         let contacts = &mut self.connector.dial_scheduler.contacts;
         let mut unknown = Vec::new();
@@ -413,8 +430,8 @@ impl Membership {
         unknown
     }
 
-    /// Forgets members that have been unreachable for too long, and reports undialable members that have not reconnected.
-    /// Also looks for the peers that were forgotten earlier.
+    /// Forgets members that have been unreachable for too long, and reports undialable members that have not
+    /// reconnected. Also looks for the peers that were forgotten earlier.
     pub(crate) fn forget_unreachable(&mut self, links: &Links, ctx: &mut Context) {
         let now = ctx.now.time;
         let forget_after = ctx.config.forget_after;
@@ -427,12 +444,14 @@ impl Membership {
             }
         }
         if let Some(since) = self.connector.dial_scheduler.contacts.unreachable_since() {
+            // The lower bound limits how often the members are checked.
             let earliest = now + forget_after / 32;
             ctx.wake_at(Timer::Forget, earliest.max(since + forget_after / RECONNECT_DIVISOR));
         }
         self.search.advance(&self.directory, &mut self.connector, ctx);
     }
 
+    /// Drops a member that has fallen silent, and starts looking for it.
     fn forget(&mut self, peer: PeerId, reason: &str, links: &Links, ctx: &mut Context) {
         self.connector.dial_scheduler.contacts.forget(&peer);
         let Some(record) = self.directory.members.forget(&peer, ctx.now.time) else { return };
@@ -443,7 +462,8 @@ impl Membership {
         self.connector.dial_scheduler.changed(&peer, &self.directory, links, ctx);
     }
 
-    /// Deletes a former member's contact and stored record, and emits `PeerLeft`.
+    /// Deletes a former member's dial history and stored record, and emits `PeerLeft`. `is_lost`: the member
+    /// fell silent, rather than leaving or being evicted.
     fn drop_member(&mut self, last: &SignedRecord, reason: &str, is_lost: bool, ctx: &mut Context) {
         let peer = last.peer;
         let uri = last.record.uri.clone();
@@ -466,7 +486,8 @@ impl Membership {
         session.was_active = true;
         let member = self.directory.members.get(&peer.id);
         session.reachable = member.is_none_or(|member| member.is_reachable);
-        // The record in the hello is not verified yet, but it is this peer's own claim either way.
+        // The record in the hello is not verified yet, but a verified one would also be only the remote
+        // peer's own claim.
         let record =
             member.map(|member| &member.record).or(hello.record.as_ref()).map(|signed| &signed.record);
         let location = member.map(|member| member.location).or_else(|| record.map(Record::location));
@@ -491,6 +512,7 @@ impl Membership {
                 links.fault(link, format!("hello carries the record of {}", record.record.uri), ctx);
             }
         }
+        // The first link of any kind, or the first to the wider network, ends a time of isolation.
         let is_first_link = links.linked() == 1 || is_ordinary && links.count_outward() == 1;
         if is_first_link {
             self.connector.dial_scheduler.contacts.restart_after_isolation(now);
@@ -519,7 +541,7 @@ impl Membership {
         self.connector.link_ended(session, reason, &self.directory, ctx);
     }
 
-    /// Replaces the peers that the network has shut out.
+    /// Replaces the set of peers that are revoked or removed from the network.
     pub(crate) fn set_excluded(&mut self, peers: BTreeSet<PeerId>, links: &Links, ctx: &mut Context) {
         if self.connector.dial_scheduler.excluded != peers {
             self.connector.dial_scheduler.excluded = peers;
@@ -527,7 +549,7 @@ impl Membership {
         }
     }
 
-    /// Emits an event if the state has changed.
+    /// Emits an event if this peer's connectivity state has changed.
     pub(crate) fn note_state(&mut self, links: &Links, ctx: &mut Context) {
         self.connector.dial_scheduler.note_state(&self.directory, links, ctx);
     }
@@ -542,7 +564,8 @@ impl Membership {
             .chain(sizes)
     }
 
-    /// Effects that the parts wait for.
+    /// The number of requests to the driver (signatures, verifications and dials) whose results are still
+    /// pending.
     pub(crate) fn effects_under_way(&self) -> usize {
         self.own_record.operations.len()
             + self.verifications.operations.len()

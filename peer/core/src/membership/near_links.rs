@@ -1,11 +1,12 @@
-//! Finds low-latency links in a widely spread network whose peers have no `site` setting (docs/internals/dissemination.md).
+//! Finds low-latency links in a widely spread network whose peers have no `site` setting
+//! (docs/internals/dissemination.md).
 //!
-//! Peers are grouped into *rows* by their ids. This peer has two links into each other row, and sends transactions over the
-//! faster one. By chance, both links may lead to the other side of the world.
+//! Peers are grouped into *rows* by their ids. This peer has two links into each other row, and sends
+//! transactions over the faster one. By chance, both links may lead to the other side of the world.
 //!
-//! This peer is linked to every peer of its own row, so it knows what round-trip time is achievable. If all links into another
-//! row are much slower, it opens a trial link (a *visit*) to one more peer of that row. It keeps the link if it is the fastest
-//! into that row. The search ends after a few rounds.
+//! This peer is linked to every peer of its own row, so it knows what round-trip time is achievable. If all
+//! links into another row are much slower, it opens a trial link (a *visit*) to one more peer of that row. It
+//! keeps the link if it is the fastest into that row. The search ends after a few rounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,20 +20,21 @@ use crate::event::TransportKind;
 use crate::links::{Links, Session};
 use crate::types::{PeerId, Time};
 
-/// In a model of 1,000 peers in 16 regions, further rounds gain less than 1 %.
+/// Rounds of one search. In a model of 1,000 peers in 16 regions, further rounds gain less than 1 %.
 const ROUNDS: u8 = 7;
 /// Guess: time for a handshake and a ping across the world.
 const ROUND_INTERVAL: Duration = Duration::from_secs(10);
-/// A row is far if its nearest link takes `FAR_MARGIN` longer than the nearest eighth of the own row. In that model, a quarter halves the
-/// visits and the gain.
+/// The achievable round trip is the one that the nearest eighth of this peer's row stays within. In the model
+/// of `ROUNDS`, a quarter halves both the visits and the gain.
 const NEAR_SHARE: usize = 8;
-/// So that peers of one region or continent do not search.
+/// A row is far if its nearest link takes this much longer than the achievable round trip. The margin keeps
+/// the peers of one region or continent from searching.
 const FAR_MARGIN: Duration = Duration::from_millis(40);
 
 /// The search, and the links that it has found.
 #[derive(Debug, Default)]
 pub(super) struct NearLinks {
-    /// The row count that was searched for.
+    /// The row count of the current search. The search starts again when the count changes.
     rows: u32,
     rounds_left: u8,
     next_round: Time,
@@ -48,7 +50,7 @@ impl NearLinks {
         self.kept.contains(peer) || self.trying.contains(peer)
     }
 
-    /// Returns the members to visit now.
+    /// Runs the next round of the search if it is due. Returns the peers to visit now.
     pub(super) fn advance(&mut self, directory: &Directory, links: &Links, ctx: &mut Context) -> Vec<PeerId> {
         let now = ctx.now.time;
         let rows = directory.wanted_grid.rows;
@@ -60,7 +62,8 @@ impl NearLinks {
             self.rounds_left = ROUNDS;
             self.next_round = now + ROUND_INTERVAL;
         } else if self.rounds_left == 0 && self.kept.iter().any(|peer| !links.is_linked(peer)) {
-            // One round to visit, and one to judge.
+            // A link that the search had found is lost. Replacing it takes one round to visit, and one to
+            // measure.
             self.rounds_left = 2;
             self.next_round = now + ROUND_INTERVAL;
         }
@@ -68,7 +71,7 @@ impl NearLinks {
         if self.rounds_left > 0 && self.next_round <= now {
             self.rounds_left = self.rounds_left - 1;
             self.next_round = now + ROUND_INTERVAL;
-            let far_rows = self.judge(directory, links, ctx);
+            let far_rows = self.evaluate_links(directory, links, ctx);
             if self.rounds_left > 0 && !far_rows.is_empty() {
                 visits = choose_members(&far_rows, directory, links, ctx);
             }
@@ -78,9 +81,11 @@ impl NearLinks {
         visits
     }
 
-    /// Keeps the visits that are nearest in their rows. Returns the rows that are still far, the farthest first.
-    fn judge(&mut self, directory: &Directory, links: &Links, ctx: &Context) -> Vec<u32> {
+    /// Keeps the visits that are nearest in their rows. Returns the rows that are still far, the farthest
+    /// first.
+    fn evaluate_links(&mut self, directory: &Directory, links: &Links, ctx: &Context) -> Vec<u32> {
         let grid = &directory.wanted_grid;
+        // The head is the peer that relays this peer's transactions to the rest of its row.
         let can_be_head = |session: &&Session| {
             session.reachable
                 && session.transport != TransportKind::Relayed
@@ -109,8 +114,9 @@ impl NearLinks {
     }
 }
 
-/// A random member without a link in each of these rows, in the order of `rows`: the limit on concurrent dials may leave out the last
-/// ones. A quarter of the links stays free for the grid.
+/// Chooses a random unlinked member in each of these rows. The result is in the order of `rows`, because the
+/// limit on concurrent dials may leave out the last ones. A quarter of `links_max` stays free for the regular
+/// links.
 fn choose_members(rows: &[u32], directory: &Directory, links: &Links, ctx: &mut Context) -> Vec<PeerId> {
     let grid = &directory.wanted_grid;
     let mut candidates: Vec<Option<Vec<&PeerId>>> = vec![None; grid.rows as usize];

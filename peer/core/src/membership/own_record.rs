@@ -1,7 +1,8 @@
-//! `OwnRecord`: numbers this peer's *record*, its signed self-description (addresses, site, software), and requests its signature.
+//! `OwnRecord`: numbers this peer's *record*, its signed self-description (addresses, site, software), and
+//! requests its signature.
 //!
-//! The peer signs a new record when its content changes, when other peers may have forgotten it, and periodically: a member whose record
-//! is not renewed is forgotten. One signature is pending at a time.
+//! The peer signs a new record when its content changes, when other peers may have forgotten it, and
+//! periodically: a member whose record is not renewed is forgotten. One signature is pending at a time.
 
 use std::sync::Arc;
 
@@ -26,7 +27,8 @@ pub(crate) enum SignReason {
 }
 
 impl SignReason {
-    /// The reason for a newer record that must not take back a departure.
+    /// The reason for an unscheduled new record: `Leaving` while this peer leaves, so that the record does
+    /// not take back the departure, and otherwise `Update`.
     pub(super) fn for_phase(phase: Phase) -> Self {
         if phase == Phase::Leaving { Self::Leaving } else { Self::Update }
     }
@@ -35,6 +37,8 @@ impl SignReason {
 /// The signing of this peer's record. `Directory` holds the signed record.
 #[derive(Debug, Default)]
 pub(crate) struct OwnRecord {
+    /// The sequence number of the last record: the wall clock in ms, or higher. Other peers keep the record
+    /// with the highest number.
     sequence: u64,
     is_signing: bool,
     /// Another signature was requested while one was pending.
@@ -68,13 +72,15 @@ impl OwnRecord {
         ctx.output(Output::SignRecord { op, record });
     }
 
-    /// Ends a signature. Returns its reason, and whether the record must be signed again.
+    /// Handles the result of a signing request. Returns its reason, and whether the record must be signed
+    /// again.
     pub(super) fn signed(&mut self, op: OpId, now: Time) -> Option<(SignReason, bool)> {
         let reason = self.operations.end(op)?;
         Some((reason, self.end_signing(now)))
     }
 
-    /// Assigns the next sequence. Returns `None` while another record is being signed; signing is then repeated afterwards.
+    /// Assigns the next sequence. Returns `None` while another record is being signed; signing is then
+    /// repeated afterwards.
     fn begin_signing(&mut self, wall: WallTime) -> Option<u64> {
         if self.is_signing {
             self.is_outdated = true;
@@ -85,6 +91,7 @@ impl OwnRecord {
         Some(self.sequence)
     }
 
+    /// Returns whether another signature was requested meanwhile.
     fn end_signing(&mut self, now: Time) -> bool {
         self.is_signing = false;
         self.signed_at = now;
@@ -99,13 +106,18 @@ impl OwnRecord {
         self.members_forgotten += 1;
     }
 
-    /// Whether this peer was isolated before a new link. Other peers have then forgotten it, and accept only a newer record.
+    /// Whether this peer was probably isolated before a new link. Other peers have then forgotten it, and
+    /// accept only a newer record.
+    ///
+    /// There are two signs: the link is the first and the record is older than half of `forget_after`, or
+    /// this peer has forgotten a quarter as many members as the network now has.
     pub(super) fn was_isolated(&self, is_first_link: bool, network_size: usize, ctx: &Context) -> bool {
         let is_old = ctx.now.time.since(self.signed_at) >= ctx.config.forget_after / 2;
         is_first_link && is_old || self.members_forgotten * 4 >= network_size && self.members_forgotten > 0
     }
 
-    /// Refutes a report about this peer. If some members cannot dial it, it signs a newer record to show that it is alive.
+    /// Handles a report that this peer is missing. If some members cannot dial this peer to check, it signs a
+    /// newer record to show that it is alive.
     pub(super) fn refute_missing(
         &mut self,
         missing: &Missing,
@@ -124,7 +136,8 @@ impl OwnRecord {
         }
     }
 
-    /// Makes this peer's next record have a sequence above `sequence`. Returns `false` if the record being signed already has.
+    /// Makes this peer's next record have a sequence above `sequence`. Returns whether a new signature is
+    /// needed, which it is not if the record being signed is already above.
     fn raise_sequence_above(&mut self, sequence: u64) -> bool {
         let is_needed = !self.is_signing || self.sequence <= sequence;
         self.sequence = self.sequence.max(sequence);
@@ -132,7 +145,8 @@ impl OwnRecord {
     }
 }
 
-/// The highest plausible sequence. Sequences are the signer's wall clock in ms, so no honest one is higher and any peer can exceed it.
+/// The highest plausible sequence. Sequences are the signer's wall clock in ms, so no honest one is higher
+/// and any peer can exceed it.
 pub(super) fn sequence_max(now: Now) -> u64 {
     now.wall.as_unix_ms() + PUBLISHED_AHEAD_MS_MAX
 }

@@ -1,9 +1,12 @@
-//! Spreads the periodic renewal of a peer's record (its signed self-description), which shows that the peer is still alive.
+//! Spreads the periodic renewal of a peer's record (its signed self-description), which shows that the peer
+//! is still alive.
 //!
-//! Peers are divided into *rows*. The renewing peer sends the record to its own row and to one peer of every other row, the *head*, which
-//! relays it within that row. So each peer gets one copy, where gossip brings four or more.
+//! Peers are divided into *rows*. The renewing peer sends the record to its own row and to one peer of every
+//! other row, the *head*, which relays it within that row. So each peer gets one copy, where gossip brings
+//! four or more.
 //!
-//! Nothing is resent. A peer that is missed gets the renewal in its next exchange of records, before the earlier one expires.
+//! Nothing is resent. A peer that is missed gets the renewal in its next exchange of records, before the
+//! earlier one expires.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,8 +21,8 @@ use crate::links::Links;
 use crate::message::Message;
 use crate::types::LinkId;
 
-/// Sends this peer's renewal to its row and to one peer of every other row. Sends nothing and returns `false` if a link for that is
-/// missing, or the network has several sites.
+/// Sends this peer's renewal to its row and to one peer of every other row. Sends nothing and returns `false`
+/// if a link for that is missing, or the network has several sites.
 pub(super) fn send_own(
     record: &Arc<SignedRecord>,
     directory: &Directory,
@@ -54,7 +57,8 @@ pub(super) fn send_own(
     true
 }
 
-/// Relays a renewal, received directly from the peer that it describes, to this peer's row. Does nothing if both are in the same row.
+/// Relays a renewal, received directly from the peer that it describes, to this peer's row. Does nothing if
+/// both are in the same row.
 pub(super) fn relay(record: &Arc<SignedRecord>, directory: &Directory, links: &mut Links, ctx: &mut Context) {
     let grid = &directory.routing_grid;
     let own_row = grid.row(&ctx.me);

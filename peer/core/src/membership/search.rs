@@ -1,7 +1,11 @@
 //! Looks for the peers that were forgotten in the last week, by dialling one of them now and then.
 //!
-//! A peer that returns may be unable to announce itself: the other peers are behind NATs or it has forgotten them too, and its bootstrap
-//! peer is away. One successful dial is enough, because gossip does the rest. So the peers of a network share the work.
+//! A peer is *forgotten* when it has been unreachable for too long. When it returns, it may be unable to
+//! announce itself: the other peers are behind NATs or it has forgotten them too, and its bootstrap peer is
+//! away.
+//!
+//! One successful dial by any peer is enough, because gossip does the rest. So the larger the network, the
+//! more seldom each peer dials.
 
 use std::time::Duration;
 
@@ -30,7 +34,8 @@ pub(super) struct Search {
 }
 
 impl Search {
-    /// Handles a member that was just forgotten.
+    /// Handles a member that was just forgotten: schedules a dial after the shortest pause, unless one is due
+    /// that soon already.
     pub(super) fn begin(&mut self, directory: &Directory, ctx: &mut Context) {
         let latest = ctx.now.time + mean_pause(Duration::ZERO, directory.network_size()) * 2;
         if self.next.is_none_or(|next| next > latest) {
@@ -38,7 +43,8 @@ impl Search {
         }
     }
 
-    /// Dials a random forgotten peer if that is due. The longer a peer has been gone, the less likely it is chosen.
+    /// Dials a random forgotten peer if that is due. The longer a peer has been gone, the less likely it is
+    /// chosen.
     pub(super) fn advance(&mut self, directory: &Directory, connector: &mut Connector, ctx: &mut Context) {
         let now = ctx.now.time;
         if self.next.take_if(|next| *next <= now).is_none() {
@@ -58,7 +64,9 @@ impl Search {
         self.schedule(shortest, directory, ctx);
     }
 
-    /// The pause may be close to zero, so that some peer of a large network dials soon.
+    /// Schedules the next dial after a random pause of up to twice the mean. The pause may be close to zero,
+    /// so that some peer of a large network dials soon. `absence` is the time since a peer was last
+    /// forgotten.
     fn schedule(&mut self, absence: Duration, directory: &Directory, ctx: &mut Context) {
         let mean_us = mean_pause(absence, directory.network_size()).as_micros() as u64;
         self.next = Some(ctx.now.time + Duration::from_micros(ctx.rng.random_range(1..=2 * mean_us)));

@@ -1,8 +1,9 @@
-//! Chooses the extra links that keep a site reachable when none of its peers can be dialled from outside (a *closed* site).
+//! Chooses the extra links that keep a site reachable when none of its peers can be dialled from outside (a
+//! *closed* site).
 //!
-//! A *site* is a group of peers that are close to each other, such as one cluster. The peers of a closed site dial the *exposed*
-//! peers of other sites, that is, those that accept connections from outside. Transactions then enter the closed site over these
-//! links (docs/internals/sites.md).
+//! A *site* is a group of peers that are close to each other, such as one cluster. The peers of a closed site
+//! dial the *exposed* peers of other sites, that is, those that accept connections from outside. Transactions
+//! then enter the closed site over these links (docs/internals/sites.md).
 
 use super::directory::Directory;
 use crate::context::Context;
@@ -12,22 +13,25 @@ use crate::types::PeerId;
 /// The most exposed peers that one peer of a closed site dials for its site.
 const ASSIGNED_MAX: usize = 64;
 
-/// In a site that cannot be dialled: the exposed peers of other sites that this peer links to, so that each of them has two links into its
-/// site. Any origin can then reach it through any exposed peer.
+/// The exposed peers of other sites that this peer links to on behalf of its site; empty unless that site is
+/// closed. Each exposed peer gets two links into the site, so that a transaction can reach the site through
+/// any exposed peer.
 pub(super) fn assigned_peers(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
     if ctx.sites.own().is_none_or(|site| site.exposed > 0) {
         return Vec::new();
     }
-    // A peer without any address is linked to only a part of its site.
+    // Only peers with an address take part, because a peer without one is linked to only a part of its site.
     let local = directory
         .members
         .iter()
         .filter(|(_, member)| member.is_reachable && !ctx.sites.is_foreign(member.location));
+    // `count` includes this peer, and `before` is its position among those peers by id.
     let (count, before) =
         local.fold((1, 0), |(count, before), (peer, _)| (count + 1, before + u64::from(*peer < ctx.me)));
     if count > 1 && ctx.config.advertise.is_empty() {
         return Vec::new();
     }
+    // Every peer of the site has another `before`, so `LINKS_PER_ROW` of them match each exposed peer.
     let is_assigned = |peer: &PeerId| (peer.prefix() % count + before) % count < LINKS_PER_ROW as u64;
     let exposed =
         directory.members.iter().filter(|(peer, member)| member.location.is_exposed && is_assigned(peer));

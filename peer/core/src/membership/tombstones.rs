@@ -1,10 +1,11 @@
 //! Remembers the peers that have left the network, or that this peer has dropped from its member table.
 //!
-//! Other peers may still gossip the last *record* (signed self-description) of such a peer. A tombstone stops that record from
-//! adding the peer again. The tombstone is removed when a newer record arrives or the peer itself connects.
+//! Other peers may still gossip the last *record* (signed self-description) of such a peer. A tombstone stops
+//! that record from adding the peer again. The tombstone is removed when a newer record arrives or the peer
+//! itself connects.
 //!
-//! After a network partition, each side has dropped peers that are still alive. So a dropped peer is dialled again when another
-//! peer still offers its record, and now and then by `Search`.
+//! After a network partition, each side has dropped peers that are still alive. So a dropped peer is dialled
+//! again when another peer still offers its record, and now and then by `Search`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,29 +17,35 @@ use crate::network::site::Sites;
 use crate::types::{Address, PeerId, Time};
 use crate::view::Size;
 
-/// Maximum number of tombstones. Beyond it the oldest is dropped, and a stale record may return until it is forgotten again.
+/// Maximum number of tombstones. Beyond it the oldest is dropped, and a stale record may return until it is
+/// forgotten again.
 pub(super) const TOMBSTONES_MAX: usize = 4096;
-/// The least time between two dials to a forgotten peer, at first. It doubles with each. Guess: longer than a dial takes to fail.
+/// The initial pause between two dials to a forgotten peer. It doubles with each dial. Guess: longer than a
+/// dial takes to fail.
 const RECHECK_PAUSE_MIN: Duration = Duration::from_secs(4);
-/// The pause then ends at about a quarter of an hour, in which a living peer renews its record.
+/// The pause stops growing at about a quarter of an hour, in which a living peer renews its record.
 const RECHECK_DOUBLINGS_MAX: u8 = 8;
-/// How long `Search` looks for a forgotten peer. Its address may pass to another network or service, which logs every dial. Guess.
+/// How long `Search` looks for a forgotten peer. Its address may pass to another network or service, which
+/// logs every dial. Guess.
 const SEARCH_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug)]
 struct Tombstone {
+    /// The peer's id, with the incarnation and sequence of its last record.
     last: Missing,
+    /// When the peer left or was forgotten.
     at: Time,
     /// Short id of the member's last known record, as used in records requests.
     mark: [u8; 8],
-    /// `None` if the peer said that it leaves.
+    /// The last record of a forgotten peer, for dialling it. `None` if the peer announced that it leaves.
     record: Option<Arc<SignedRecord>>,
-    /// Dials since it was forgotten, and the earliest time for the next.
+    /// The number of dials since the peer was forgotten.
     rechecks: u8,
+    /// The earliest time for the next dial.
     recheck_from: Time,
 }
 
-/// One for each peer that is gone.
+/// One tombstone for each peer that has left or was *forgotten*, that is, dropped as unreachable.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
     all: BTreeMap<PeerId, Tombstone>,
@@ -49,7 +56,8 @@ impl Tombstones {
         Size { name: "members forgotten", len: self.all.len(), max: TOMBSTONES_MAX }
     }
 
-    /// `mark`: of the last record with which the peer was a member.
+    /// Adds a tombstone for the peer of `record`. `mark` is the short id of the last record with which that
+    /// peer was a member.
     pub(super) fn add(&mut self, record: &Arc<SignedRecord>, mark: [u8; 8], at: Time) {
         if self.all.len() >= TOMBSTONES_MAX
             && let Some(oldest) = self.all.iter().min_by_key(|(_, tombstone)| tombstone.at).map(|(id, _)| *id)
@@ -65,12 +73,13 @@ impl Tombstones {
         self.all.remove(peer);
     }
 
-    /// Whether a record received from `from` would remove its peer's tombstone. `None` if there is none.
+    /// Whether a record received from `from` overrides its peer's tombstone: it is newer, or the peer itself
+    /// has sent its last record again. `None` if there is no tombstone.
     pub(super) fn yields_to(&self, record: &SignedRecord, from: &PeerId) -> Option<bool> {
         let last = self.all.get(&record.peer)?.last;
-        let offered = (record.record.incarnation, record.record.sequence);
+        let received = (record.record.incarnation, record.record.sequence);
         let known = (last.incarnation, last.sequence);
-        Some(offered > known || record.peer == *from && offered == known && !record.record.leaving)
+        Some(received > known || record.peer == *from && received == known && !record.record.leaving)
     }
 
     /// The last record of a peer that was forgotten, and did not leave.
@@ -78,7 +87,8 @@ impl Tombstones {
         self.all.get(peer)?.record.as_ref()
     }
 
-    /// The last record of each recently forgotten peer that can be dialled, and how long ago it was forgotten.
+    /// The last record of each recently forgotten peer that can be dialled, and how long ago it was
+    /// forgotten.
     pub(super) fn list_dialable(&self, sites: &Sites, now: Time) -> Vec<(&SignedRecord, Duration)> {
         self.all
             .values()
@@ -88,13 +98,14 @@ impl Tombstones {
             .collect()
     }
 
-    /// The short id and the report of each peer.
+    /// For each tombstone, the short id of the peer's last record, and the report that the peer is missing.
     pub(super) fn reports(&self) -> impl Iterator<Item = ([u8; 8], Missing)> {
         self.all.values().map(|tombstone| (tombstone.mark, tombstone.last))
     }
 
-    /// Another peer still lists `peer`. Returns the address to dial, if it was forgotten, can be dialled, and was not dialled a short
-    /// while ago. The address is from the verified record, not from the offered one.
+    /// Handles a forgotten `peer` that another peer still lists. Returns the address to dial, unless `peer`
+    /// cannot be dialled or was dialled a short while ago. The address comes from the verified record in the
+    /// tombstone, not from the unverified one that was received.
     pub(super) fn begin_recheck(&mut self, peer: &PeerId, sites: &Sites, now: Time) -> Option<Address> {
         let tombstone = self.all.get_mut(peer).filter(|tombstone| tombstone.recheck_from <= now)?;
         let record = &tombstone.record.as_ref()?.record;

@@ -1,4 +1,5 @@
-//! Holds received *records* (the signed self-descriptions of peers) while their signatures and certificates are being verified.
+//! Holds received *records* (the signed self-descriptions of peers) while their signatures and certificates
+//! are being verified.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use crate::event::{Output, Verifiable};
 use crate::types::{OpId, PeerId};
 use crate::view::Size;
 
-/// Maximum number of records being verified. Further ones are dropped and arrive again later.
+/// Maximum number of peers whose records are being verified. Further records are dropped and arrive again
+/// later.
 const VERIFICATIONS_MAX: usize = 4096;
 
 /// How a record has arrived.
@@ -17,14 +19,15 @@ const VERIFICATIONS_MAX: usize = 4096;
 pub(crate) enum RecordSource {
     /// In the answer to a request.
     Response,
-    /// As news, or in a hello.
+    /// Forwarded by gossip, or in the hello that opens a link.
     Gossip,
-    /// As a periodic renewal, sent to one peer of each row (group of peers) and relayed within the row; see `renewals.rs`.
+    /// As a periodic renewal, sent to one peer of each row (group of peers) and relayed within the row; see
+    /// `renewals.rs`.
     Routed,
 }
 
 impl RecordSource {
-    /// From the flags of [`Message::Records`].
+    /// Reads the source from the flags of [`Message::Records`].
     pub(crate) fn of(news: bool, routed: bool) -> Self {
         match (news, routed) {
             (false, _) => Self::Response,
@@ -55,7 +58,8 @@ impl RecordVerifications {
         Size { name: "records being verified", len: self.newest.len(), max: VERIFICATIONS_MAX }
     }
 
-    /// Requests the verification of a record, unless it or a newer one is already being verified, or too many are.
+    /// Requests the verification of a record, unless it or a newer one is already being verified, or too many
+    /// are.
     pub(super) fn begin(&mut self, received: ReceivedRecord, ctx: &mut Context) {
         let record = received.record.clone();
         if self.newest.get(&record.peer).is_some_and(|newest| *newest >= version(&record))
@@ -78,6 +82,7 @@ impl RecordVerifications {
     }
 }
 
+/// The order of one peer's records: a higher value is newer.
 fn version(record: &SignedRecord) -> (u64, u64) {
     (record.record.incarnation, record.record.sequence)
 }

@@ -1,18 +1,21 @@
 //! Adaptive limit on concurrent dials.
 //!
-//! Works like TCP's slow start and congestion avoidance (RFC 5681 § 3.1). The limit starts low, doubles with each round of
-//! successful dials, and halves when a peer answers but sends no hello in time. So when many peers start on machines busy with
-//! handshakes, they slow down instead of timing out and retrying. Addresses that do not answer at all do not affect the limit.
+//! Works like TCP's slow start and congestion avoidance (RFC 5681 § 3.1). The limit starts low, doubles with
+//! each round of successful dials, and halves when a peer answers but sends no hello in time. So when many
+//! peers start on machines busy with handshakes, they slow down instead of timing out and retrying. Addresses
+//! that do not answer at all do not affect the limit.
 
 use std::time::Duration;
 
 use crate::types::Time;
 
-/// Maximum concurrent dials: enough to open a grid's links in seconds, few enough for any file descriptor limit.
+/// Maximum concurrent dials: enough to open a grid's links in seconds, few enough for any file descriptor
+/// limit.
 pub(crate) const DIALS_MAX: usize = 32;
 /// Initial limit. Guess.
 const DIALS_START: usize = 4;
-/// The limit is halved at most once in this time. Guess: what a loaded machine needs to finish its pending handshakes.
+/// The limit is halved at most once in this time. Guess: what a loaded machine needs to finish its pending
+/// handshakes.
 const DECREASE_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// The current limit and its growth state.
@@ -22,13 +25,15 @@ pub(crate) struct DialWindow {
     pub(crate) width: usize,
     /// Slow-start threshold: from here on the width grows by one per `width` successful dials.
     slow_from: usize,
+    /// Successful dials since the width last changed.
     answered: usize,
-    cut: Option<Time>,
+    /// When the width was last halved.
+    halved_at: Option<Time>,
 }
 
 impl Default for DialWindow {
     fn default() -> Self {
-        Self { width: DIALS_START, slow_from: DIALS_MAX, answered: 0, cut: None }
+        Self { width: DIALS_START, slow_from: DIALS_MAX, answered: 0, halved_at: None }
     }
 }
 
@@ -44,8 +49,8 @@ impl DialWindow {
 
     /// Records a dial that was answered but whose handshake did not complete in time.
     pub(crate) fn unfinished(&mut self, now: Time) {
-        if self.cut.is_none_or(|cut| now >= cut + DECREASE_INTERVAL_MIN) {
-            self.cut = Some(now);
+        if self.halved_at.is_none_or(|halved_at| now >= halved_at + DECREASE_INTERVAL_MIN) {
+            self.halved_at = Some(now);
             self.width = (self.width / 2).max(1);
             self.slow_from = self.width;
             self.answered = 0;

@@ -1,4 +1,5 @@
-//! Limits the connections to addresses that another peer has named, so that no member can direct this peer's packets at a third party.
+//! Rate-limits the connections to addresses that another peer has named, so that no peer can direct this
+//! peer's packets at a third party. An attempt that leads to a link is taken out of the log again.
 
 use core::net::IpAddr;
 use std::time::Duration;
@@ -6,11 +7,12 @@ use std::time::Duration;
 use crate::types::{PeerId, Time};
 use crate::view::Size;
 
-/// How long an attempt counts.
+/// How long an attempt counts towards the limits.
 const WINDOW: Duration = Duration::from_secs(10 * 60);
-/// Attempts within the window. Further ones are not allowed.
+/// Maximum number of attempts within `WINDOW`.
 const ATTEMPTS_MAX: usize = 512;
-/// Attempts on the word of one peer, so that it can neither scan a network nor fill the log. Guess.
+/// Maximum number of attempts within `WINDOW` at addresses that one peer has named, so that it can neither
+/// scan a network nor fill the log. Guess.
 const PER_SOURCE_MAX: usize = 32;
 
 /// A connection to an address that has not proved to be a peer's.

@@ -1,17 +1,20 @@
-//! Times the beacons, the broadcasts by which a peer tells its LAN where it listens. They are frequent after a change and rare at rest.
+//! Times the *beacons*, the broadcasts by which a peer tells its LAN where it listens. They are frequent
+//! after a change and rare otherwise.
 
 use std::time::Duration;
 
 use crate::types::Time;
 
-/// The first pause, which then doubles. Guess: a switch may drop the first packets after a machine has booted.
+/// The first pause, which then doubles. Guess: a switch may drop the first packets after a machine has
+/// booted.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The longest pause. A beacon then costs a third of a byte per second.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
-/// The longest pause at a peer that is cut off, so that neighbours link within 30 s after their LAN is repaired.
+/// The longest pause while this peer is cut off from the wider network, so that peers on a LAN link within 30
+/// s after the LAN is repaired.
 const PAUSE_MAX_CUT_OFF: Duration = Duration::from_secs(16);
 
-/// The pause after so many beacons, or after so many failed dials to a neighbour.
+/// The pause after `count` beacons. Also the backoff after `count` failed dials to a peer on the LAN.
 pub(super) fn pause_after(count: u32, is_cut_off: bool) -> Duration {
     let doubled = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(count.saturating_sub(1)));
     doubled.min(if is_cut_off { PAUSE_MAX_CUT_OFF } else { PAUSE_MAX })
@@ -30,7 +33,7 @@ impl BeaconSchedule {
         self.sent = 0;
     }
 
-    /// Whether to send a beacon now.
+    /// Returns whether to send a beacon now, and if so counts it as sent.
     pub(super) fn take_due(&mut self, is_cut_off: bool, now: Time) -> bool {
         let is_due = self.last_sent.is_none_or(|at| now.since(at) >= pause_after(self.sent, is_cut_off));
         if is_due {

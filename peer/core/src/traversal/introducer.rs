@@ -1,12 +1,16 @@
-//! What a peer does for two others that want to link: it tells each where it sees the other, and forwards their steps. It keeps no state
-//! about a pair, and opens no connection.
+//! The role of the *introducer*: a peer that helps two other peers behind NATs to link. It tells each peer
+//! the public address at which it sees the other, and forwards the *steps* (messages) by which the two agree
+//! on a hole punch. It keeps no state about a pair, and opens no connection.
 
 use super::topology::Topology;
 use crate::links::Session;
 use crate::network::path::{LinkPath, NEIGHBOURS_MAX, PunchRefusal, PunchStep, TraversalMessage};
 use crate::types::{LinkId, PeerId};
 
-/// Answers an `Observe`. If the remote peer looks for neighbours, it and the other such peers at its IP address are named to each other.
+/// Answers an `Observe` request with the address at which this peer sees the sender.
+///
+/// Peers at the same public IP address may be *neighbours* on one LAN. If the sender looks for neighbours,
+/// the answer names the other such peers, and on the first request those are told about the sender too.
 pub(super) fn report_address(link: LinkId, finds_neighbours: bool, net: &mut Topology<'_>) {
     let Some(session) = net.links.get_mut(link) else { return };
     let (peer, Some(address)) = (session.peer.id, session.public_address()) else { return };
@@ -31,7 +35,8 @@ pub(super) fn report_address(link: LinkId, finds_neighbours: bool, net: &mut Top
     }
 }
 
-/// Forwards a step to the peer `to`, with the address that its sender comes from. A sender thus cannot choose where `to` connects.
+/// Forwards a step to the peer `to`, with the address at which this peer sees the sender. The sender thus
+/// cannot choose where `to` connects. If a request cannot be forwarded, the sender gets a refusal.
 pub(super) fn forward_step(link: LinkId, to: PeerId, step: PunchStep, net: &mut Topology<'_>) {
     let Some(sender) = net.links.get(link) else { return };
     let from = sender.peer.id;
@@ -46,6 +51,8 @@ pub(super) fn forward_step(link: LinkId, to: PeerId, step: PunchStep, net: &mut 
     }
 }
 
+/// Returns the link on which to forward a step to its destination, or the reason why the step cannot be
+/// forwarded.
 fn check_destination(session: Option<&Session>) -> Result<LinkId, PunchRefusal> {
     match session.filter(|session| session.is_ordinary() || session.path == LinkPath::Punched) {
         None => Err(PunchRefusal::NotLinked),

@@ -1,13 +1,15 @@
-//! Links peers that cannot be dialled to each other, so that they go on without the peers that can (docs/internals/traversal.md).
+//! NAT traversal: links the peers that cannot be dialled to each other, so that they stay connected when the
+//! peers that can be dialled are lost (docs/internals/traversal.md).
 //!
-//! Such a link is a *shortcut*. A peer is *cut off* while it has no ordinary link, that is, only shortcuts and relayed links.
+//! Such a link is a *shortcut*. It goes over a LAN to a *neighbour*, or through NATs by a *punch* (TCP hole
+//! punching). A peer is *cut off* while it has no ordinary link, that is, only shortcuts and relayed links.
 //!
 //! | part | does | timer |
 //! |---|---|---|
 //! | `Neighbours` | finds the peers on this peer's LAN, and dials their local addresses | `Neighbours` |
 //! | `Punches` | links to a few peers through NATs | `Punches` |
 //! | `observation.rs` | learns where other peers see this one, and what that says about its NAT | `Observe` |
-//! | `introducer.rs` | serves other peers: reports their addresses, and forwards their steps | |
+//! | `introducer.rs` | serves other peers: reports their addresses, and forwards the messages of their punches | |
 //!
 //! A peer that can be dialled sets none of these timers, unless it has a neighbour that cannot.
 
@@ -48,6 +50,8 @@ pub(crate) struct Traversal {
 }
 
 impl Traversal {
+    /// Starts the subsystem. `remembered` lists the neighbours that earlier runs have stored, with their LAN
+    /// addresses.
     pub(crate) fn start(&mut self, remembered: &[(PeerId, SocketAddr)], ctx: &mut Context) {
         self.neighbours.load(remembered, ctx);
         start_timers(ctx);
@@ -57,6 +61,7 @@ impl Traversal {
         self.neighbours.sizes().into_iter().chain(self.punches.sizes())
     }
 
+    /// Replaces this machine's LAN addresses. If they have changed, the search for neighbours starts again.
     pub(crate) fn set_local_addresses(&mut self, mut addresses: Vec<LocalAddress>, net: &mut Topology<'_>) {
         addresses.truncate(OWN_ADDRESSES_MAX);
         if addresses != net.ctx.local_addresses {
@@ -70,6 +75,7 @@ impl Traversal {
         self.punches.check(|peer| self.neighbours.is_promising(peer), net);
     }
 
+    /// Handles a traversal message. It is ignored unless the remote peer has announced support for traversal.
     pub(crate) fn receive(&mut self, link: LinkId, message: TraversalMessage, net: &mut Topology<'_>) {
         let Some(session) = net.links.get_mut(link).filter(|session| session.capabilities.traverses) else {
             return;
@@ -87,6 +93,7 @@ impl Traversal {
                     introducer::forward_step(link, to, step, net);
                 }
             }
+            // An answer that this peer has not asked for is ignored.
             TraversalMessage::Observed { .. } if session.traversal.asked_at.is_none() => {}
             TraversalMessage::Observed { address, neighbours } => {
                 session.traversal.observed = Some(address);
@@ -125,7 +132,8 @@ impl Traversal {
         self.punches.dial_failed(op, links, ctx);
     }
 
-    /// Sets [`PeerView::detour`].
+    /// Sets [`PeerView::detour`] for the peers to which this peer has no direct link because neither has an
+    /// address: the peer that traffic goes through, and why there is no shortcut.
     pub(crate) fn add_detours(
         &self,
         peers: &mut [PeerView],
@@ -154,7 +162,8 @@ impl Traversal {
     }
 }
 
-/// Starts the parts if this peer has no address. Each then sets its own timer for as long as it has work.
+/// Starts the timers of the parts if this peer has no address. Each part then sets its own timer for as long
+/// as it has work.
 pub(crate) fn start_timers(ctx: &mut Context) {
     let Some(config) = ctx.config.traversal.filter(|_| ctx.config.advertise.is_empty()) else { return };
     let now = ctx.now.time;

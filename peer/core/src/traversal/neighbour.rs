@@ -1,6 +1,10 @@
 //! `Neighbour`: the addresses and the dials of one peer that may be on this peer's LAN.
 //!
-//! An address is a *hint* until a link has proved it. Every shop has a 192.168.1.12, so a hint may lead to any machine.
+//! An address is a *hint* until a link has proved it. Many LANs have a 192.168.1.12, so a hint may lead to
+//! any machine.
+//!
+//! An *observer* is a linked peer that sees the neighbour and this peer at the same public address. The two
+//! can then *exchange* their LAN addresses on a link that the observer relays.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;
@@ -14,26 +18,30 @@ use crate::event::Output;
 use crate::network::path::LOCAL_ADDRESSES_MAX;
 use crate::types::{LinkId, OpId, PeerId, Time};
 
-/// An attempt without a local link after this time has failed. Longer than the transport's timeout for a connection.
+/// An attempt without a local link after this time has failed. Longer than the transport's timeout for a
+/// connection.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Failed dials to one hint in ten minutes.
+/// Maximum number of failed dials to one hint in ten minutes.
 const HINT_DIALS_MAX: usize = 3;
 /// Attempts to exchange addresses through an observer that has named the neighbour. Guess.
 const EXCHANGES_MAX: u8 = 3;
 
+/// What this peer knows about one neighbour, and the state of its attempts to link to it.
 #[derive(Debug, Default)]
 pub(super) struct Neighbour {
     /// Where the neighbour listened during the last local link.
     pub(super) proven: Option<SocketAddr>,
-    /// In the order in which they are dialled.
+    /// Unproven addresses, in the order in which they are dialled.
     hints: VecDeque<SocketAddr>,
-    /// The peer that has seen the neighbour at this peer's public address, and can relay an exchange of local addresses.
+    /// The peer that has seen the neighbour at this peer's public address, and can relay an exchange of local
+    /// addresses.
     pub(super) observer: Option<PeerId>,
-    /// Attempts at that exchange since the last link or the last news.
+    /// Attempts at that exchange since the last local link, or since an observer last named the neighbour.
     exchanges: u8,
     /// The attempt under way.
     pending: Option<OpId>,
     last_attempt: Option<Time>,
+    /// Failed attempts since the last local link or the last new information. They set the backoff.
     failures: u32,
 }
 
@@ -47,6 +55,7 @@ fn may_dial(peer: PeerId, address: SocketAddr, net: &Topology<'_>) -> bool {
     is_on_lan(address, net.ctx) && !net.is_banned(&peer, address)
 }
 
+/// The log entry for a dial to `hint`. All peers that are not members share one limit.
 fn attempt_at(peer: PeerId, hint: SocketAddr, net: &Topology<'_>) -> Attempt {
     Attempt { source: net.is_member(&peer).then_some(peer), target: hint.ip() }
 }
@@ -57,7 +66,7 @@ pub(super) fn is_usable_hint(peer: PeerId, hint: SocketAddr, log: &AttemptLog, n
 }
 
 impl Neighbour {
-    /// Whether no attempt has failed since the last link or the last news.
+    /// Whether no attempt has failed since the last local link or the last new information, such as a hint.
     pub(super) fn is_promising(&self) -> bool {
         self.failures == 0
     }
@@ -86,7 +95,7 @@ impl Neighbour {
         self.end_backoff();
     }
 
-    /// The neighbour's addresses have arrived.
+    /// Stops further exchanges, because the neighbour's addresses have arrived.
     pub(super) fn end_exchange(&mut self) {
         self.exchanges = EXCHANGES_MAX;
     }
@@ -104,7 +113,8 @@ impl Neighbour {
         }
     }
 
-    /// Makes the next attempt if it is due. Hints go first. Addresses are exchanged if there is no proven one, or that has failed.
+    /// Makes the next attempt if it is due. Hints are dialled first. Without a hint, addresses are exchanged
+    /// if there is no proven address or an attempt has failed. Otherwise the proven address is dialled.
     pub(super) fn connect(&mut self, peer: PeerId, log: &mut AttemptLog, net: &mut Topology<'_>) {
         let now = net.ctx.now.time;
         let is_cut_off = net.links.is_cut_off();
@@ -116,7 +126,8 @@ impl Neighbour {
             return;
         }
         self.hints.retain(|hint| is_usable_hint(peer, *hint, log, net));
-        // A neighbour that the whole network has forgotten dials this peer when it returns.
+        // A neighbour that is no longer a member is not dialled, unless this peer is cut off from the wider
+        // network. That neighbour dials this peer when it returns.
         let proven = self
             .proven
             .filter(|address| (is_cut_off || net.is_member(&peer)) && may_dial(peer, *address, net));
@@ -134,6 +145,7 @@ impl Neighbour {
         } else if let Some(address) = proven {
             self.dial(peer, address, net.ctx);
         } else {
+            // There is nothing to try, so the neighbour no longer counts as promising.
             self.failures = self.failures.max(1);
         }
     }
@@ -143,7 +155,8 @@ impl Neighbour {
         ctx.output(Output::DialLocal { op, address, peer });
     }
 
-    /// Both peers send their local addresses on a relayed link, so that the observer cannot read them.
+    /// Starts an exchange of local addresses. Both peers send theirs on a relayed link, so that the observer
+    /// cannot read them. If a link exists already, this peer's addresses are sent on it again.
     fn exchange_addresses(&mut self, peer: PeerId, relay: LinkId, net: &mut Topology<'_>) {
         let op = self.begin_attempt(net.ctx);
         if let Some(session) = net.links.active_link_to_mut(&peer) {

@@ -1,7 +1,12 @@
-//! `Neighbours`: finds the peers on this peer's LAN, and keeps local links to them. Runs on `Timer::Neighbours`.
+//! `Neighbours`: finds the peers on this peer's LAN, and keeps local links to them. Runs on
+//! `Timer::Neighbours`.
 //!
-//! A peer counts as a neighbour if its beacon was heard, if an observer sees it at this peer's public address, or if the two have had a
-//! local link. The neighbours of a LAN form a ring by id, so that the traffic of an idle peer does not grow with their number.
+//! A *local link* is a link over the LAN. A peer counts as a *neighbour* if its beacon (a broadcast on the
+//! LAN) was heard, if an *observer* (a linked peer) sees it at this peer's public address, or if the two have
+//! had a local link. A neighbour is *promising* while no attempt to reach it has failed.
+//!
+//! The neighbours of a LAN form a ring by id, and each links only to the next in both directions. So the
+//! traffic of an idle peer does not grow with the number of neighbours.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -24,7 +29,7 @@ pub(crate) struct Neighbours {
     all: BTreeMap<PeerId, Neighbour>,
     log: AttemptLog,
     pub(super) beacons: BeaconSchedule,
-    /// What the driver has stored.
+    /// The neighbours' addresses as last given to the driver for storing.
     saved: Vec<(PeerId, SocketAddr)>,
 }
 
@@ -50,7 +55,8 @@ impl Neighbours {
         self.saved = self.list_proven();
     }
 
-    /// Returns the entry of a neighbour, and schedules a check. `None` if the search is off, or the table is full of promising neighbours.
+    /// Returns the entry of a neighbour, and schedules a check. `None` if the search is off, or the table is
+    /// full of promising neighbours.
     fn admit(&mut self, peer: PeerId, ctx: &mut Context) -> Option<&mut Neighbour> {
         if !ctx.config.traversal?.finds_neighbours || peer == ctx.me {
             return None;
@@ -80,7 +86,7 @@ impl Neighbours {
         }
     }
 
-    /// Handles an address from a beacon, or from the neighbour itself.
+    /// Handles a possible LAN address of `peer`, from a beacon or from that peer itself.
     pub(crate) fn add_hint(&mut self, peer: PeerId, hint: SocketAddr, net: &mut Topology<'_>) {
         if is_usable_hint(peer, hint, &self.log, net)
             && let Some(neighbour) = self.admit(peer, net.ctx)
@@ -102,7 +108,8 @@ impl Neighbours {
         }
     }
 
-    /// Handles the local addresses of a link's remote peer. They are ignored unless that peer is a neighbour already.
+    /// Handles the local addresses of a link's remote peer. They are ignored unless that peer is a neighbour
+    /// already.
     pub(super) fn receive_addresses(
         &mut self,
         link: LinkId,
@@ -144,11 +151,12 @@ impl Neighbours {
         }
     }
 
-    /// Sends the beacons, dials and addresses that are due, and closes the links that have served their purpose.
+    /// Sends the beacons, dials and addresses that are due, closes the relayed links that only served to
+    /// exchange addresses, and stores the neighbours' addresses if they have changed.
     pub(crate) fn check(&mut self, net: &mut Topology<'_>) {
         // A peer that answers at an advertised address needs no shortcut.
         self.all.retain(|peer, _| {
-            !net.links.active_link_to(peer).is_some_and(|it| it.is_ordinary() && it.reachable)
+            !net.links.active_link_to(peer).is_some_and(|session| session.is_ordinary() && session.reachable)
         });
         let is_hidden = net.ctx.config.advertise.is_empty();
         if is_hidden || !self.all.is_empty() {
@@ -171,10 +179,13 @@ impl Neighbours {
         }
     }
 
+    /// The neighbours that have had a local link, each with the address at which it listened.
     fn list_proven(&self) -> Vec<(PeerId, SocketAddr)> {
         self.all.iter().filter_map(|(peer, neighbour)| Some((*peer, neighbour.proven?))).collect()
     }
 
+    /// Connects to the wanted neighbours that have no link. Closes surplus local links once no promising
+    /// neighbour is waited for.
     fn keep_links(&mut self, net: &mut Topology<'_>) {
         let wanted = self.choose_wanted(net);
         let mut is_complete = true;
@@ -189,7 +200,8 @@ impl Neighbours {
         }
     }
 
-    /// In each direction of the ring, the neighbours up to the first that works. Also those that would otherwise need a relayed link.
+    /// The neighbours to link to: in each direction of the ring, all up to the first that is linked or
+    /// promising. Also those to which a link is needed anyway, and would otherwise be relayed.
     fn choose_wanted(&self, net: &Topology<'_>) -> Vec<PeerId> {
         let me = net.ctx.me;
         let ring: Vec<PeerId> =
@@ -206,8 +218,9 @@ impl Neighbours {
         ring.into_iter().enumerate().filter(is_wanted).map(|(_, peer)| peer).collect()
     }
 
-    /// Sends this peer's local addresses once on each local link, and on other links to a peer that an observer has named. A beacon is
-    /// not enough, because it may be a replay from another LAN.
+    /// Sends this peer's local addresses once on each local link, and on relayed or punched links to a peer
+    /// that an observer has named. A beacon alone is no reason to send them, because it may be a replay from
+    /// another LAN.
     fn send_addresses(&self, net: &mut Topology<'_>) {
         for (peer, neighbour) in &self.all {
             if let Some(session) = net.links.active_link_to_mut(peer)

@@ -1,4 +1,5 @@
-//! Asks linked peers, the *observers*, from which address they see this peer connect. Unlike STUN, that shows what the NAT does with TCP.
+//! Asks linked peers, the *observers*, from which address they see this peer connect. Unlike STUN, that shows
+//! what the NAT does with TCP.
 
 use std::time::Duration;
 
@@ -8,12 +9,14 @@ use crate::links::Links;
 use crate::links::session::LinkPhase;
 use crate::network::path::{LinkPath, NatMapping, TraversalMessage};
 
-/// The pause before a request is repeated. It grows with the link's age, because a peer behind a gateway never answers. Guess.
+/// The least pause before an unanswered request is repeated. The pause grows with the link's age, because a
+/// peer behind a gateway never answers. Guess.
 const REPEAT_AFTER_MIN: Duration = Duration::from_secs(3);
-/// Observations that are compared. Guess: more would seldom change the result.
+/// Maximum number of observations that are compared. Guess: more would seldom change the result.
 const COMPARED_MAX: usize = 8;
 
-/// Sends `Observe` on each link that leaves through this peer's NAT, until it is answered. Runs on `Timer::Observe`.
+/// Sends `Observe` on each link that leaves through this peer's NAT, until it is answered. Runs on
+/// `Timer::Observe`.
 pub(crate) fn request_observations(net: &mut Topology<'_>) {
     let Some(config) = net.ctx.config.traversal.filter(|_| net.ctx.config.advertise.is_empty()) else {
         return;
@@ -45,6 +48,7 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
 
 /// How this peer's NAT maps ports. Only links that leave from the same local port can be compared.
 pub(super) fn own_mapping(links: &Links) -> NatMapping {
+    // Each entry is the local address of a link, and the public port that its observer sees.
     let observed =
         links.active().filter_map(|session| Some((session.ends?.local, session.traversal.observed?.port())));
     let mut observed: Vec<_> = observed.take(COMPARED_MAX).collect();

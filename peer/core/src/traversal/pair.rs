@@ -1,4 +1,8 @@
-//! `Pair`: the progress of a punch with one other peer, and the backoff after it has failed or was refused.
+//! `Pair`: the progress of a *punch* (TCP hole punching through NATs) with one other peer, and the backoff
+//! after it has failed or was refused. `punches.rs` drives it.
+//!
+//! The two peers agree on the punch in *steps* (request, accept, start), which an *introducer* forwards: a
+//! third peer that is linked to both.
 
 use core::net::SocketAddr;
 use std::time::Duration;
@@ -6,19 +10,23 @@ use std::time::Duration;
 use crate::network::path::{NatMapping, Obstacle};
 use crate::types::{LinkId, OpId, Time};
 
-/// The wait for the next step through an introducer. Guess: a round trip over two slow lines, with a retransmission.
+/// The wait for the next step through an introducer. Guess: a round trip over two slow lines, with a
+/// retransmission.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The wait for the link. The transport gives up sooner: it takes 5 s for TCP and 4 s for TLS.
 const PUNCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The socket of a link that has ended may hold its addresses for another 2 s.
 const CLOSE_WAIT: Duration = Duration::from_secs(3);
-/// The backoff after a failed punch, and after a refusal whose cause lasts. It doubles up to `LONG_DOUBLINGS_MAX` times.
+/// The backoff after a failed punch, and after a refusal whose cause lasts. It doubles up to
+/// `LONG_DOUBLINGS_MAX` times.
 const LONG_BACKOFF: Duration = Duration::from_secs(10 * 60);
 const LONG_DOUBLINGS_MAX: u32 = 3;
-/// The backoff after any other refusal, which costs only two frames. It doubles up to `SHORT_DOUBLINGS_MAX` times. Guess.
+/// The backoff after any other refusal, which costs only two frames. It doubles up to `SHORT_DOUBLINGS_MAX`
+/// times. Guess.
 const SHORT_BACKOFF: Duration = Duration::from_secs(2);
 const SHORT_DOUBLINGS_MAX: u32 = 7;
-/// The ring waits for a peer that was busy at most this often, which covers the first seconds after its start.
+/// After more temporary refusals than this, the remote peer is skipped in favour of another. This many cover
+/// the first seconds after its start.
 const BUSY_REFUSALS_MAX: u32 = 2;
 
 /// How far a punch has come.
@@ -26,21 +34,18 @@ const BUSY_REFUSALS_MAX: u32 = 2;
 pub(super) enum Stage {
     #[default]
     Idle,
-    /// This peer has sent a request through its introducer number `turn`.
-    Requested {
-        introducer: LinkId,
-        turn: usize,
-    },
+    /// This peer has sent a request. `turn` is the index of the introducer in the list of those that are
+    /// asked in turn.
+    Requested { introducer: LinkId, turn: usize },
     /// This peer has accepted a request, and waits for the start.
-    Accepted {
-        introducer: LinkId,
-        address: SocketAddr,
-    },
+    Accepted { introducer: LinkId, address: SocketAddr },
+    /// The driver is connecting to the remote peer.
     Connecting(OpId),
     /// The two peers connect again at the addresses of a link that has just ended.
     Reconnecting(OpId),
 }
 
+/// The state of the punches with one remote peer.
 #[derive(Debug, Default)]
 pub(super) struct Pair {
     pub(super) stage: Stage,
@@ -77,6 +82,7 @@ impl Pair {
         }
     }
 
+    /// Whether the current stage has timed out.
     pub(super) fn is_overdue(&self, now: Time) -> bool {
         let timeout = if self.op().is_some() { PUNCH_TIMEOUT } else { STEP_TIMEOUT };
         self.stage != Stage::Idle && now.since(self.since) >= timeout
@@ -94,17 +100,19 @@ impl Pair {
         self.failures > 0
     }
 
-    /// Whether the ring waits for this link, instead of skipping the remote peer.
+    /// Whether this link is still worth waiting for. If not, `Punches` moves on to the next peer.
     pub(super) fn is_promising(&self) -> bool {
         self.obstacle
             .is_none_or(|obstacle| obstacle == Obstacle::Postponed && self.refusals <= BUSY_REFUSALS_MAX)
     }
 
+    /// Why there is no link yet, for display.
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
         self.obstacle.or((self.stage != Stage::Idle).then_some(Obstacle::Connecting))
     }
 
-    /// Ends an attempt before any connection.
+    /// Ends an attempt that was refused before either peer connected. A temporary cause gets a short backoff,
+    /// and a lasting cause a long one.
     pub(super) fn note_refusal(&mut self, obstacle: Obstacle, now: Time) {
         let is_temporary = matches!(obstacle, Obstacle::Postponed | Obstacle::NoIntroducer);
         if !is_temporary && self.obstacle != Some(obstacle) {
@@ -137,7 +145,8 @@ impl Pair {
         });
     }
 
-    /// This peer has a new link, whose remote peer may be able to introduce the two.
+    /// Shortens a backoff for lack of an introducer, because this peer has a new link whose remote peer may
+    /// be one.
     pub(super) fn note_new_introducer(&mut self, now: Time) {
         if self.obstacle == Some(Obstacle::NoIntroducer) {
             self.refusals = 0;

@@ -1,7 +1,12 @@
 //! `Punches`: keeps a few links through NATs, by TCP hole punching. Runs on `Timer::Punches`.
 //!
-//! The steps follow libp2p's DCUtR. One peer sends `Request` through an introducer, and measures the time until `Accept`. It then sends
-//! `Start`, and connects after half that time. The other peer connects when `Start` arrives, so that the two SYNs cross between the NATs.
+//! The steps follow the `DCUtR` protocol of libp2p. They go through an *introducer*, a third peer that is
+//! linked to both peers and tells each the other's public address. One peer sends `Request`, and measures the
+//! time until `Accept`. It then sends `Start`, and connects after half that time. The other peer connects
+//! when `Start` arrives, so that the two SYNs cross between the NATs.
+//!
+//! The peers without an address form a ring by id (`ring.rs`). This peer punches to a *successor*, one of the
+//! next peers on the ring, and possibly along a *chord*, a link across the ring.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -25,20 +30,25 @@ use crate::network::path::{
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
 
-/// Peers with a punch or a backoff. A further one replaces the peer whose last attempt is oldest.
+/// Maximum number of peers with a punch or a backoff. A further one replaces the peer whose last attempt is
+/// oldest.
 const PAIRS_MAX: usize = 256;
-/// With so many punched links a peer refuses requests. From half as many on, it leaves the members of its registers to the relay. Guess.
+/// With this many punched links a peer refuses requests. From half as many on, it no longer punches to
+/// replace relayed links, such as those to the members of its registers. Guess.
 const PUNCHED_MAX: usize = 32;
-/// With so many attempts under way a peer sends no request. Guess.
+/// With this many attempts under way a peer sends no further request. Guess.
 const PENDING_MAX: usize = 4;
 /// Introducers that one attempt asks in turn. Guess: as many as a peer that is cut off has links.
 const INTRODUCERS_MAX: usize = 6;
-/// Failed punches to one IP address in ten minutes, on the word of one introducer.
+/// Maximum number of failed punches in ten minutes to one IP address that one introducer has named.
 const PUNCHES_PER_ADDRESS_MAX: usize = 2;
-/// After so many failed successors a peer concludes that its own NAT is the cause; sooner if that NAT changes ports. Guesses.
+/// After this many failed successors a peer concludes that its own NAT is the cause, and tries no further
+/// ones. Guess.
 const FAILED_SUCCESSORS_MAX: usize = 8;
+/// Replaces `FAILED_SUCCESSORS_MAX` if this peer's NAT changes ports. Guess.
 const FAILED_SUCCESSORS_MAX_CHANGING: usize = 3;
-/// The wait before both ends of a link that has ended connect again. Guess: both old sockets have closed by then.
+/// The wait before both ends of a link that has ended connect again. Guess: both old sockets have closed by
+/// then.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// A younger link is not connected again, so that links that break at once do not make a busy loop.
 const RECONNECT_AGE_MIN: Duration = Duration::from_secs(2);
@@ -65,6 +75,7 @@ impl Punches {
         self.pairs.get(peer)?.obstacle()
     }
 
+    /// The entry of `peer`, which is created if necessary.
     fn pair(&mut self, peer: PeerId) -> &mut Pair {
         if self.pairs.len() >= PAIRS_MAX
             && !self.pairs.contains_key(&peer)
@@ -75,11 +86,13 @@ impl Punches {
         self.pairs.entry(peer).or_default()
     }
 
+    /// Whether a punch to `peer` is allowed and may still succeed.
     fn is_promising(&self, peer: &PeerId, net: &Topology<'_>) -> bool {
         net.may_connect_to(peer) && self.pairs.get(peer).is_none_or(Pair::is_promising)
     }
 
-    /// Ends overdue attempts, asks for the missing links, and closes surplus ones. `is_neighbour`: whether a local link may reach a peer.
+    /// Ends overdue attempts, asks for the missing links, and closes surplus ones. `is_neighbour`: whether a
+    /// local link may reach a peer.
     pub(super) fn check(&mut self, is_neighbour: impl Fn(&PeerId) -> bool, net: &mut Topology<'_>) {
         if !net.ctx.config.advertise.is_empty() {
             return self.pairs.clear();
@@ -93,6 +106,7 @@ impl Punches {
         }
         self.update_ring(net);
         let wanted = self.choose_wanted(net);
+        // Surplus links are closed only once no promising link is waited for.
         let mut is_complete = true;
         for peer in &wanted {
             if net.is_linked_directly(peer) || is_neighbour(peer) || !net.may_connect_to(peer) {
@@ -129,10 +143,11 @@ impl Punches {
         }
     }
 
-    /// The peers to link to, most important first: the successors, the chord, and the peers that need a link and have a relayed one.
+    /// The peers to link to, most important first: the successors, the chord, and the peers that need a link
+    /// and have a relayed one.
     fn choose_wanted(&self, net: &Topology<'_>) -> Vec<PeerId> {
         let mut wanted = self.choose_successors(net);
-        // The ring of a LAN serves as a chord too.
+        // Two links on a LAN cross the ring too, so they replace the chord.
         wanted.extend(self.ring.chord.filter(|_| count_links(LinkPath::Local, net.links) < 2));
         if count_links(LinkPath::Punched, net.links) < PUNCHED_MAX / 2 {
             let is_hidden =
@@ -147,8 +162,9 @@ impl Punches {
         wanted
     }
 
-    /// The successors up to the first that works. A peer that is cut off goes on to the second, because no peer could introduce the two
-    /// once the first has failed.
+    /// The successors up to the first that is linked or promising. A peer that is cut off from the wider
+    /// network goes on to the second such successor, because once the first has failed, no peer could
+    /// introduce it to another.
     fn choose_successors(&self, net: &Topology<'_>) -> Vec<PeerId> {
         let links_wanted = if net.links.is_cut_off() { 2 } else { 1 };
         let failed_max = if own_mapping(net.links).changes_ports() {
@@ -175,7 +191,7 @@ impl Punches {
         chosen
     }
 
-    /// Sends a request through the introducer number `turn`, or backs off if all were asked.
+    /// Sends a request through the introducer at index `turn`, or backs off if all introducers were asked.
     fn request(&mut self, peer: PeerId, turn: usize, net: &mut Topology<'_>) {
         let now = net.ctx.now.time;
         let Some(introducer) = list_introducers(&peer, net).get(turn).copied() else {
@@ -186,7 +202,8 @@ impl Punches {
         net.send(introducer, TraversalMessage::Introduce { to: peer, step });
     }
 
-    /// Handles a step of `peer` that the remote peer of `link` has forwarded. A step that this peer does not wait for is ignored.
+    /// Handles a step of `peer` that the remote peer of `link` has forwarded. A step that this peer does not
+    /// wait for is ignored.
     pub(super) fn receive_step(
         &mut self,
         link: LinkId,
@@ -224,6 +241,8 @@ impl Punches {
         }
     }
 
+    /// Decides whether to accept a request of `peer`, and returns the answer. `mapping` describes the NAT of
+    /// `peer`.
     fn answer_request(
         &mut self,
         introducer: LinkId,
@@ -237,12 +256,13 @@ impl Punches {
         if !is_enabled(net.ctx) {
             return PunchStep::Refuse(PunchRefusal::Disabled);
         }
-        // The remote peer seems to have lost a link whose addresses are still in use here.
+        // The remote peer seems to have lost a link whose addresses are still in use here. A ping finds out
+        // whether that link is dead.
         if let Some(stale) = net
             .links
             .active_link_to(&peer)
-            .filter(|it| it.public_address() == Some(address))
-            .map(|it| it.link)
+            .filter(|session| session.public_address() == Some(address))
+            .map(|session| session.link)
         {
             net.links.ping(stale, net.ctx);
             return PunchStep::Refuse(PunchRefusal::Busy);
@@ -265,7 +285,8 @@ impl Punches {
         PunchStep::Accept(own)
     }
 
-    /// If this peer may connect to an address that an introducer has named: the address to connect from, and the entry for the log.
+    /// Checks whether this peer may connect to `to`, an address that an introducer has named. If so, returns
+    /// the local address to connect from, and the entry for the log of attempts.
     fn check_target(
         &self,
         introducer: LinkId,
@@ -283,6 +304,8 @@ impl Punches {
         is_allowed.then_some((ends.local, attempt))
     }
 
+    /// Asks the driver to connect. The peer that sent the request is the client: it also sends `Start`, and
+    /// waits for half the measured round trip.
     fn connect(&mut self, introducer: LinkId, peer: PeerId, to: SocketAddr, net: &mut Topology<'_>) {
         let now = net.ctx.now.time;
         let Some((from, attempt)) = self.check_target(introducer, &peer, to, net) else {
@@ -327,8 +350,9 @@ impl Punches {
         }
     }
 
-    /// Handles the end of a punched link. If the transport has ended it, as it does for a new certificate, both peers learn of that at
-    /// almost the same time, and their NATs still have the mappings. They then connect again without an introducer.
+    /// Handles the end of a punched link. If the transport has ended it, as it does for a new certificate,
+    /// both peers learn of that at almost the same time, and their NATs still have the mappings. They then
+    /// connect again without an introducer.
     pub(super) fn link_ended(&mut self, session: &Session, ctx: &mut Context) {
         let peer = session.peer.id;
         let now = ctx.now.time;
@@ -377,7 +401,8 @@ fn count_links(path: LinkPath, links: &Links) -> usize {
     links.active().filter(|session| session.path == path).count()
 }
 
-/// The links to the peers that may introduce this peer to `peer`, best first. `peer` is linked to all of its row that can be dialled.
+/// The links to the peers that may introduce this peer to `peer`, best first. Peers in the grid row of `peer`
+/// are preferred, because `peer` is linked to every peer of its row that can be dialled.
 fn list_introducers(peer: &PeerId, net: &Topology<'_>) -> Vec<LinkId> {
     let ctx = &*net.ctx;
     let directory = &net.membership.directory;
@@ -394,12 +419,15 @@ fn list_introducers(peer: &PeerId, net: &Topology<'_>) -> Vec<LinkId> {
     introducers.iter().map(|session| session.link).take(INTRODUCERS_MAX).collect()
 }
 
-/// Whether the introducer at the other end of `ends` can have seen a NAT at `target`. It sees private addresses only if it has one itself.
+/// Whether `target` is plausible as the address of another NAT, as seen by the introducer at the other end of
+/// `ends`. The introducer sees private addresses only if it has one itself, and an address on this peer's own
+/// LAN is ruled out.
 fn may_be_nat(target: SocketAddr, ends: LinkEnds, ctx: &Context) -> bool {
     let is_visible = AddressScope::of(target.ip()).is_some_and(|scope| {
         scope == AddressScope::Global || AddressScope::of(ends.remote.ip()) == Some(scope)
     });
-    // The peer may not listen on the subnet that the link leaves from, which is then assumed to have the usual size.
+    // This peer may not listen on the subnet that the link leaves from. The size of that subnet is then
+    // unknown, so the usual size is assumed.
     let source = LocalAddress { address: ends.local, prefix: if ends.local.is_ipv4() { 24 } else { 64 } };
     let is_own_lan = ctx.local_addresses.iter().chain([&source]).any(|own| own.is_on_link(target.ip()));
     is_visible && !is_own_lan && target.port() != 0 && target.is_ipv4() == ends.local.is_ipv4()

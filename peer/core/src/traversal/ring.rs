@@ -1,9 +1,11 @@
-//! Arranges the peers that cannot be dialled in a ring with chords. The ring keeps them connected with two links each, and the chords
-//! shorten the way across it to a logarithmic number of hops. A peer that joins or leaves changes only the links next to it.
+//! Arranges the peers that cannot be dialled in a ring by id, to choose which of them link to each other. The
+//! ring keeps them connected with two links each. *Chords*, which are links across the ring, shorten the way
+//! to a logarithmic number of hops. A peer that joins or leaves changes only the links next to it.
 
 use crate::types::PeerId;
 
-/// The successors among which a peer looks for one that it can link to. Guess: if half of all pairs fail, one peer in 65,000 finds none.
+/// The successors among which a peer looks for one that it can link to. Guess: if half of all pairs fail, one
+/// peer in 65,000 finds none.
 const SUCCESSORS_MAX: usize = 16;
 
 /// The peers that one peer may ask for a link.
@@ -11,15 +13,17 @@ const SUCCESSORS_MAX: usize = 16;
 pub(super) struct Ring {
     /// The peers with the next ids, nearest first.
     pub(super) successors: Vec<PeerId>,
+    /// The peer across the ring that this peer asks for a link, if any.
     pub(super) chord: Option<PeerId>,
 }
 
 impl Ring {
-    /// `others`: sorted by id.
+    /// Computes the view of `me`. `others` are the other peers of the ring, sorted by id.
     pub(super) fn new(me: PeerId, others: &[PeerId]) -> Self {
         let (before, after) = others.split_at(others.partition_point(|peer| *peer < me));
         let successors = after.iter().chain(before).copied().take(SUCCESSORS_MAX).collect();
-        // Two peers have a chord if each is nearest to the other, so no peer has two. The lower id asks for it.
+        // Two peers have a chord if each is nearest to the other, so no peer has two. The lower id asks for
+        // it.
         let nearest_to = |one: PeerId| {
             let candidates = others.iter().copied().chain([me]).filter(|peer| *peer != one);
             candidates.min_by_key(|peer| chord_distance(one, *peer))
@@ -29,7 +33,8 @@ impl Ring {
     }
 }
 
-/// A distance that is independent of the order of the ring. About seven peers in ten are the nearest of their nearest.
+/// A distance that is independent of the order of the ring. For about seven peers in ten, being nearest is
+/// mutual, so they have a chord.
 fn chord_distance(one: PeerId, other: PeerId) -> u64 {
     (one.prefix() ^ other.prefix()).rotate_left(32)
 }

@@ -1,4 +1,8 @@
-//! `Topology`: the lower subsystems that traversal borrows for one input, and the rules that its parts share.
+//! `Topology`: the state that NAT traversal borrows from other subsystems while it handles one input, and the
+//! rules that its parts share.
+//!
+//! A *shortcut* is a link that traversal has opened, over a LAN or through NATs. A peer is *cut off* while it
+//! has no link to the wider network.
 
 use core::net::SocketAddr;
 use std::time::Duration;
@@ -17,7 +21,8 @@ use crate::types::{Address, LinkId, PeerId, TransportKind};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after its start a peer may still learn that it can be dialled. That takes about two seconds.
 const ADDRESS_WAIT: Duration = Duration::from_secs(3);
-/// A shortcut is not closed as unneeded before it has this age, so that a starting network does not open it again and again. Guess.
+/// A shortcut is not closed as unneeded before it has this age, so that a starting network does not open it
+/// again and again. Guess.
 const SHORTCUT_AGE_MIN: Duration = Duration::from_secs(30);
 
 /// The members, the bans and the links.
@@ -52,6 +57,8 @@ impl Topology<'_> {
         self.links.active_link_to(peer).is_some_and(|session| session.transport != TransportKind::Relayed)
     }
 
+    /// Whether a shortcut to the peer may be opened: this peer is running and has room for a link, and the
+    /// remote peer is neither shut out nor has just declined a link.
     pub(super) fn may_connect_to(&self, peer: &PeerId) -> bool {
         self.ctx.lifecycle.phase == Phase::Running
             && self.links.len() < self.ctx.config.links_max
@@ -62,7 +69,8 @@ impl Topology<'_> {
         self.trust.refusal(peer, &Address::new(address.to_string()), self.ctx.now.wall).is_some()
     }
 
-    /// Closes the shortcuts of one kind that this peer has opened and no longer needs. A peer that is cut off keeps all of them.
+    /// Closes the shortcuts of one kind that this peer has opened and no longer needs. A peer that is cut off
+    /// keeps all of them.
     pub(super) fn close_surplus(&mut self, path: LinkPath, wanted: &[PeerId]) {
         if !self.links.is_cut_off() {
             self.close_unneeded(SHORTCUT_AGE_MIN, |session| {
@@ -71,7 +79,8 @@ impl Topology<'_> {
         }
     }
 
-    /// Closes the matching links that this peer has opened at least `age_min` ago, unless a private register or the like needs them.
+    /// Closes the matching links that this peer has opened at least `age_min` ago, unless a private register
+    /// or the like needs them.
     pub(super) fn close_unneeded(&mut self, age_min: Duration, matches: impl Fn(&Session) -> bool) {
         let unneeded = self.links.active().filter(|session| {
             session.dialled

@@ -1,5 +1,5 @@
-//! The table of active bans. A ban has a subject (a peer or an IP network) and an authority (evidence of misbehaviour, a user, or the
-//! configuration).
+//! The table of active bans. A ban has a subject (a peer or an IP network) and an authority (evidence of
+//! misbehaviour, a user, or the configuration).
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,14 +39,15 @@ impl Bans {
         self.bans.keys().filter_map(peer).collect()
     }
 
-    /// The ban of a peer that lasts longest.
+    /// Returns the ban of this peer that lasts longest.
     pub(crate) fn of(&self, peer: &PeerId) -> Option<&Ban> {
         let subject = Subject::Peer(*peer);
+        // The range covers every authority.
         let own = self.bans.range((subject, BannedBy::Evidence)..=(subject, BannedBy::Configuration));
         own.map(|(_, ban)| ban).max_by_key(|ban| ban.until.map_or(u64::MAX, WallTime::as_unix_ms))
     }
 
-    /// A ban of a network that contains this address.
+    /// Returns a ban of a network that contains this address. Host names never match.
     pub(crate) fn of_address(&self, address: &Address) -> Option<&Ban> {
         if self.networks == 0 {
             return None;
@@ -57,8 +58,8 @@ impl Bans {
             .find(|ban| matches!(&ban.subject, Subject::Network(network) if network.contains(address)))
     }
 
-    /// Adds a ban, replacing one with the same subject and authority. If the table is full, evicts the evidence ban that ends
-    /// first; if there is none, returns `false`.
+    /// Adds a ban, replacing one with the same subject and authority. If the table is full, evicts the
+    /// evidence ban that ends first; if there is none, returns `false`.
     pub(crate) fn add(&mut self, ban: Ban) -> bool {
         let key = (ban.subject, ban.by);
         if self.bans.len() >= BANS_MAX && !self.bans.contains_key(&key) {

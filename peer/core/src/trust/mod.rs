@@ -1,5 +1,5 @@
-//! Tracks misbehaving peers and untrusted signers. It records protocol violations (*evidence*), keeps the list of bans, and
-//! quarantines transactions whose signer is not trusted.
+//! Tracks misbehaving peers and untrusted signers. It records protocol violations (*evidence*), keeps the
+//! list of bans, and quarantines transactions whose signer is not trusted.
 //!
 //! This module does not manage links. The caller closes the links to banned peers.
 
@@ -19,7 +19,8 @@ use crate::types::{Address, PeerId, WallTime};
 
 /// Ban expiry is checked at least this often, because the wall clock may have been changed.
 const EXPIRY_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(3600);
-/// Between two checks while the wall clock may be ahead. That doubt can end at any time.
+/// The check interval while this peer suspects that its wall clock is ahead. It is short because that
+/// suspicion can end at any time.
 const DOUBTED_CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The trust subsystem.
@@ -64,6 +65,7 @@ impl Trust {
     /// Schedules the next check for expired bans.
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
+            // The earliest time that it may really be, so that a clock that is ahead ends no ban early.
             let now = ctx.clock.bounds(ctx.now).earliest;
             let left = Duration::from_millis(end.as_unix_ms().saturating_sub(now.as_unix_ms()));
             let interval =
@@ -98,7 +100,8 @@ impl Trust {
     }
 }
 
-/// Counts evidence against a peer. Returns the resulting ban, if any.
+/// Adds a protocol violation to a peer's score. Returns a ban if the score has become too high; the caller
+/// enforces it.
 pub(crate) fn score_evidence(evidence: Evidence, ctx: &mut Context) -> Option<Ban> {
     let Evidence { peer, kind, detail } = evidence;
     if peer == ctx.me {

@@ -1,7 +1,8 @@
-//! Transactions whose signer is unknown, expired or revoked. They are set aside: not stored, acknowledged or forwarded. They are
-//! verified again when trust changes, and periodically.
+//! Holds the received transactions whose signer is unknown, expired or revoked. They are not stored,
+//! acknowledged or forwarded. They are verified again when trust changes, and periodically.
 //!
-//! Does not decide what is trusted.
+//! The caller decides what is trusted. A transaction's *origin* is the peer that signed it, and a *push* is
+//! the frame that carried it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,7 +13,8 @@ use crate::message::Push;
 use crate::types::{PeerId, TxId, WallTime};
 use crate::view::QuarantineView;
 
-/// Maximum number of quarantined transactions. Beyond it the oldest is dropped; reconciliation delivers it again.
+/// Maximum number of quarantined transactions. Beyond it the oldest is dropped; reconciliation delivers it
+/// again.
 const QUARANTINED_MAX: usize = 1024;
 /// Maximum total bytes. Only bodies that came inside a push are kept.
 const QUARANTINED_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -28,6 +30,7 @@ struct QuarantinedTransaction {
 }
 
 impl QuarantinedTransaction {
+    /// An estimate of the memory that the entry takes, with 512 bytes for its fixed parts.
     fn bytes(&self) -> usize {
         let envelope = &self.push.envelope;
         let body = self.push.body.as_ref().map_or(0, Payload::memory);
@@ -39,9 +42,12 @@ impl QuarantinedTransaction {
 #[derive(Debug, Default)]
 pub(crate) struct Quarantine {
     kept: BTreeMap<TxId, QuarantinedTransaction>,
+    /// The ids of the transactions, oldest first.
     order: VecDeque<TxId>,
-    /// Register and origin of the private transactions that were dropped for lack of room; at most [`QUARANTINED_MAX`] pairs.
+    /// Register and origin of the private transactions that were dropped for lack of room; at most
+    /// [`QUARANTINED_MAX`] pairs.
     dropped: BTreeSet<(RegisterId, PeerId)>,
+    /// The estimated memory of all transactions.
     bytes: usize,
 }
 
@@ -71,8 +77,9 @@ impl Quarantine {
         true
     }
 
-    /// The origins of the quarantined transactions of each private register, also of dropped ones. `is_valid`: whether the register
-    /// would take a transaction if its signer were trusted.
+    /// For each private register, the origins of its quarantined transactions, including those dropped for
+    /// lack of room. `is_valid` tells whether the register would accept a transaction if its signer were
+    /// trusted.
     pub(crate) fn private_origins(
         &self,
         is_valid: impl Fn(&Header) -> bool,
@@ -95,7 +102,8 @@ impl Quarantine {
         }
     }
 
-    /// Drops the transactions that retention no longer admits. `floor_of`: the earliest publication time that it admits.
+    /// Drops the transactions that are too old for retention. `floor_of` returns the earliest publication
+    /// time that retention admits for a transaction.
     pub(crate) fn drop_expired(&mut self, floor_of: impl Fn(&Header) -> WallTime) {
         let envelopes = self.kept.values().map(|kept| &kept.push.envelope);
         let expired = envelopes.filter(|envelope| envelope.key().published < floor_of(envelope.header()));
