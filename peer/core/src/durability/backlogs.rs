@@ -1,4 +1,5 @@
-//! Tells how far the transfer of a backlog to another peer has come.
+//! Estimates, for display, how long this peer still needs to send a *backlog*: the stored transactions that a
+//! linked peer lacks.
 
 use std::time::Duration;
 
@@ -11,10 +12,12 @@ use crate::view::BacklogView;
 /// A shorter transfer is not worth reporting.
 const TIME_LEFT_MIN: Duration = Duration::from_secs(2);
 
-/// Guess: several chunks on the slowest line.
+/// A transfer counts as stalled after this time without an acknowledgement. Guess: several chunks on the
+/// slowest line.
 const STALLED_AFTER: Duration = Duration::from_secs(20);
 
-/// The backlog that is being sent on a link, if there is one.
+/// The progress of the backlog that is being sent on a link; `None` if there is none, or it is too short to
+/// report.
 pub(crate) fn view_backlog(session: &Session, outbox: &Outbox, ctx: &Context) -> Option<BacklogView> {
     if !session.is_sending_backlog(ctx.now.time) {
         return None;
@@ -22,7 +25,8 @@ pub(crate) fn view_backlog(session: &Session, outbox: &Outbox, ctx: &Context) ->
     let under_way = session.contents_under_way();
     let mut ids: Vec<_> = under_way.iter().map(|(id, _)| id).collect();
     ids.dedup();
-    // The link knows only the large bodies whose chunks are requested now, and the outbox only this peer's own transactions.
+    // Both counts can be too low, so the larger is used. The link knows only the large bodies whose chunks
+    // are requested now, and the outbox only this peer's own transactions.
     let transactions =
         (session.bulk.backlog.remaining() + ids.len() as u64).max(outbox.count_for(&session.peer.id, ctx));
     let chunks = under_way.iter().filter(|(_, chunk)| chunk.is_some()).count();

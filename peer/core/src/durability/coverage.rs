@@ -1,4 +1,9 @@
-//! The result of a reconciliation round, as the outbox, the count of holders and a drain use it.
+//! The result of a reconciliation round, in which two peers compare their stores. It shows which of this
+//! peer's transactions the other peer holds. The outbox, the count of holders and a drain use it as
+//! confirmation.
+//!
+//! A *floor* is the publication time before which a peer keeps nothing, so a round does not compare older
+//! transactions.
 
 use super::retention;
 use crate::context::Context;
@@ -9,22 +14,26 @@ use crate::types::{PeerId, Time, TxId, WallTime};
 #[derive(Debug)]
 pub(crate) struct Coverage<'a> {
     pub(crate) peer: PeerId,
-    /// Start of the round. The peer holds what was stored here at that time, with the two exceptions below.
+    /// When the round began. The other peer holds everything that was stored here at that time, except the
+    /// transactions before `floor` and those in `uncovered`.
     pub(crate) began: Time,
-    /// Transactions published before this were not compared. With [`Scope::Private`]: the time from which each register's floor is
-    /// computed.
+    /// Transactions published before this were not compared. With [`Scope::Private`]: the time from which
+    /// each register's floor is computed.
     pub(crate) floor: WallTime,
-    /// Transactions that the peer is not known to hold.
+    /// Transactions that the other peer is not known to hold.
     pub(crate) uncovered: &'a [TxId],
     pub(crate) scope: Scope,
-    /// The registers that were compared, by id, unless the scope is [`Scope::Open`].
+    /// The registers that were compared, sorted by id, unless the scope is [`Scope::Open`].
     pub(crate) registers: &'a [RegisterId],
 }
 
 impl Coverage<'_> {
-    /// The earliest publication time that the round compared, for open registers (`None`) or a private one; `None` if it did not compare
-    /// them. The outbox does not know a transaction's open register, so a round about only some of them (`Scope::Chosen`) proves nothing.
-    /// The result is no earlier than the floor at the time `wall`.
+    /// The publication time from which this round confirms transactions of the `private` register, or of the
+    /// open registers if that is `None`. The result is no earlier than the floor at the time `wall`.
+    ///
+    /// Returns `None` if the round did not compare these registers. A round about only some open registers
+    /// (`Scope::Chosen`) proves nothing, because the outbox does not know which open register a transaction
+    /// is in.
     pub(super) fn floor_of(
         &self,
         private: Option<RegisterId>,

@@ -1,9 +1,10 @@
-//! The state of a drain, in which this peer accepts no more submissions and waits until peers that stay in the network hold all its
-//! transactions. Tracks the transactions that no staying peer is known to hold; `hand_over.rs` runs the drain.
+//! The state of a drain, in which this peer accepts no more submissions and waits until peers that stay in
+//! the network hold all its transactions. Tracks the transactions that no staying peer is known to hold;
+//! `hand_over.rs` runs the drain.
 //!
-//! Works on ids, peers and times, not links. The first complete reconciliation round (a comparison of both stores) with a staying peer
-//! after the drain began shows which ids that peer lacks; these are then queried by id. A transaction that arrives later came from a peer
-//! that holds it.
+//! Works on ids, peers and times, not links. The first complete reconciliation round (a comparison of both
+//! stores) with a staying peer after the drain began shows which ids that peer lacks; these are then queried
+//! by id. A transaction that arrives later came from a peer that holds it.
 
 use std::collections::BTreeSet;
 
@@ -20,23 +21,25 @@ pub(crate) const LEAVING_MAX: usize = 10_000;
 pub(crate) struct Drain {
     /// Other peers that leave too, and so do not count as holders.
     leaving: BTreeSet<PeerId>,
-    /// When the drain is done, other peers are told to forget this peer.
+    /// Whether other peers are told to forget this peer when the drain is done.
     pub(crate) leave: bool,
     /// `Event::Drained` was emitted.
     pub(crate) is_reported: bool,
-    /// When the last submission that was accepted before the drain finished.
+    /// When the drain began, which is when the last submission accepted before it had finished. Only rounds
+    /// that began later count.
     pub(super) began: Option<Time>,
     /// When the last reconciliation round for the drain was opened.
     pub(crate) opened: Option<Time>,
     /// Ids of open registers that no staying peer is known to hold; `None` until a round has completed.
     unproven: Option<BTreeSet<TxId>>,
-    /// `None` until the drain has begun.
+    /// The progress for private registers; `None` until the drain has begun.
     pub(super) private: Option<PrivateDrain>,
 }
 
 impl Drain {
-    /// Starts or updates the drain. Its progress is kept, unless a peer that counted as staying is now listed as leaving.
-    pub(crate) fn ask(&mut self, leaving: impl IntoIterator<Item = PeerId>, leave: bool) {
+    /// Starts or updates the drain. Its progress is kept, unless a peer that counted as staying is now listed
+    /// as leaving.
+    pub(crate) fn update(&mut self, leaving: impl IntoIterator<Item = PeerId>, leave: bool) {
         let leaving: BTreeSet<PeerId> = leaving.into_iter().take(LEAVING_MAX).collect();
         if !leaving.is_subset(&self.leaving) {
             self.unproven = None;
@@ -54,13 +57,13 @@ impl Drain {
     }
 
     /// Whether `peer` stays, and so counts as a holder.
-    pub(crate) fn counts(&self, peer: &PeerId) -> bool {
+    pub(crate) fn is_staying(&self, peer: &PeerId) -> bool {
         !self.leaving.contains(peer)
     }
 
     /// Records that `peer` holds everything that was stored here when a round began, except `uncovered`.
     pub(crate) fn covered(&mut self, peer: &PeerId, began: Time, uncovered: &[TxId]) {
-        if !self.counts(peer) || self.began.is_none_or(|since| began < since) {
+        if !self.is_staying(peer) || self.began.is_none_or(|since| began < since) {
             return;
         }
         let uncovered: BTreeSet<TxId> = uncovered.iter().copied().collect();
@@ -78,20 +81,20 @@ impl Drain {
         registers: &[RegisterId],
         uncovered: &[TxId],
     ) {
-        let counts = self.counts(peer) && self.began.is_some_and(|since| began >= since);
-        if let Some(private) = self.private.as_mut().filter(|_| counts) {
+        let is_proof = self.is_staying(peer) && self.began.is_some_and(|since| began >= since);
+        if let Some(private) = self.private.as_mut().filter(|_| is_proof) {
             private.covered(peer, registers, uncovered);
         }
     }
 
     /// Records that `peer` holds this transaction.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, id: &TxId) {
-        if self.counts(peer) {
+        if self.is_staying(peer) {
             self.discarded(id);
         }
     }
 
-    /// Stops waiting for this transaction.
+    /// Stops waiting for this transaction, because a staying peer holds it or it was discarded.
     pub(crate) fn discarded(&mut self, id: &TxId) {
         if let Some(unproven) = &mut self.unproven {
             unproven.remove(id);
@@ -101,7 +104,7 @@ impl Drain {
         }
     }
 
-    /// Everything is held by a staying peer.
+    /// Whether staying peers hold all transactions, of open and of private registers.
     pub(crate) fn is_done(&self) -> bool {
         self.is_done_with_open() && self.private.as_ref().is_some_and(|private| private.registers.is_empty())
     }
@@ -122,7 +125,7 @@ impl Drain {
         self.unproven.as_ref().map(|unproven| unproven.len() as u64 + private)
     }
 
-    /// Ids to ask a staying peer about.
+    /// The ids of open registers to ask a staying peer about, as many as fit in one frame.
     pub(crate) fn questions(&self) -> Vec<TxId> {
         self.unproven.iter().flatten().take(IDS_PER_FRAME_MAX).copied().collect()
     }
@@ -142,7 +145,7 @@ mod tests {
         let leaves = PeerId::of_uri("leaves");
         let ids = [1, 2].map(|byte| TxId::from_bytes([byte; 32]));
         let mut drain = Drain::default();
-        drain.ask([leaves], false);
+        drain.update([leaves], false);
         drain.covered(&stays, at(9), &[]);
         assert_eq!(drain.remaining(), None, "it has not begun");
         drain.begin(at(10));
@@ -159,9 +162,9 @@ mod tests {
         drain.covered(&stays, at(12), &[later]);
         assert!(drain.is_done(), "what came in later came from a peer that holds it");
 
-        drain.ask([leaves], true);
+        drain.update([leaves], true);
         assert!(drain.is_done() && drain.leave);
-        drain.ask([leaves, stays], false);
+        drain.update([leaves, stays], false);
         assert!(!drain.is_done(), "who was counted on leaves too");
     }
 }

@@ -1,7 +1,9 @@
-//! Collects the transactions of the outbox that are pushed on a new link, ahead of their backlog.
+//! Collects the transactions that this peer sends (*pushes*) first on a new link, ahead of the rest of its
+//! outbox. The outbox lists the transactions submitted here that no other peer is known to hold.
 //!
-//! A subscription that has seen nothing of an origin begins with the first transaction that arrives. That must be the one with the
-//! lowest number. The outbox knows only times and ids, so all transactions of the earliest millisecond are loaded to find it.
+//! A subscription that has seen nothing of an origin begins with the first transaction that arrives. That
+//! must be the one with the lowest sequence number. The outbox knows only times and ids, so all transactions
+//! of the earliest millisecond are loaded to find it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,15 +17,16 @@ pub(super) type Transaction = (Arc<Envelope>, Option<Payload>);
 /// Why a transaction is loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Candidate {
-    /// It may be the first of its register.
+    /// The transaction may be the first of its register in the outbox.
     Earliest,
-    /// A caller waits for its holders.
+    /// A caller waits until other peers hold the transaction.
     Awaited,
 }
 
 /// The candidates, while some of them are being loaded.
 #[derive(Debug, Default)]
 pub(super) struct FirstPushes {
+    /// The number of pending loads.
     loading: usize,
     loaded: Vec<(Candidate, Transaction)>,
 }
@@ -33,7 +36,8 @@ impl FirstPushes {
         self.loading += 1;
     }
 
-    /// Takes the result of a load. After the last one, returns the transactions to push, in the order of their numbers.
+    /// Takes the result of a load. After the last load, returns the transactions to push, in the order of
+    /// their numbers: the first of each register, and all awaited ones. Until then, returns an empty list.
     pub(super) fn end_load(&mut self, candidate: Candidate, found: Option<Transaction>) -> Vec<Transaction> {
         self.loaded.extend(found.map(|transaction| (candidate, transaction)));
         self.loading -= 1;

@@ -1,7 +1,9 @@
-//! Runs a drain, in which this peer accepts no more submissions and waits until peers that stay in the network hold all its transactions.
+//! Runs a drain, in which this peer accepts no more submissions and waits until peers that stay in the
+//! network hold all its transactions.
 //!
-//! On each `Timer::Drain` the peer calls `advance`, then `plan`, which chooses the staying peers to compare stores with (a
-//! reconciliation round) and to ask about single ids. `view` reports the progress and what blocks it. The state is in `drain.rs`.
+//! On each `Timer::Drain` the peer calls `advance`, then `plan`, which chooses the staying peers to compare
+//! stores with (a reconciliation round) and to ask about single ids. `view` reports the progress and what
+//! blocks it. The state is in `drain.rs`.
 
 use std::time::Duration;
 
@@ -18,9 +20,10 @@ use crate::view::DrainView;
 
 /// How often a drain checks its progress; a caller is waiting for it. Guess: a few round trips.
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Interval between two reconciliation rounds of a drain, long enough for sent transactions to become durable there. Guess.
+/// Interval between two reconciliation rounds of a drain, long enough for sent transactions to become durable
+/// there. Guess.
 const DRAIN_ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// Members that are asked about private registers at a time.
+/// Bounds the number of peers that are asked about private registers at a time.
 const MEMBERS_ASKED_MAX: usize = 8;
 
 /// What a drain asks of a staying peer.
@@ -36,16 +39,17 @@ pub(crate) struct HandOver {
     pub(crate) questions: Vec<TxId>,
 }
 
-/// Whether the remote peer stays, stores durably, and is a member of the register that has not left it.
-fn takes_over(session: &Session, register: RegisterId, drain: &Drain, ctx: &Context) -> bool {
+/// Whether the remote peer can take over this private register: it stays in the network, stores durably, and
+/// is a member that has not left the register.
+fn can_take_over(session: &Session, register: RegisterId, drain: &Drain, ctx: &Context) -> bool {
     session.capabilities.keeps
-        && drain.counts(&session.peer.id)
+        && drain.is_staying(&session.peer.id)
         && session.may_know(Some(register), ctx)
         && !ctx.erasures.confirmation_of(&register, &session.peer.id).has_left()
 }
 
-/// Advances a drain, which begins once no `submissions` are still being stored. Returns whether it is done and the other peers must now
-/// be told to forget this peer.
+/// Advances a drain, which begins once no `submissions` are still being stored. Returns whether it is done
+/// and the other peers must now be told to forget this peer.
 pub(super) fn advance(drain: &mut Drain, submissions: usize, ctx: &mut Context) -> bool {
     if drain.is_done() {
         if !std::mem::replace(&mut drain.is_reported, true) {
@@ -68,7 +72,8 @@ pub(super) fn advance(drain: &mut Drain, submissions: usize, ctx: &mut Context) 
     false
 }
 
-/// Returns what to ask which staying peers now.
+/// Chooses the staying peers to ask now: one for the open registers, and a member of each private register
+/// that is not handed over yet. One member may stand for several registers.
 pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<HandOver> {
     if ctx.lifecycle.phase != Phase::Running || drain.began.is_none() || drain.is_done() {
         return Vec::new();
@@ -77,19 +82,23 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
     let wants_round = drain.opened.is_none_or(|at| now.since(at) >= DRAIN_ROUND_INTERVAL);
     let mut asked: Vec<HandOver> = Vec::new();
     let stays =
-        |session: &Session, ctx: &Context| drain.counts(&session.peer.id) && holds_all_open(session, ctx);
+        |session: &Session, ctx: &Context| drain.is_staying(&session.peer.id) && holds_all_open(session, ctx);
     if !drain.is_done_with_open()
         && let Some(Session { link, peer, .. }) = choose_link(stays, links, ctx)
     {
         let questions = drain.questions();
         asked.push(HandOver { link: *link, peer: peer.id, is_private: false, wants_round, questions });
     }
-    for (private, id) in drain.private.iter().flat_map(|it| it.registers.iter().map(move |id| (it, *id))) {
-        let is_asked =
-            asked.iter().any(|one| one.is_private && ctx.registers.may_disclose(Some(id), &one.peer));
+    for (private, id) in
+        drain.private.iter().flat_map(|private| private.registers.iter().map(move |id| (private, *id)))
+    {
+        let is_asked = asked
+            .iter()
+            .any(|request| request.is_private && ctx.registers.may_disclose(Some(id), &request.peer));
         if !is_asked
             && asked.len() <= MEMBERS_ASKED_MAX
-            && let Some(session) = choose_link(|session, ctx| takes_over(session, id, drain, ctx), links, ctx)
+            && let Some(session) =
+                choose_link(|session, ctx| can_take_over(session, id, drain, ctx), links, ctx)
         {
             let link = session.link;
             let peer = session.peer.id;
@@ -113,11 +122,11 @@ pub(super) fn view(drain: &Drain, outbox: u64, links: &Links, ctx: &Context) -> 
     }
 }
 
-/// Why a drain does not progress; empty if it does.
+/// Why a drain does not progress, in words for the user; empty if it progresses.
 fn obstacle(drain: &Drain, links: &Links, ctx: &Context) -> String {
-    let staying = || links.active().filter(|session| drain.counts(&session.peer.id));
+    let staying = || links.active().filter(|session| drain.is_staying(&session.peer.id));
     let mut registers = drain.private.iter().flat_map(|private| &private.registers);
-    let stranded = registers.find(|id| !staying().any(|session| takes_over(session, **id, drain, ctx)));
+    let stranded = registers.find(|id| !staying().any(|session| can_take_over(session, **id, drain, ctx)));
     let reason = if drain.is_done() {
         "the other peers are being told that this peer is leaving"
     } else if drain.began.is_none() {

@@ -1,8 +1,11 @@
-//! Counts the holders of a transaction: the other peers that store it durably. Tracks recently accepted transactions, and those for which
-//! an API caller waits until there are enough holders. `Durability` sends the queries that `due` returns, and answers the callers.
+//! Counts the holders of a transaction: the other peers that store it durably. Tracks recently accepted
+//! transactions, and those for which an API caller waits until there are enough holders. `Durability` sends
+//! the queries that `due` returns, and answers the callers.
 //!
-//! Works on ids, peers and times, not links. A peer counts once it has acknowledged the push of a whole body, has reported that it holds
-//! the transaction, or was found to hold it by a complete reconciliation round (a comparison of both stores).
+//! Works on ids, peers and times, not links. A peer counts once it has acknowledged a push (a frame with the
+//! transaction) that had the whole body, has reported that it holds the transaction, or was found to hold it
+//! by a complete reconciliation round (a comparison of both stores). A *wait* is the request of one caller,
+//! and is identified by its *token*.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -14,20 +17,22 @@ use crate::failure_domain::{FailureDomain, FailureDomains};
 use crate::types::bounds::HOLDERS_MAX;
 use crate::types::{PeerId, Time, TxId};
 
-/// Transactions whose holders are remembered, about 2 MB with `HOLDERS_MAX` each. The oldest that no caller waits for is evicted.
+/// Transactions whose holders are remembered, about 2 MB with `HOLDERS_MAX` each. The oldest that no caller
+/// waits for is evicted.
 const TRANSACTIONS_MAX: usize = 4096;
 /// Entries checked per eviction. If callers wait for all of them, none is evicted and the map grows by one.
 const EVICTION_SCAN_MAX: usize = 32;
-/// Delay before peers are first queried while other callers wait too, so that their transactions share one frame. Guess: less than one
-/// disk write.
+/// Delay before peers are first queried while other callers wait too, so that their transactions share one
+/// frame. Guess: less than one disk write.
 const ASK_AFTER: Duration = Duration::from_millis(2);
-/// Initial backoff between queries about one transaction; it doubles up to `ASK_AGAIN_MAX`. A peer that is writing the transaction answers
-/// again when it is durable, but older versions do not. Guess: one disk write.
+/// Initial backoff between queries about one transaction; it doubles up to `ASK_AGAIN_MAX`. A peer that is
+/// writing the transaction answers again when it is durable, but older versions do not. Guess: one disk
+/// write.
 const ASK_AGAIN_MIN: Duration = Duration::from_millis(10);
-/// The same while several callers wait. Other peers then commit in groups, and earlier questions would only add to their load. Guess: two
-/// such groups.
+/// Replaces `ASK_AGAIN_MIN` while several callers wait. Other peers then commit in groups, and earlier
+/// queries would only add to their load. Guess: two such groups.
 const ASK_AGAIN_BUSY_MIN: Duration = Duration::from_millis(100);
-/// See `ASK_AGAIN_MIN`. Guess: a WAN round trip and a read of a store.
+/// Upper bound of the backoff between queries. Guess: a WAN round trip and a read of a store.
 const ASK_AGAIN_MAX: Duration = Duration::from_millis(500);
 /// Longest wait of a caller; to wait longer, the caller must ask again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
@@ -35,7 +40,7 @@ const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// The holders that a caller waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WantedHolders {
-    /// So many other peers, at most `HOLDERS_MAX`.
+    /// This many other peers, at most `HOLDERS_MAX`.
     Count(u32),
     /// One peer outside this peer's failure domain.
     Outside(FailureDomain),
@@ -45,7 +50,7 @@ pub(crate) enum WantedHolders {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Holder {
     pub(crate) peer: PeerId,
-    /// The failure domains between it and this peer.
+    /// The kinds of failure domain, such as the site, in which the holder differs from this peer.
     pub(crate) apart: FailureDomains,
 }
 
@@ -63,30 +68,34 @@ struct Wait {
 struct ExpectedWait {
     id: TxId,
     wanted: usize,
-    /// The transaction is of an open register and its push carries the body, so the acknowledgement of a push confirms a holder.
+    /// The transaction is of an open register and its push carries the body, so the acknowledgement of a push
+    /// confirms a holder.
     is_pushed_whole: bool,
 }
 
-/// The holders of one transaction. Peers are identified by the first bytes of their ids, which are hashes.
+/// The holders of one transaction, and the schedule of the queries about it.
 #[derive(Debug, Default)]
 struct Entry {
-    /// Whether the transaction is open or private, which decides the peers that may be asked; `None` until the store has answered.
+    /// Whether the transaction is open or private, which decides the peers that may be asked; `None` until
+    /// the store has answered.
     presence: Option<StoredAs>,
+    /// The holders, at most `HOLDERS_MAX`. Each is identified by the first bytes of its id, which is a hash.
     peers: Vec<u64>,
-    /// It has a holder outside these failure domains.
+    /// The transaction has a holder outside each of these failure domains of this peer.
     outside: FailureDomains,
     since: Time,
+    /// The tokens of the callers that wait for this transaction.
     waits: Vec<u64>,
     /// When other peers are asked next, while a caller waits.
     ask_at: Time,
-    /// How often they were asked since the first wait began.
+    /// How often other peers were asked since the first wait began.
     asked: u32,
     /// Other peers were asked before the submitter's wait began, so that wait does not ask again at once.
     is_asked_ahead: bool,
 }
 
 impl Entry {
-    /// The holders that count for a caller.
+    /// The number of holders that count for a caller. For `WantedHolders::Outside` it is 0 or 1.
     fn count(&self, wanted: WantedHolders) -> usize {
         match wanted {
             WantedHolders::Count(_) => self.peers.len(),
@@ -94,13 +103,14 @@ impl Entry {
         }
     }
 
-    /// The holders that a caller still waits for.
+    /// The number of holders that a caller still waits for.
     fn missing(&self, wanted: WantedHolders) -> usize {
         let needed = if let WantedHolders::Count(count) = wanted { count.min(HOLDERS_MAX) } else { 1 };
         (needed as usize).saturating_sub(self.count(wanted))
     }
 
-    /// Notes a question, and sets the time of the next one.
+    /// Records a query, and schedules the next one with exponential backoff. `is_busy`: several callers are
+    /// waiting.
     fn note_asked(&mut self, is_busy: bool, round_trip: Duration, now: Time) {
         let first = if is_busy { ASK_AGAIN_BUSY_MIN } else { ASK_AGAIN_MIN };
         let pause = first.saturating_mul(1 << self.asked.min(16)).min(ASK_AGAIN_MAX);
@@ -108,8 +118,8 @@ impl Entry {
         self.asked += 1;
     }
 
-    /// Notes a query before the submitter's wait has begun. Returns `false`, and notes nothing, if a caller waits already: queries are then
-    /// scheduled anyway.
+    /// Notes a query before the submitter's wait has begun. Returns `false`, and notes nothing, if a caller
+    /// waits already: queries are then scheduled anyway.
     fn ask_ahead(&mut self, is_busy: bool, round_trip: Duration, now: Time) -> bool {
         if self.waits.is_empty() {
             self.note_asked(is_busy, round_trip, now);
@@ -123,11 +133,14 @@ impl Entry {
 #[derive(Debug, Default)]
 pub(crate) struct Holders {
     known: SequentialMap<TxId, Entry>,
-    /// The keys of `known`.
+    /// The keys of `known`, in the order in which they are evicted.
     order: VecDeque<TxId>,
+    /// The waits by token.
     waits: BTreeMap<u64, Wait>,
-    ends: BTreeSet<(Time, u64)>,
-    asks: BTreeSet<(Time, TxId)>,
+    /// The timeout and token of each wait, earliest first.
+    deadlines: BTreeSet<(Time, u64)>,
+    /// When to query other peers about each awaited transaction, earliest first.
+    query_schedule: BTreeSet<(Time, TxId)>,
     expected: Vec<ExpectedWait>,
     overload: Overload,
 }
@@ -141,14 +154,15 @@ impl Holders {
         self.entry(id, now).presence = Some(StoredAs::of(private));
     }
 
-    /// Notes that the submitter of a transaction is about to wait for holders. The next [`Self::due`] asks for them, so that the question
-    /// travels right behind the push.
+    /// Notes that the submitter of a transaction is about to wait for holders. The next [`Self::due`] asks
+    /// for them, so that the question travels right behind the push.
     pub(crate) fn expect_wait(&mut self, id: TxId, wanted: u32, is_pushed_whole: bool) {
         self.expected.push(ExpectedWait { id, wanted: wanted.min(HOLDERS_MAX) as usize, is_pushed_whole });
     }
 
-    /// Skips the first query for the expected waits that are `is_pushed_whole`, if there are at least `count_min`: the acknowledgements of
-    /// their pushes confirm the holders. Returns whether the queries were skipped.
+    /// Skips the first query for the expected waits that are `is_pushed_whole`, if there are at least
+    /// `count_min`: the acknowledgements of their pushes confirm the holders. Returns whether the queries
+    /// were skipped.
     pub(crate) fn rely_on_acknowledgements(
         &mut self,
         count_min: usize,
@@ -166,7 +180,8 @@ impl Holders {
         true
     }
 
-    /// Whether a tracked transaction is open or private; `None` if that is not known yet, or it is not tracked.
+    /// Whether a tracked transaction is open or private; `None` if that is not known yet, or it is not
+    /// tracked.
     pub(crate) fn presence(&self, id: &TxId) -> Option<StoredAs> {
         self.known.get(id)?.presence
     }
@@ -178,6 +193,7 @@ impl Holders {
         }
     }
 
+    /// The entry of a transaction. Creates it if necessary, which may evict an old one.
     fn entry(&mut self, id: TxId, now: Time) -> &mut Entry {
         if self.known.get(&id).is_none() {
             if self.known.len() >= TRANSACTIONS_MAX {
@@ -201,7 +217,8 @@ impl Holders {
         }
     }
 
-    /// Waits until a transaction has the wanted holders, for at most `wait`. Returns the answer now, or `None` if it follows later.
+    /// Waits until a transaction has the wanted holders, for at most `wait`. Returns the answer now, or
+    /// `None` if it follows later.
     pub(crate) fn wait(
         &mut self,
         token: u64,
@@ -220,7 +237,8 @@ impl Holders {
         let is_alone = self.waits.is_empty() && self.presence(&id).is_some();
         let first_ask_at = if is_alone { now } else { now + ASK_AFTER };
         let entry = self.entry(id, now);
-        // The question that went ahead was for any holder.
+        // A query that was sent ahead of this wait asked for any holder, so it does not serve a wait for a
+        // holder in another failure domain.
         let is_asked = std::mem::take(&mut entry.is_asked_ahead) && matches!(wanted, WantedHolders::Count(_));
         if !is_asked && entry.waits.is_empty() {
             entry.ask_at = first_ask_at;
@@ -228,8 +246,8 @@ impl Holders {
         }
         entry.waits.push(token);
         let ask_at = entry.ask_at;
-        self.asks.insert((ask_at, id));
-        self.ends.insert((until, token));
+        self.query_schedule.insert((ask_at, id));
+        self.deadlines.insert((until, token));
         self.waits.insert(token, Wait { id, wanted, since: now, until });
         None
     }
@@ -251,8 +269,9 @@ impl Holders {
         done.into_iter().filter_map(|token| self.end(token)).collect()
     }
 
-    /// The number of waits, if there are many and other peers keep confirming them slowly: more would only wait longer. Those that
-    /// are about to begin count too.
+    /// Returns the number of waits if this peer is overloaded, and otherwise `None`. It is overloaded if
+    /// there are many waits and other peers keep confirming them slowly, so that more would only wait longer.
+    /// Waits that are about to begin count too.
     pub(crate) fn overload(
         &mut self,
         queue: SubmissionQueue,
@@ -266,17 +285,18 @@ impl Holders {
     /// Ends a wait and returns its answer.
     fn end(&mut self, token: u64) -> Option<HoldersAnswer> {
         let Wait { id, until, wanted, .. } = self.waits.remove(&token)?;
-        self.ends.remove(&(until, token));
+        self.deadlines.remove(&(until, token));
         let entry = self.known.get_mut(&id)?;
         entry.waits.retain(|other| *other != token);
         if entry.waits.is_empty() {
-            self.asks.remove(&(entry.ask_at, id));
+            self.query_schedule.remove(&(entry.ask_at, id));
         }
         Some((token, entry.count(wanted)))
     }
 
-    /// Records that a peer holds everything that was stored here when a round began, except `uncovered` and the transactions for which
-    /// `is_compared` is false. Returns the answers to the waits that this completes.
+    /// Records that a peer holds everything that was stored here when a round began, except `uncovered` and
+    /// the transactions for which `is_compared` is false. Returns the answers to the waits that this
+    /// completes.
     pub(crate) fn covered(
         &mut self,
         holder: Holder,
@@ -299,13 +319,16 @@ impl Holders {
     /// Ends the waits that have timed out.
     pub(crate) fn expired(&mut self, now: Time) -> Vec<HoldersAnswer> {
         let over: Vec<u64> =
-            self.ends.iter().take_while(|(until, _)| *until <= now).map(|(_, token)| *token).collect();
+            self.deadlines.iter().take_while(|(until, _)| *until <= now).map(|(_, token)| *token).collect();
         over.into_iter().filter_map(|token| self.end(token)).collect()
     }
 
-    /// Transactions to query now, each with the number of holders still needed. A query is not repeated within `round_trip`.
+    /// Returns the transactions to query now, each with the number of holders still needed, and schedules
+    /// their next queries. The number is 0 if callers only wait for a holder in another failure domain. A
+    /// query is not repeated within `round_trip`.
     pub(crate) fn due(&mut self, round_trip: Duration, now: Time) -> Vec<(TxId, usize)> {
-        let due: Vec<(Time, TxId)> = self.asks.iter().take_while(|(at, _)| *at <= now).copied().collect();
+        let due: Vec<(Time, TxId)> =
+            self.query_schedule.iter().take_while(|(at, _)| *at <= now).copied().collect();
         let is_busy = self.expected.len() + self.waits.len() > 1;
         let mut questions = Vec::new();
         for ExpectedWait { id, wanted, .. } in self.expected.drain(..) {
@@ -314,10 +337,10 @@ impl Holders {
             }
         }
         for (at, id) in due {
-            self.asks.remove(&(at, id));
+            self.query_schedule.remove(&(at, id));
             let Some(entry) = self.known.get_mut(&id) else { continue };
             entry.note_asked(is_busy, round_trip, now);
-            self.asks.insert((entry.ask_at, id));
+            self.query_schedule.insert((entry.ask_at, id));
             let wanted = entry.waits.iter().filter_map(|token| self.waits.get(token)).map(|wait| wait.wanted);
             let counts = wanted.filter(|wanted| matches!(wanted, WantedHolders::Count(_)));
             questions.push((id, counts.map(|wanted| entry.missing(wanted)).max().unwrap_or(0)));
@@ -341,7 +364,7 @@ impl Holders {
         self.waits.values().rev().map(|wait| wait.id)
     }
 
-    /// Whether the question that is due about a transaction is not the first.
+    /// Whether the query that `due` has returned for this transaction repeats an earlier one.
     pub(crate) fn is_asked_again(&self, id: &TxId) -> bool {
         self.known.get(id).is_some_and(|entry| entry.asked > 1)
     }
@@ -351,15 +374,15 @@ impl Holders {
         self.known.get(id).is_some_and(|entry| entry.peers.contains(&peer.prefix()))
     }
 
-    /// Which of these peers are known to hold it.
+    /// Which of these peers are known to hold the transaction.
     pub(crate) fn among<'a>(&self, id: &TxId, peers: impl Iterator<Item = &'a PeerId>) -> Vec<PeerId> {
         peers.filter(|peer| self.is_held_by(id, peer)).copied().collect()
     }
 
     /// When the next query or timeout is due.
     pub(crate) fn next(&self) -> Option<Time> {
-        let end = self.ends.first();
-        let ask = self.asks.first();
+        let end = self.deadlines.first();
+        let ask = self.query_schedule.first();
         end.map(|(at, _)| *at).into_iter().chain(ask.map(|(at, _)| *at)).min()
     }
 }

@@ -1,11 +1,14 @@
-//! Keeps transactions from being lost with this peer. `peer.rs` passes acknowledgements, timers and store results to `Durability`.
+//! Keeps transactions from being lost with this peer. `peer.rs` passes acknowledgements, timers and store
+//! results to `Durability`.
 //!
-//! The outbox lists the transactions submitted here that no other peer is known to hold; this file asks peers about them. `holders` counts
-//! the peers that store a transaction, for callers that wait for a number of copies. A drain hands everything over before this peer leaves,
-//! and retention removes old transactions.
+//! The *outbox* lists the transactions submitted here that no other peer is known to hold; this file asks
+//! peers about them. `holders` counts the peers that store a transaction, for callers that wait for a number
+//! of copies. A *drain* hands everything over before this peer leaves, and *retention* removes old
+//! transactions.
 //!
-//! A floor is the publication time before which a peer keeps and accepts nothing. Outbox transactions older than that are republished:
-//! signed again with a new time. A round is one reconciliation, in which two peers compare their stores.
+//! A *floor* is the publication time before which a peer keeps and accepts nothing. Outbox transactions older
+//! than that are *republished*: signed again with a new time. A *round* is one reconciliation, in which two
+//! peers compare their stores. To *push* a transaction is to send it without a request.
 
 mod backlogs;
 mod coverage;
@@ -52,14 +55,15 @@ use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, OpId, PeerId, TxId, WallTime};
 use crate::view::DrainView;
 
-/// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only costs another query. Guess: long
-/// enough to batch many.
+/// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only
+/// costs another query. Guess: long enough to batch many.
 const OUTBOX_WRITE_DELAY: Duration = Duration::from_secs(1);
-/// If at least this many small transactions are accepted together, and at least as many as there are linked peers, each link is asked
-/// only about the last one pushed to it. Guess: with fewer, nothing is saved.
+/// If at least this many small transactions are accepted together, and at least as many as there are linked
+/// peers, each link is asked only about the last one pushed to it. Guess: with fewer, nothing is saved.
 const LARGE_GROUP_MIN: usize = 8;
 
-/// Awaited transactions that overtake the backlog on a new link. Guess: the sales of a few tills during a short outage.
+/// Maximum number of transactions that callers wait for and that are pushed ahead of the backlog on a new
+/// link. Guess: the sales of a few tills during a short outage.
 const AWAITED_PUSHED_MAX: usize = 16;
 
 /// Why a pending request to the driver (a store access or a signature) was made.
@@ -67,19 +71,22 @@ const AWAITED_PUSHED_MAX: usize = 16;
 pub(crate) enum DurabilityOperation {
     /// Loads a transaction of the outbox to push it again.
     Retry,
-    /// The same for a new link.
+    /// Loads a transaction of the outbox to push it first on a new link.
     FirstPush(Candidate),
     /// Lists the outbox in the store.
     List,
     /// Finds out whether a transaction that a caller waits for is private.
     LookUp(TxId),
-    /// Republishes a transaction: it is read, signed and written.
+    /// Step 1 of republishing: loads the transaction.
     Read(TxId),
+    /// Step 2 of republishing: signs the transaction again. Keeps a small body for the later push.
     Sign(TxId, Option<Payload>),
+    /// Step 3 of republishing: replaces the transaction in the store.
     Write(Arc<Envelope>, Option<Payload>),
 }
 
-/// The floor of a private register at the time `wall`, or `open` for open ones. `None` for a register that this peer is no member of.
+/// The floor of the `private` register at the time `wall`. If `private` is `None`, returns `open`, the floor
+/// of the open registers. Returns `None` for a register of which this peer is not a member.
 fn floor_at(private: Option<RegisterId>, open: WallTime, wall: WallTime, ctx: &Context) -> Option<WallTime> {
     let Some(id) = private else { return Some(open) };
     ctx.registers.get(&id).filter(|register| register.is_member).map(|register| register.floor(wall))
@@ -90,7 +97,7 @@ fn floor_at(private: Option<RegisterId>, open: WallTime, wall: WallTime, ctx: &C
 pub(crate) struct Durability {
     pub(crate) outbox: Outbox,
     /// Transactions in the outbox that were published before this are republished.
-    renew_before: WallTime,
+    republish_before: WallTime,
     pub(crate) holders: Holders,
     first_pushes: FirstPushes,
     drain: Option<Drain>,
@@ -98,7 +105,7 @@ pub(crate) struct Durability {
     pub(crate) operations: Operations<DurabilityOperation>,
 }
 
-/// The transactions that are in flight on slow lines.
+/// The transactions that are in flight on slow links, each with its link.
 fn list_queued(links: &Links) -> BTreeSet<(LinkId, TxId)> {
     let slow = links.active().filter(|session| session.line.is_slow());
     slow.flat_map(|session| session.ids_in_flight().map(|id| (session.link, id))).collect()
@@ -111,7 +118,7 @@ fn answer_holders(answers: impl IntoIterator<Item = HoldersAnswer>, ctx: &mut Co
 }
 
 impl Durability {
-    /// `outbox`: transactions in the store that no other peer is known to hold.
+    /// `outbox` is the number of transactions in the store that no other peer is known to hold.
     pub(crate) fn new(outbox: u64) -> Self {
         Self { outbox: Outbox::new(outbox), ..Self::default() }
     }
@@ -135,8 +142,8 @@ impl Durability {
         self.wake_for_outbox(ctx);
     }
 
-    /// Returns the number of callers that wait for holders, if `submit` would wait too and other peers confirm too slowly; otherwise
-    /// `None`.
+    /// Returns the number of callers that wait for holders, if `submit` would wait too and other peers
+    /// confirm too slowly; otherwise `None`.
     pub(crate) fn overload(
         &mut self,
         submit: &Submit,
@@ -144,15 +151,17 @@ impl Durability {
         links: &Links,
         ctx: &Context,
     ) -> Option<usize> {
-        // Round trips under load include the queues that are to be limited, so the limit would grow with them.
+        // Round trips under load include the queues that are to be limited, so the limit would grow with
+        // them.
         self.holders
             .overload(queue, links.idle_round_trip(), ctx.now.time)
             .filter(|_| submit.holders_wanted > 0)
     }
 
-    /// Handles a new link. If it is the first to a holder of a register, the start of that register's backlog is pushed at once. A
-    /// subscriber that gets a new transaction first would not know that it has to wait for earlier ones. The transactions that
-    /// callers wait for are pushed too, because they may have been lost with the last link.
+    /// Handles a new link. If it is the first to a holder of a register, the start of that register's backlog
+    /// is pushed at once. A subscriber that gets a new transaction first would not know that it has to wait
+    /// for earlier ones. The transactions that callers wait for are pushed too, because they may have been
+    /// lost with the last link.
     pub(crate) fn link_ready(&mut self, link: LinkId, links: &Links, ctx: &mut Context) {
         self.wake_for_outbox(ctx);
         let floors = |private| {
@@ -192,13 +201,16 @@ impl Durability {
         let wall = retention::confirmation_time(links, ctx);
         let open_floor = retention::coming_floor(wall, ctx);
         for id in ids {
-            // A peer that was removed from the private register may still hold the transaction, but does not count.
+            // A peer that was removed from the private register may still hold the transaction, but does not
+            // count.
             if matches!(self.holders.presence(id), Some(StoredAs::Private(id)) if !ctx.registers.may_disclose(Some(id), peer))
             {
                 continue;
             }
             let floors = |private| floor_at(private, open_floor, wall, ctx);
-            // A copy of a transaction that is being republished normally counts, but this clock would date it too early again.
+            // Ignore the copy if the transaction lies below a floor that is still ahead of this peer's clock.
+            // A copy of a transaction that is being republished normally counts, but this clock would give it
+            // too early a date again.
             if self.outbox.is_below(id, |private| floors(private).filter(|floor| *floor > ctx.now.wall)) {
                 continue;
             }
@@ -221,7 +233,8 @@ impl Durability {
         self.confirmed(peer, ids, links, ctx);
         self.outbox.denied(peer, ids);
         if ids.iter().any(|id| !self.outbox.is_tracked(id)) {
-            // There may be more to ask about. If all of them still wait to be republished, the same question would repeat without a pause.
+            // Some ids have left the outbox, so there may be more to ask about. If all of them remain because
+            // they wait to be republished, asking now would repeat the same query without a pause.
             self.wake_for_outbox(ctx);
         }
         if self.drain.is_some() {
@@ -245,7 +258,8 @@ impl Durability {
                     && coverage.floor == WallTime::default()
                     && !self.outbox.is_below(transaction, |_| Some(open_floor))
             }
-            // A round leaves out the void transactions of a removed writer, so both stores look equal without them.
+            // A round leaves out the void transactions of a removed writer, so both stores look equal without
+            // them.
             StoredAs::Private(id) => {
                 coverage.floor_of(Some(id), wall, ctx) == Some(WallTime::default())
                     && ctx.registers.get(&id).is_some_and(|register| register.is_writer(&ctx.me))
@@ -267,7 +281,8 @@ impl Durability {
         self.note_floor(&peer, scope, coverage.floor, links, ctx);
     }
 
-    /// Republishes the outbox transactions that a comparison with `peer` has left out, because they lie below its `floor`.
+    /// Republishes the outbox transactions that a comparison with `peer` has left out, because they lie below
+    /// its `floor`.
     pub(crate) fn note_floor(
         &mut self,
         peer: &PeerId,
@@ -280,19 +295,21 @@ impl Durability {
             return;
         }
         let own_floor = match links.clocks(ctx.now.time).is_too_far_ahead(ctx.now.wall) {
-            // A date can never be lowered again.
+            // This peer's clock is ahead of the linked peers' clocks. Do not republish, because a
+            // transaction's date can never be lowered again.
             Some(true) => return,
             // Another clock confirms this one, so there is no need to wait until retention trusts it.
             Some(false) => retention::coming_floor(ctx.now.wall, ctx),
             None => ctx.store.floor,
         };
-        let floor = if scope == Scope::Private { self.renew_before } else { floor.max(own_floor) };
-        self.publish_again(floor, ctx);
+        let floor = if scope == Scope::Private { self.republish_before } else { floor.max(own_floor) };
+        self.republish(floor, ctx);
     }
 
-    /// Starts or updates a drain. `leaving`: other peers that leave too. `leave`: the other peers are told to forget this one afterwards.
+    /// Starts or updates a drain. `leaving`: other peers that leave too. `leave`: the other peers are told to
+    /// forget this one afterwards.
     pub(crate) fn drain(&mut self, leaving: Vec<PeerId>, leave: bool, ctx: &mut Context) {
-        self.drain.get_or_insert_with(Drain::default).ask(leaving, leave);
+        self.drain.get_or_insert_with(Drain::default).update(leaving, leave);
         ctx.lifecycle.is_draining = true;
         ctx.wake_at(Timer::Drain, ctx.now.time);
     }
@@ -303,12 +320,13 @@ impl Durability {
         self.drain.take().is_some()
     }
 
-    /// Advances a drain, if there is one: see [`hand_over::advance`].
+    /// Advances a drain, if there is one. Returns whether other peers must now be told to forget this peer:
+    /// see [`hand_over::advance`].
     pub(crate) fn continue_drain(&mut self, submissions: usize, ctx: &mut Context) -> bool {
         self.drain.as_mut().is_some_and(|drain| hand_over::advance(drain, submissions, ctx))
     }
 
-    /// What to ask which staying peers now; empty without a drain.
+    /// The requests that a drain makes of staying peers now; empty without a drain.
     pub(crate) fn hand_over(&mut self, links: &Links, ctx: &mut Context) -> Vec<HandOver> {
         self.drain.as_mut().map(|drain| hand_over::plan(drain, links, ctx)).unwrap_or_default()
     }
@@ -332,7 +350,8 @@ impl Durability {
         self.wake_for_outbox(ctx);
     }
 
-    /// Handles a stored change of a private register, which may have returned transactions of this peer to the outbox.
+    /// Handles a stored change of a private register, which may have returned transactions of this peer to
+    /// the outbox.
     pub(crate) fn register_saved(&mut self, id: RegisterId, ctx: &mut Context) {
         if self.outbox.waits_for_store(id) {
             self.outbox.list_again(id);
@@ -359,7 +378,8 @@ impl Durability {
                 ctx.output(Output::Lookup { op, ids: vec![id] });
             }
         }
-        // Ask now instead of setting a timer: the driver's timers fire up to a millisecond late, even those that are already due.
+        // Ask now instead of setting a timer: the driver's timers fire up to a millisecond late, even those
+        // that are already due.
         self.ask_for_holders(links, ctx);
     }
 
@@ -372,7 +392,8 @@ impl Durability {
         }
     }
 
-    /// Queries peers about the transactions that callers wait for, and answers the callers that have timed out.
+    /// Queries peers about the transactions that callers wait for, and answers the callers that have timed
+    /// out.
     pub(crate) fn ask_for_holders(&mut self, links: &mut Links, ctx: &mut Context) {
         answer_holders(self.holders.expired(ctx.now.time), ctx);
         let mut questions: BTreeMap<LinkId, Vec<TxId>> = BTreeMap::new();
@@ -382,40 +403,42 @@ impl Durability {
             round_trip,
             ctx.now.time,
         ) {
-            // The answer comes when the remote peer has stored the group, and its frame acknowledges the earlier pushes.
+            // Ask each link only about its last push. The answer comes when the remote peer has stored the
+            // whole group, and its frame acknowledges the earlier pushes.
             let is_open = |id: &TxId| self.holders.presence(id) == Some(StoredAs::Open);
             for session in links.active().filter(|session| session.capabilities.keeps) {
                 questions.extend(session.last_unacknowledged_own(is_open).map(|id| (session.link, vec![id])));
             }
         }
-        // Listed once, because thousands may be due and in flight during an overload.
+        // The set is built at most once, because thousands of transactions may be due and in flight during an
+        // overload.
         let queued = LazyCell::new(|| list_queued(links));
-        for (id, more) in self.holders.due(round_trip, ctx.now.time) {
+        for (id, missing) in self.holders.due(round_trip, ctx.now.time) {
             let is_repeat = self.holders.is_asked_again(&id);
             let private = match self.holders.presence(&id) {
                 Some(StoredAs::Open) => None,
                 Some(StoredAs::Private(register)) => Some(register),
                 Some(StoredAs::Absent) | None => continue,
             };
-            let open = |session: &&Session| {
+            let can_be_asked = |session: &&Session| {
                 session.capabilities.keeps
                     && session.may_know(private, ctx)
                     && !self.holders.is_held_by(&id, &session.peer.id)
                     && !(is_repeat && queued.contains(&(session.link, id)))
             };
-            let open = links.active().filter(open);
-            let mut open: Vec<(bool, LinkId, FailureDomains)> =
-                open.map(|session| (session.was_sent(&id), session.link, session.apart)).collect();
-            open.shuffle(&mut ctx.rng);
-            // Prefer peers that this peer pushed it to: they have it first. Among those, prefer peers that are asked anyway.
-            open.sort_by_key(|&(was_sent, link, _)| (!was_sent, was_sent && !questions.contains_key(&link)));
+            let candidates = links.active().filter(can_be_asked);
+            let mut candidates: Vec<(bool, LinkId, FailureDomains)> =
+                candidates.map(|session| (session.was_sent(&id), session.link, session.apart)).collect();
+            candidates.shuffle(&mut ctx.rng);
+            // Prefer peers that this peer pushed it to: they have it first. Among those, prefer peers that
+            // are asked anyway.
+            candidates
+                .sort_by_key(|&(was_sent, link, _)| (!was_sent, was_sent && !questions.contains_key(&link)));
             // Ask one peer more than needed, in case one lacks the transaction.
-            let outside = self
-                .holders
-                .awaited_outside(&id)
-                .iter()
-                .flat_map(|domain| open.iter().filter(move |(.., apart)| apart.contains(domain)).take(2));
-            for &(_, link, _) in open.iter().take(more + 1).chain(outside) {
+            let outside = self.holders.awaited_outside(&id).iter().flat_map(|domain| {
+                candidates.iter().filter(move |(.., apart)| apart.contains(domain)).take(2)
+            });
+            for &(_, link, _) in candidates.iter().take(missing + 1).chain(outside) {
                 let ids = questions.entry(link).or_default();
                 if ids.len() < IDS_PER_FRAME_MAX && ids.last() != Some(&id) {
                     ids.push(id);
@@ -429,18 +452,19 @@ impl Durability {
         ctx.wake_at(Timer::Holders, self.holders.next());
     }
 
-    /// Asks peers about the transactions in the outbox. A peer without durable storage is not asked: its answer would not count.
-    /// `members`: see [`Message::Ping`].
+    /// Asks peers about the transactions in the outbox. A peer without durable storage is not asked: its
+    /// answer would not count. `members` is the checksum of the member list, in case a ping is sent (see
+    /// [`Message::Ping`]).
     pub(crate) fn ask_about_outbox(&mut self, members: u64, links: &mut Links, ctx: &mut Context) {
         let is_due = self.outbox.next().is_some_and(|next| next <= ctx.now.time);
         if is_due && ctx.registers.is_empty() && !links.active().any(|session| session.capabilities.keeps) {
-            // No linked peer can be asked. Return early, because offline every submission gets here. The timer is set when the next link is
-            // established.
+            // No linked peer can be asked. Return early, because offline every submission gets here. The
+            // timer is set when the next link is established.
             return;
         }
         let due = self.outbox.due(ctx.now.time);
         let mut questions: BTreeMap<PeerId, Vec<TxId>> = BTreeMap::new();
-        let mut is_any_draining = false;
+        let mut is_any_link_busy = false;
         let has_full_holder =
             links.active().any(|session| session.capabilities.keeps && holds_all_open(session, ctx));
         for (private, ids) in due.iter().filter(|(_, ids)| !ids.is_empty()) {
@@ -448,22 +472,24 @@ impl Durability {
                 None => session.capabilities.keeps && (!has_full_holder || holds_all_open(session, ctx)),
                 Some(_) => session.capabilities.keeps && session.may_know(*private, ctx),
             };
-            // What is merely queued is not asked about. Its acknowledgement will take it out of the outbox.
+            // Only idle links are asked. On a busy link the transaction may merely be queued, and its
+            // acknowledgement will take it out of the outbox.
             let is_idle = |session: &Session, ctx: &Context| {
                 !session.is_sending_backlog(ctx.now.time) && !session.is_queueing(ctx.now.time)
             };
-            let is_draining = links.active().any(|session| may_hold(session, ctx) && !is_idle(session, ctx));
+            let is_link_busy = links.active().any(|session| may_hold(session, ctx) && !is_idle(session, ctx));
             if let Some(session) =
                 choose_link(|session, ctx| may_hold(session, ctx) && is_idle(session, ctx), links, ctx)
             {
                 let asked = questions.entry(session.peer.id).or_default();
-                // A peer with a full disk denies everything for hours, and the line may be metered.
+                // Ask about few ids if the last answer denied all of them. A peer with a full disk denies
+                // everything for hours, and the connection may be metered.
                 let is_in_vain = self.outbox.was_all_denied && session.line.is_worth_packing();
                 let ids_max =
                     session.line.list_ids(if is_in_vain { LIST_IDS_MIN } else { IDS_PER_FRAME_MAX });
                 asked.extend(ids.iter().take(ids_max - asked.len()));
             }
-            is_any_draining |= is_draining;
+            is_any_link_busy |= is_link_busy;
         }
         for (peer, ids) in &questions {
             if let Some(link) = links.active_link_to(peer).map(|session| session.link) {
@@ -471,8 +497,9 @@ impl Durability {
             }
         }
         self.hasten_republishing(&questions, members, links, ctx);
-        if is_any_draining {
-            // Other peers cannot have yet what is still queued, so their answers are no denials.
+        if is_any_link_busy {
+            // Other peers cannot yet hold what is still queued for sending, so their answers must not count
+            // as denials.
             self.outbox.asked(BTreeMap::new(), ctx.now.time);
         } else if !questions.is_empty() || due.iter().any(|(private, _)| private.is_some()) {
             self.outbox.asked(questions, ctx.now.time);
@@ -483,8 +510,9 @@ impl Durability {
         self.wake_for_outbox(ctx);
     }
 
-    /// Republishing follows a round, and needs another peer's clock to confirm this one. If a transaction in `questions` has become too
-    /// old, its submitter should not wait for the next periodic round or ping.
+    /// Starts a round or sends a ping if a transaction in `questions` has fallen below its floor, so that its
+    /// submitter need not wait for the periodic ones. Republishing happens after a round, and only once
+    /// another peer's pong has confirmed this peer's clock.
     fn hasten_republishing(
         &mut self,
         questions: &BTreeMap<PeerId, Vec<TxId>>,
@@ -507,7 +535,8 @@ impl Durability {
         }
     }
 
-    /// Schedules the store update for transactions that have left the outbox, or runs it at once if there are many.
+    /// Schedules the store update for transactions that have left the outbox, or runs it at once if there are
+    /// many.
     fn schedule_outbox_write(&mut self, ctx: &mut Context) {
         match self.outbox.delivered.len() {
             0 => {}
@@ -528,6 +557,8 @@ impl Durability {
         }
     }
 
+    /// Handles a page of the store's outbox. `list` is `None` if the store could not read it; the request is
+    /// then retried.
     pub(crate) fn outbox_listed(&mut self, op: OpId, list: Option<OutboxList>, ctx: &mut Context) {
         self.operations.end(op);
         if list.is_none() {
@@ -541,6 +572,7 @@ impl Durability {
         self.compare_soon(ctx);
     }
 
+    /// Requests a round, unless the outbox is empty.
     fn compare_soon(&mut self, ctx: &mut Context) {
         if self.outbox.len() > 0 {
             ctx.signal(Signal::Compare);
@@ -564,7 +596,7 @@ impl Durability {
                 drain.discarded(id);
             }
         }
-        // At once, because the caller waits until the store has it.
+        // Update the store at once, because the caller waits until the removal is stored.
         self.notify_delivered(ctx);
     }
 }

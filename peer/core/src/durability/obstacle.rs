@@ -1,4 +1,5 @@
-//! Why no other peer takes a transaction of the outbox, and the advice for its administrator.
+//! Explains to the administrator why no other peer takes a transaction of the outbox, and what to do about
+//! it. The outbox lists the transactions submitted here that no other peer is known to hold.
 
 use std::fmt;
 
@@ -10,39 +11,35 @@ use crate::data::register::RegisterId;
 /// What keeps a transaction in the outbox, other than a missing or slow link.
 #[derive(Debug)]
 pub(super) enum Obstacle {
-    /// This peer was removed as a writer of the register, by version `number` of its member list.
-    WriterRemoved {
-        register: String,
-        by: String,
-        number: u32,
-        stage: RemovalStage,
-    },
-    /// The owner that made this peer a writer was removed.
-    GrantVoid {
-        register: String,
-    },
+    /// This peer was removed as a writer of the register by `by`, in version `number` of the register's
+    /// member list.
+    WriterRemoved { register: String, by: String, number: u32, stage: RemovalStage },
+    /// The owner that made this peer a writer was removed, which voided that grant.
+    GrantVoid { register: String },
+    /// The transaction's private register was replaced by another of the same name.
     RegisterReplaced,
+    /// This peer is the only member of the transaction's private register.
     NoOtherMember,
+    /// The transaction's publication time is so far in the future that other peers do not take it yet.
     DatedAhead,
-    /// Peers whose links were idle have answered that they do not hold it.
-    Denied {
-        times: u32,
-    },
+    /// Peers whose links were idle have answered this many times that they do not hold the transaction.
+    Denied { times: u32 },
 }
 
 /// What the removal of its writer means for a transaction.
 #[derive(Debug)]
 pub(super) enum RemovalStage {
-    /// The members have yet to report what they hold.
+    /// The members have yet to report which of the writer's transactions they hold.
     Pending,
-    /// The transaction is void.
+    /// The transaction is void, and the store has returned it to the outbox.
     Returned,
-    /// A member may hold it.
+    /// A member may hold the transaction, but none has confirmed that.
     Unconfirmed,
 }
 
 impl Obstacle {
-    /// The obstacle in a private register. `is_returned`: the store has set the transaction aside.
+    /// The obstacle, if any, for a transaction of this private register. `is_returned`: the store has set the
+    /// transaction aside because this peer was removed as a writer.
     pub(super) fn of_register(id: RegisterId, is_returned: bool, ctx: &Context) -> Option<Self> {
         let Some(register) = ctx.registers.get(&id) else { return Some(Self::RegisterReplaced) };
         if is_returned || !register.is_member {

@@ -1,12 +1,15 @@
-//! The outbox: transactions submitted at this peer that no other peer is known to hold durably. `Durability` uses it to decide which ids to
-//! ask other peers about, and which transactions to republish (sign again with a new publication time).
+//! The outbox: transactions submitted at this peer that no other peer is known to hold durably. `Durability`
+//! uses it to decide which ids to ask other peers about, and which transactions to republish (sign again with
+//! a new publication time).
 //!
-//! Works on ids and times, not links. The store persists the full list, and the oldest entries are tracked ("followed") here in memory. An
-//! id is removed when another peer acknowledges its push or reports that it holds it, or when a reconciliation round (a comparison of both
-//! stores) has shown that.
+//! Works on ids and times, not links. The store persists the full list, and the oldest entries are *tracked*
+//! here in memory. An id is removed when another peer acknowledges the transaction or reports that it holds
+//! it, or when a reconciliation round (a comparison of both stores) has shown that. A peer that is asked
+//! about an id and does not report it *denies* it.
 //!
-//! A floor is the publication time before which peers keep and accept nothing. A transaction is "returned" if the store has set it aside
-//! and put it back in the outbox, because this peer was removed as a writer of its private register.
+//! A floor is the publication time before which peers keep and accept nothing. A transaction is "returned" if
+//! the store has set it aside and put it back in the outbox, because this peer was removed as a writer of its
+//! private register.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,97 +30,113 @@ use crate::view::{OutboxRoute, OutboxView, Size};
 pub(crate) const TRACKED_MAX: usize = 65_536;
 /// With this many removals pending, the store is updated at once. Guess: one write of some ms.
 pub(crate) const REMOVALS_BATCH_MAX: usize = 4096;
-/// The next page of the store's list is loaded when this few ids are tracked. With half a page left, every round has ids to confirm.
+/// The next page of the store's list is loaded when this few ids are tracked. With half a page left, every
+/// round has ids to confirm.
 const TRACKED_LOW_WATERMARK: usize = TRACKED_MAX / 2;
-/// An id is queried if no acknowledgement has arrived for this long: longer than three sends over a LAN plus the disk write. Guess.
+/// An id is queried if no acknowledgement has arrived for this long: longer than three sends over a LAN plus
+/// the disk write. Guess.
 const ASK_AFTER: Duration = Duration::from_secs(1);
 /// Interval between unanswered queries. Guess: a few round trips and a read of a store.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
-/// A transaction counts as undeliverable after linked peers have denied holding it this many times and `UNDELIVERABLE_AFTER` has passed.
-/// Guess: a large body on a slow line gets minutes, since it is queried no more often than any other. Each republication doubles the
-/// denials needed for the next one.
+/// A transaction counts as undeliverable after linked peers have denied holding it this many times and
+/// `UNDELIVERABLE_AFTER` has passed. Guess: a large body on a slow line gets minutes, since it is queried no
+/// more often than any other. Each republication doubles the denials needed for the next one.
 const DENIED_MIN: u32 = 10;
-/// See `DENIED_MIN`.
+/// A transaction counts as undeliverable only after it has been tracked for this long.
 const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
 
-/// Transactions of one millisecond among which the first of a backlog is sought. Guess: more than a peer accepts in that time.
+/// Maximum number of transactions of one millisecond that `first_to_push` returns for a register. Guess: more
+/// than a peer accepts in that time.
 const EARLIEST_MAX: usize = 256;
 
 /// A transaction in the outbox.
 #[derive(Debug, Default)]
 struct OutboxEntry {
+    /// When tracking began.
     at: Time,
     published: WallTime,
-    /// `published` before any republishing, which gives its place in the order.
+    /// The value of `published` when tracking began. It is part of the entry's key in `Outbox::by_register`,
+    /// which republishing does not change.
     first_published: WallTime,
-    /// See [`OutboxItem`].
+    /// The transaction's private register; `None` for an open register. See [`OutboxItem`].
     private: Option<RegisterId>,
+    /// The store has set the transaction aside, or may be about to. No confirmation removes such an entry.
     is_returned: bool,
-    /// How often a peer that was asked did not report holding it.
+    /// How often a peer has denied the transaction since it was last republished.
     denied: u32,
-    /// The denials before it was last published again.
+    /// The number of denials before the transaction was last republished.
     denied_earlier: u32,
-    /// How often it was published again.
-    renewals: u32,
-    /// Other peers would refuse the certificate that it is signed under.
+    /// How often the transaction was republished.
+    republications: u32,
+    /// Other peers would refuse the certificate under which the transaction is signed.
     is_untrusted: bool,
-    /// It is being published again.
-    is_renewed: bool,
-    /// Another peer holds it. It is removed after republishing has finished, because the store's key includes the publication time.
+    /// The transaction is being republished.
+    is_republishing: bool,
+    /// The transaction was confirmed or discarded while it was being republished. It is removed when that has
+    /// finished, because the store's key includes the publication time.
     is_held: bool,
 }
 
-/// The steps after this peer was removed as a writer of a register: the store saves the change, has saved it, and lists the outbox again.
+/// How far the store has come with the removal of this peer as a writer of a register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StopStage {
+    /// The store is saving the change of the register.
     Saving,
+    /// The change is saved, and the outbox has yet to be listed again.
     Saved,
+    /// The store is listing the outbox, which will show the returned transactions.
     Listing,
 }
 
 /// The tracked part of the outbox, and the size of the rest.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
-    followed: BTreeMap<TxId, OutboxEntry>,
+    tracked: BTreeMap<TxId, OutboxEntry>,
     /// The entries of each private register, oldest first; `None`: all open registers.
     by_register: BTreeMap<Option<RegisterId>, BTreeSet<(Time, SyncKey)>>,
-    /// Entries in the store's list that are not tracked in memory.
-    beyond: u64,
+    /// The number of entries in the store's list that are not tracked in memory.
+    untracked: u64,
     /// A request for the store's list is pending.
     is_listing: bool,
     /// The store has set transactions aside or restored them, and the next list says which.
     pub(super) is_outdated: bool,
     /// The pending list was requested because of `is_outdated`.
     is_relisting: bool,
-    /// Registers of which no transaction leaves the outbox until the store has listed which ones have returned.
+    /// Registers from which this peer was just removed as a writer. None of their transactions is confirmed
+    /// until the store has listed which ones have returned.
     stopped: BTreeMap<RegisterId, StopStage>,
-    /// Transactions that had left the outbox just before a register entered `stopped`. They leave again unless they have returned.
+    /// Transactions that had left the outbox just before a register entered `stopped`. They leave again
+    /// unless they have returned.
     confirmed_before: BTreeSet<TxId>,
     /// Number of transactions that are being republished.
-    renewed: usize,
-    /// The current batch to republish is not full.
-    pub(super) renews_few: bool,
+    republishing: usize,
+    /// The current batch to republish is not full. Only such a batch is pushed to other peers; a full one is
+    /// left to reconciliation.
+    pub(super) is_batch_small: bool,
     /// Removed from the outbox, but not yet from the store's list.
     pub(super) delivered: Vec<SyncKey>,
+    /// When peers were last asked; `None` if the next query need not wait.
     asked: Option<Time>,
     /// The peer that answered last held none of the ids.
     pub(super) was_all_denied: bool,
-    /// The last questions, until they are answered.
+    /// The ids that each peer was last asked about, until that peer answers.
     questions: BTreeMap<PeerId, Vec<TxId>>,
 }
 
-/// Maps a private register, or `None` for the open registers, to its floor. Returns `None` for a register whose entries are to be ignored.
+/// Maps a private register, or `None` for the open registers, to its floor. Returns `None` for a register
+/// whose entries are to be ignored.
 pub(crate) trait Floors: Fn(Option<RegisterId>) -> Option<WallTime> {}
 
 impl<F: Fn(Option<RegisterId>) -> Option<WallTime>> Floors for F {}
 
 impl OutboxEntry {
-    /// Whether the transaction was published at or after its floor. `None` if `floors` ignores its register, or it was returned.
+    /// Whether the transaction was published at or after its floor. `None` if `floors` ignores its register,
+    /// or it was returned.
     fn is_above(&self, floors: &impl Floors) -> Option<bool> {
         floors(self.private).filter(|_| !self.is_returned).map(|floor| self.published >= floor)
     }
 
-    /// Why no other peer will take it; `None` while it waits for links or is in flight.
+    /// Why no other peer will take the transaction; `None` while it merely waits for links or is in flight.
     fn obstacle(&self, now: Now, ctx: &Context) -> Option<Obstacle> {
         let refusal = if self.held_back_for(now.wall).is_zero() {
             Obstacle::Denied { times: self.denied }
@@ -128,24 +147,26 @@ impl OutboxEntry {
         of_register.or(self.is_stuck(now.time).then_some(refusal))
     }
 
-    /// How long peers with the same clock still hold it back. Republishing cannot give it an earlier date.
+    /// How long peers with the same clock will still refuse the transaction because it is dated in the
+    /// future. Republishing cannot give it an earlier date.
     fn held_back_for(&self, now: WallTime) -> Duration {
         let ahead_ms = self.published.as_unix_ms().saturating_sub(now.as_unix_ms());
         Duration::from_millis(ahead_ms.saturating_sub(PUBLISHED_AHEAD_MS_MAX))
     }
 
-    /// Whether linked peers keep denying that they hold it.
+    /// Whether linked peers keep denying that they hold the transaction.
     fn is_stuck(&self, now: Time) -> bool {
         self.denied >= DENIED_MIN && now.since(self.at) >= UNDELIVERABLE_AFTER
     }
 
-    /// Whether to republish it: the certificate or a clock may have changed since it was signed, so that peers would accept it now.
-    /// A transaction that waits for its date keeps a valid signature, because the present certificate may have expired by that date.
-    fn may_be_taken_now(&self, now: Now) -> bool {
+    /// Whether republishing may get the transaction accepted, because the certificate or a clock may have
+    /// changed since it was signed. A transaction that is only dated in the future keeps its signature,
+    /// because the present certificate may have expired by that date.
+    fn may_republishing_help(&self, now: Now) -> bool {
         self.is_untrusted
             || self.is_stuck(now.time)
                 && self.held_back_for(now.wall).is_zero()
-                && self.denied >= DENIED_MIN.saturating_mul(1 << self.renewals.min(20))
+                && self.denied >= DENIED_MIN.saturating_mul(1 << self.republications.min(20))
     }
 }
 
@@ -153,7 +174,7 @@ impl Outbox {
     /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
-            Size { name: "ids followed in the outbox", len: self.followed.len(), max: TRACKED_MAX },
+            Size { name: "ids followed in the outbox", len: self.tracked.len(), max: TRACKED_MAX },
             Size {
                 name: "ids that have left the outbox",
                 len: self.delivered.len(),
@@ -164,12 +185,12 @@ impl Outbox {
 
     /// Creates the outbox at startup, with `listed` entries in the store's list.
     pub(crate) fn new(listed: u64) -> Self {
-        Self { beyond: listed, ..Self::default() }
+        Self { untracked: listed, ..Self::default() }
     }
 
     /// Number of transactions in the outbox, tracked or not.
     pub(crate) fn len(&self) -> u64 {
-        self.followed.len() as u64 + self.beyond
+        self.tracked.len() as u64 + self.untracked
     }
 
     /// Number of tracked transactions of open registers.
@@ -184,18 +205,18 @@ impl Outbox {
 
     /// Adds a transaction of this peer that is durable and in the store's list.
     pub(crate) fn accepted(&mut self, key: SyncKey, private: Option<RegisterId>, now: Time) {
-        if !self.follow(OutboxItem { key, private, is_returned: false }, now) {
-            self.beyond += 1;
+        if !self.track(OutboxItem { key, private, is_returned: false }, now) {
+            self.untracked += 1;
         }
     }
 
     /// Tracks a transaction in memory. Returns `false` if `TRACKED_MAX` is reached.
-    fn follow(&mut self, OutboxItem { key, private, is_returned }: OutboxItem, now: Time) -> bool {
-        if self.followed.len() >= TRACKED_MAX {
+    fn track(&mut self, OutboxItem { key, private, is_returned }: OutboxItem, now: Time) -> bool {
+        if self.tracked.len() >= TRACKED_MAX {
             return false;
         }
         let is_returned = is_returned || private.is_some_and(|id| self.stopped.contains_key(&id));
-        if let Entry::Vacant(entry) = self.followed.entry(key.id) {
+        if let Entry::Vacant(entry) = self.tracked.entry(key.id) {
             entry.insert(OutboxEntry {
                 at: now,
                 published: key.published,
@@ -210,9 +231,10 @@ impl Outbox {
         true
     }
 
-    /// Whether to request the store's list now. Pass the answer to [`Self::listed`].
+    /// Whether to request the store's list now. If so, the request counts as pending, and the caller must
+    /// pass the answer to [`Self::listed`].
     pub(crate) fn wants_list(&mut self) -> bool {
-        let has_room = self.beyond > 0 && self.followed.len() <= TRACKED_LOW_WATERMARK;
+        let has_room = self.untracked > 0 && self.tracked.len() <= TRACKED_LOW_WATERMARK;
         let wants = (has_room || self.is_outdated) && !self.is_listing;
         if wants {
             self.is_listing = true;
@@ -224,26 +246,29 @@ impl Outbox {
         wants
     }
 
-    /// This peer is no longer a writer of a register. Until the store has listed which transactions return to the outbox, none of the
-    /// register leaves it. Recent removals are undone, because they may be among those.
+    /// Handles the removal of this peer as a writer of a register. No transaction of the register is
+    /// confirmed until the store has listed which ones return to the outbox. Removals that the store has not
+    /// seen yet are undone, because they may be among those.
     pub(crate) fn stop_confirming(&mut self, register: RegisterId) {
         self.stopped.insert(register, StopStage::Saving);
-        for followed in self.followed.values_mut().filter(|followed| followed.private == Some(register)) {
-            followed.is_returned = true;
+        for tracked in self.tracked.values_mut().filter(|tracked| tracked.private == Some(register)) {
+            tracked.is_returned = true;
         }
-        self.beyond += self.delivered.len() as u64;
+        self.untracked += self.delivered.len() as u64;
         self.confirmed_before.extend(self.delivered.drain(..).map(|key| key.id));
     }
 
-    /// Whether a saved change of a register may have returned transactions to the outbox, or restored returned ones.
+    /// Whether a saved change of a register may have returned transactions to the outbox, or restored
+    /// returned ones.
     pub(crate) fn waits_for_store(&self, register: RegisterId) -> bool {
-        let mut followed = self.by_register.get(&Some(register)).into_iter().flatten();
+        let mut tracked = self.by_register.get(&Some(register)).into_iter().flatten();
         self.stopped.contains_key(&register)
             || self.is_listing
-            || followed.any(|(_, key)| self.is_returned(&key.id))
+            || tracked.any(|(_, key)| self.is_returned(&key.id))
     }
 
-    /// Requests a new list, because the store may have set transactions of this register aside, or restored them.
+    /// Requests a new list, because the store may have set transactions of this register aside, or restored
+    /// them.
     pub(crate) fn list_again(&mut self, register: RegisterId) {
         self.stopped.entry(register).and_modify(|stage| *stage = StopStage::Saved);
         self.is_outdated = true;
@@ -258,14 +283,14 @@ impl Outbox {
         };
         self.stopped.retain(|_, stage| *stage != StopStage::Listing);
         for item in oldest {
-            self.follow(item, now);
+            self.track(item, now);
             let is_settled =
                 self.is_relisting && item.private.is_none_or(|id| !self.stopped.contains_key(&id));
-            if let Some(followed) = self.followed.get_mut(&item.key.id).filter(|_| is_settled) {
-                followed.is_returned = item.is_returned;
+            if let Some(tracked) = self.tracked.get_mut(&item.key.id).filter(|_| is_settled) {
+                tracked.is_returned = item.is_returned;
             }
         }
-        self.beyond = len.saturating_sub(self.followed.len() as u64);
+        self.untracked = len.saturating_sub(self.tracked.len() as u64);
         if self.stopped.is_empty() {
             for id in std::mem::take(&mut self.confirmed_before) {
                 if !self.is_returned(&id) {
@@ -275,30 +300,30 @@ impl Outbox {
         }
     }
 
-    /// Records that another peer reports holding a transaction. One report is not enough if it was published before its floor, since
-    /// retention would then remove it at once: it is republished first, so that all peers have time to get it.
+    /// Records that another peer reports holding a transaction. One report is not enough if it was published
+    /// before its floor, since retention would then remove it at once: it is republished first, so that all
+    /// peers have time to get it.
     pub(crate) fn confirmed(&mut self, id: &TxId, floors: impl Floors) {
-        let is_safe = |followed: &OutboxEntry| {
-            followed.is_above(&floors).is_some_and(|is_above| is_above || followed.is_renewed)
+        let is_safe = |tracked: &OutboxEntry| {
+            tracked.is_above(&floors).is_some_and(|is_above| is_above || tracked.is_republishing)
         };
-        if self.followed.get(id).is_some_and(is_safe) {
+        if self.tracked.get(id).is_some_and(is_safe) {
             self.discarded(id);
         }
     }
 
     /// Removes a transaction from the outbox. If it is being republished, the removal waits for that.
     pub(crate) fn discarded(&mut self, id: &TxId) {
-        if let Some(followed) = self.followed.get_mut(id).filter(|followed| followed.is_renewed) {
-            followed.is_held = true;
-        } else if let Some(followed) = self.followed.remove(id) {
-            if let Entry::Occupied(mut ids) = self.by_register.entry(followed.private) {
-                ids.get_mut()
-                    .remove(&(followed.at, SyncKey { published: followed.first_published, id: *id }));
+        if let Some(tracked) = self.tracked.get_mut(id).filter(|tracked| tracked.is_republishing) {
+            tracked.is_held = true;
+        } else if let Some(tracked) = self.tracked.remove(id) {
+            if let Entry::Occupied(mut ids) = self.by_register.entry(tracked.private) {
+                ids.get_mut().remove(&(tracked.at, SyncKey { published: tracked.first_published, id: *id }));
                 if ids.get().is_empty() {
                     ids.remove();
                 }
             }
-            self.delivered.push(SyncKey { published: followed.published, id: *id });
+            self.delivered.push(SyncKey { published: tracked.published, id: *id });
         }
     }
 
@@ -307,8 +332,8 @@ impl Outbox {
         std::mem::take(&mut self.delivered)
     }
 
-    /// Records that another peer holds everything that was stored here when a round began, except `uncovered` and transactions published
-    /// before their floor.
+    /// Records that another peer holds everything that was stored here when a round began, except `uncovered`
+    /// and transactions published before their floor.
     pub(crate) fn covered(&mut self, began: Time, floors: impl Floors, uncovered: &[TxId]) {
         let kept: BTreeSet<&TxId> = uncovered.iter().collect();
         let old = self
@@ -316,9 +341,8 @@ impl Outbox {
             .values()
             .flat_map(|keys| keys.iter().take_while(|(at, _)| *at < began))
             .map(|(_, key)| key.id);
-        let compared = |id: &TxId| {
-            self.followed.get(id).is_some_and(|followed| followed.is_above(&floors) == Some(true))
-        };
+        let compared =
+            |id: &TxId| self.tracked.get(id).is_some_and(|tracked| tracked.is_above(&floors) == Some(true));
         let held: Vec<TxId> = old.filter(|id| !kept.contains(id) && compared(id)).collect();
         for id in held {
             self.discarded(&id);
@@ -337,7 +361,9 @@ impl Outbox {
         self.by_register.iter().map(|(private, ids)| (*private, due(ids))).collect()
     }
 
-    /// The transactions of `awaited` that are in the outbox, and those of the earliest millisecond in each register.
+    /// The candidates to send first on a new link: the transactions of `awaited` that are in the outbox, and
+    /// those of the earliest millisecond in each register. Transactions that are returned or below their
+    /// floor are left out.
     pub(super) fn first_to_push(
         &self,
         awaited: impl Iterator<Item = TxId>,
@@ -352,7 +378,7 @@ impl Outbox {
         });
         let mut seen = BTreeSet::new();
         let is_due = |(id, _): &(TxId, Candidate)| {
-            self.followed.get(id).is_some_and(|entry| entry.is_above(&floors) == Some(true))
+            self.tracked.get(id).is_some_and(|entry| entry.is_above(&floors) == Some(true))
                 && seen.insert(*id)
         };
         let earliest = firsts.map(|key| (key.id, Candidate::Earliest));
@@ -360,12 +386,12 @@ impl Outbox {
     }
 
     pub(super) fn is_tracked(&self, id: &TxId) -> bool {
-        self.followed.contains_key(id)
+        self.tracked.contains_key(id)
     }
 
     /// Whether the store has set a tracked transaction aside, or may be about to.
     pub(super) fn is_returned(&self, id: &TxId) -> bool {
-        self.followed.get(id).is_some_and(|followed| followed.is_returned)
+        self.tracked.get(id).is_some_and(|tracked| tracked.is_returned)
     }
 
     /// How many tracked transactions `peer` may take.
@@ -379,17 +405,18 @@ impl Outbox {
     pub(crate) fn has_any_for(&self, peer: &PeerId, ctx: &Context) -> bool {
         let mut shared =
             self.by_register.iter().filter(|(private, _)| ctx.registers.may_disclose(**private, peer));
-        self.beyond > 0 || shared.any(|(_, ids)| ids.iter().any(|(_, key)| !self.is_returned(&key.id)))
+        self.untracked > 0 || shared.any(|(_, ids)| ids.iter().any(|(_, key)| !self.is_returned(&key.id)))
     }
 
-    /// Records which peers were asked about which ids.
+    /// Records which peers were asked about which ids, so that `denied` can evaluate their answers.
     pub(crate) fn asked(&mut self, questions: BTreeMap<PeerId, Vec<TxId>>, now: Time) {
         self.asked = Some(now);
         self.questions = questions;
     }
 
-    /// Counts a denial for each id that `peer` was asked about and did not report in `held`. If it holds at least half of them, the next
-    /// query need not wait. Otherwise it is probably still fetching them, and queries would only slow that down.
+    /// Counts a denial for each id that `peer` was asked about and did not report in `held`. If it holds at
+    /// least half of them, the next query need not wait. Otherwise it is probably still fetching them, and
+    /// queries would only slow that down.
     pub(crate) fn denied(&mut self, peer: &PeerId, held: &[TxId]) {
         let Some(mut ids) = self.questions.remove(peer) else { return };
         let asked: usize = ids.len();
@@ -400,79 +427,82 @@ impl Outbox {
             self.asked = None;
         }
         for id in &ids {
-            if let Some(followed) = self.followed.get_mut(id) {
-                followed.denied = followed.denied.saturating_add(1);
+            if let Some(tracked) = self.tracked.get_mut(id) {
+                tracked.denied = tracked.denied.saturating_add(1);
             }
         }
     }
 
-    /// Whether a tracked transaction was published before its floor. Another peer's copy of it is about to expire, and cannot spread.
+    /// Whether a tracked transaction was published before its floor. Another peer's copy of it is about to
+    /// expire, and cannot spread.
     pub(super) fn is_below(&self, id: &TxId, floors: impl Floors) -> bool {
-        self.followed.get(id).is_some_and(|followed| followed.is_above(&floors) == Some(false))
+        self.tracked.get(id).is_some_and(|tracked| tracked.is_above(&floors) == Some(false))
     }
 
     /// Ids published before their floor, which a round does not compare.
     pub(crate) fn below(&self, floors: impl Floors) -> impl Iterator<Item = &TxId> {
-        self.followed
+        self.tracked
             .iter()
-            .filter(move |(_, followed)| followed.is_above(&floors) == Some(false))
+            .filter(move |(_, tracked)| tracked.is_above(&floors) == Some(false))
             .map(|(id, _)| id)
     }
 
-    /// Picks the next batch to republish: transactions older than their floor, and undeliverable ones. Empty while a batch is in progress.
+    /// Picks the next batch to republish: transactions older than their floor, and undeliverable ones. Empty
+    /// while a batch is in progress.
     pub(crate) fn renew(&mut self, floors: impl Floors, now: Now) -> Vec<TxId> {
-        if self.renewed > 0 {
+        if self.republishing > 0 {
             return Vec::new();
         }
-        let old = |followed: &OutboxEntry| {
-            followed.is_above(&floors).is_some_and(|is_above| !is_above || followed.may_be_taken_now(now))
+        let old = |tracked: &OutboxEntry| {
+            tracked.is_above(&floors).is_some_and(|is_above| !is_above || tracked.may_republishing_help(now))
         };
         let ids =
-            self.by_register.values().flatten().map(|(_, key)| key.id).filter(|id| old(&self.followed[id]));
+            self.by_register.values().flatten().map(|(_, key)| key.id).filter(|id| old(&self.tracked[id]));
         let ids: Vec<TxId> = ids.take(IDS_PER_FRAME_MAX).collect();
         for id in &ids {
-            if let Some(followed) = self.followed.get_mut(id) {
-                followed.is_renewed = true;
+            if let Some(tracked) = self.tracked.get_mut(id) {
+                tracked.is_republishing = true;
             }
         }
-        self.renewed = ids.len();
-        self.renews_few = ids.len() < IDS_PER_FRAME_MAX;
+        self.republishing = ids.len();
+        self.is_batch_small = ids.len() < IDS_PER_FRAME_MAX;
         ids
     }
 
-    /// Records that a transaction was republished at `published`; `None` if that failed. Returns whether it was the last of its batch.
+    /// Records that a transaction was republished at `published`; `None` if that failed. Returns whether it
+    /// was the last of its batch.
     pub(crate) fn renewed(&mut self, id: &TxId, published: Option<WallTime>) -> bool {
-        let Some(followed) = self.followed.get_mut(id).filter(|followed| followed.is_renewed) else {
+        let Some(tracked) = self.tracked.get_mut(id).filter(|tracked| tracked.is_republishing) else {
             return false;
         };
-        followed.is_renewed = false;
+        tracked.is_republishing = false;
         if let Some(published) = published {
-            followed.denied_earlier = followed.denied_earlier.saturating_add(followed.denied);
-            followed.published = published;
-            followed.denied = 0;
-            followed.is_untrusted = false;
-            followed.renewals += 1;
+            tracked.denied_earlier = tracked.denied_earlier.saturating_add(tracked.denied);
+            tracked.published = published;
+            tracked.denied = 0;
+            tracked.is_untrusted = false;
+            tracked.republications += 1;
         }
-        if followed.is_held {
+        if tracked.is_held {
             self.discarded(id);
         }
-        self.renewed -= 1;
-        self.renewed == 0
+        self.republishing -= 1;
+        self.republishing == 0
     }
 
-    /// Records that a transaction needs a new signature. Returns whether it may be in the outbox: one that is not tracked yet is marked
-    /// when a peer requests it again.
+    /// Records that a transaction needs a new signature. Returns whether it may be in the outbox. A
+    /// transaction that is not tracked yet cannot be marked now, and is marked when a peer requests it again.
     pub(crate) fn mark_untrusted(&mut self, id: &TxId) -> bool {
-        let Some(followed) = self.followed.get_mut(id) else { return self.beyond > 0 };
-        followed.is_untrusted = true;
+        let Some(tracked) = self.tracked.get_mut(id) else { return self.untracked > 0 };
+        tracked.is_untrusted = true;
         true
     }
 
     /// Resets the denials of a transaction that is to be pushed again. Returns whether it is tracked.
     pub(crate) fn retry(&mut self, id: &TxId) -> bool {
-        let Some(followed) = self.followed.get_mut(id) else { return false };
-        followed.denied = 0;
-        followed.denied_earlier = 0;
+        let Some(tracked) = self.tracked.get_mut(id) else { return false };
+        tracked.denied = 0;
+        tracked.denied_earlier = 0;
         true
     }
 
@@ -485,31 +515,33 @@ impl Outbox {
         ctx: &Context,
     ) -> Vec<OutboxView> {
         let view = |(at, SyncKey { id, .. }): &(Time, SyncKey)| {
-            let followed = self.followed.get(id);
+            let tracked = self.tracked.get(id);
             let (denied, since) =
-                followed.map_or((0, now.wall), |followed| (followed.denied, followed.published));
-            let in_run = now.time.since(*at);
-            let obstacle = followed.and_then(|followed| followed.obstacle(now, ctx));
+                tracked.map_or((0, now.wall), |tracked| (tracked.denied, tracked.published));
+            let tracked_for = now.time.since(*at);
+            let obstacle = tracked.and_then(|tracked| tracked.obstacle(now, ctx));
             let undeliverable = obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default();
-            let register = followed.and_then(|followed| ctx.registers.get(&followed.private?));
+            let register = tracked.and_then(|tracked| ctx.registers.get(&tracked.private?));
             let private = register.map(|register| register.name.to_string());
             let age = Duration::from_millis(now.wall.as_unix_ms().saturating_sub(since.as_unix_ms()));
-            let may_take = |peer| followed.is_some_and(|it| ctx.registers.may_disclose(it.private, peer));
+            let may_take =
+                |peer| tracked.is_some_and(|tracked| ctx.registers.may_disclose(tracked.private, peer));
             let routes = receivers.iter().filter(|(peer, _)| may_take(peer)).map(|(_, route)| *route);
             let route = routes.max().unwrap_or(OutboxRoute::Unlinked);
             OutboxView {
                 id: *id,
-                age: age.max(in_run),
-                held_back_for: followed.map(|followed| followed.held_back_for(now.wall)).unwrap_or_default(),
+                age: age.max(tracked_for),
+                held_back_for: tracked.map(|tracked| tracked.held_back_for(now.wall)).unwrap_or_default(),
                 denied,
-                denied_in_all: denied.saturating_add(followed.map_or(0, |followed| followed.denied_earlier)),
+                denied_in_all: denied.saturating_add(tracked.map_or(0, |tracked| tracked.denied_earlier)),
                 route: if undeliverable.is_empty() { route } else { route.min(OutboxRoute::Linked) },
                 undeliverable,
                 is_returned: self.is_returned(id),
                 private,
             }
         };
-        // Users see entries of one moment in the order of their ids, so each of them is a candidate.
+        // Users see entries of the same moment in the order of their ids. So all entries of the last moment
+        // within the limit are candidates.
         let candidates = self.by_register.values().flat_map(|keys| {
             let latest = keys.iter().nth(limit).or(keys.last()).map(|(at, _)| *at);
             keys.iter().take_while(move |(at, _)| Some(*at) <= latest)
@@ -526,8 +558,8 @@ impl Outbox {
     /// When a peer is to be asked next.
     pub(crate) fn next(&self) -> Option<Time> {
         let (oldest, _) = self.by_register.values().filter_map(BTreeSet::first).min()?;
-        let again = self.asked.map_or(Time::ZERO, |asked| asked + ASK_AGAIN_AFTER);
-        Some((*oldest + ASK_AFTER).max(again))
+        let next_query_at = self.asked.map_or(Time::ZERO, |asked| asked + ASK_AGAIN_AFTER);
+        Some((*oldest + ASK_AFTER).max(next_query_at))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Load shedding for submissions that wait until other peers confirm that they have stored the transaction.
 //!
-//! The peer counts as overloaded when confirmations have been slow for a while. It then limits the number of waiting submissions
-//! to the number that were confirmed within the last [`QUEUE_TIME`], and refuses the rest. By Little's law, each accepted
-//! submission then waits about that long, whatever the load.
+//! The peer counts as overloaded when confirmations have been slow for a while. It then limits the number of
+//! waiting submissions to the number that were confirmed within the last [`QUEUE_TIME`], and refuses the
+//! rest. By Little's law, each accepted submission then waits about that long, whatever the load.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,19 +13,24 @@ use crate::types::Time;
 pub(super) const WAITS_MIN: usize = 256;
 /// At most this many callers wait; a further one is answered at once with the current number of holders.
 pub(super) const WAITS_MAX: usize = 8192;
-/// A confirmation is slow if it takes this much longer than two round trips. Guess: several times what a group takes at both ends.
+/// A confirmation is slow if it takes this much longer than two round trips. Guess: several times what a
+/// group commit takes at both ends.
 const SLOW_CONFIRMATION_MIN: Duration = Duration::from_millis(400);
-/// How long callers wait during an overload, beyond two round trips. Measured with five peers: twice as long carries no more.
+/// The target for how long callers wait during an overload, beyond two round trips. Measured with five peers:
+/// twice this time gives no more throughput.
 const QUEUE_TIME: Duration = Duration::from_millis(150);
-/// Without a confirmation for this long the other peers are absent and not overloaded, and waits time out as usual. Guess: longer than
-/// an overloaded peer pauses.
+/// Without a confirmation for this long the other peers are absent and not overloaded, and waits time out as
+/// usual. Guess: longer than an overloaded peer pauses.
 const ABSENT_AFTER: Duration = Duration::from_secs(2);
-/// Confirmations are slow for this long before submissions are refused: the backlog after a pause of a disk is no overload. CoDel
-/// (RFC 8289) tells a burst from a standing queue in the same way. Guess: the backlog of a pause of half a second takes as long.
+/// Confirmations must be slow for this long before submissions are refused, because the backlog after a pause
+/// of a disk is no overload. CoDel (RFC 8289) tells a burst from a standing queue in the same way. Guess:
+/// clearing the backlog of a pause of half a second takes this long.
 const OVERLOAD_BEGINS_AFTER: Duration = Duration::from_secs(1);
-/// With this many waits, one slow confirmation is enough: a second later, links could have more pushes than they watch. Guess.
+/// With this many waiting callers, one slow confirmation begins an overload. A second later, links could have
+/// more unacknowledged transactions than they can track. Guess.
 const LONG_QUEUE_WAITS: usize = 2048;
-/// An overload ends after this time without a slow confirmation or a refusal. Guess: the time in which a queue drains and fills again.
+/// An overload ends after this time without a slow confirmation or a refusal. Guess: the time in which a
+/// queue drains and fills again.
 const OVERLOAD_ENDS_AFTER: Duration = Duration::from_secs(2);
 
 /// What is ahead of a new submission within this peer.
@@ -42,9 +47,10 @@ pub(crate) struct SubmissionQueue {
 pub(super) struct Overload {
     /// When the last waits ended with enough holders, oldest first; at most `WAITS_MAX`.
     confirmed: VecDeque<Time>,
-    /// How long the last of them took.
+    /// How long the latest of those waits took.
     last_took: Duration,
-    /// The first and the last sign of overload, in the latest run of them.
+    /// The times of the first and the last sign of overload in the current period of such signs. A sign is a
+    /// slow confirmation or a refusal.
     signs: Option<(Time, Time)>,
 }
 
@@ -58,10 +64,12 @@ impl Overload {
         self.last_took = took;
     }
 
-    /// Whether to refuse a submission while `waits` callers are waiting, and flow control delays submissions by `delay`.
+    /// Whether to refuse a submission while `waits` callers are waiting, and flow control delays submissions
+    /// by `delay`.
     pub(super) fn refuses(&mut self, waits: usize, delay: Duration, round_trip: Duration, now: Time) -> bool {
         if waits < WAITS_MIN {
-            // The queue has drained before an overload began, so the next slow confirmation starts a new count.
+            // The queue has drained before an overload began, so the next slow confirmation starts a new
+            // count.
             self.signs.take_if(|(first, last)| *last < *first + OVERLOAD_BEGINS_AFTER);
             return false;
         }

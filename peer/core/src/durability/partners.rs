@@ -1,5 +1,5 @@
-//! Chooses the linked peers that this peer can rely on to keep a copy of a transaction. For example, a peer that reports that its
-//! storage is not durable does not count.
+//! Chooses the linked peers that this peer can rely on to keep a copy of a transaction. For example, a peer
+//! that reports that its storage is not durable does not count.
 
 use rand::seq::IndexedRandom;
 
@@ -16,19 +16,19 @@ pub(super) fn as_holder(peer: &PeerId, links: &Links) -> Option<Holder> {
     session.is_none_or(|session| session.capabilities.keeps).then_some(Holder { peer: *peer, apart })
 }
 
-/// Picks a random established link for which `counts` is true, preferring responsive ones.
+/// Picks a random active link for which `is_eligible` is true, preferring links whose peers respond.
 pub(super) fn choose_link<'a>(
-    counts: impl Fn(&Session, &Context) -> bool,
+    is_eligible: impl Fn(&Session, &Context) -> bool,
     links: &'a Links,
     ctx: &mut Context,
 ) -> Option<&'a Session> {
     let now = ctx.now.time;
     let interval = ctx.config.heartbeat_interval;
-    let standing = links.active().filter(|session| counts(session, ctx));
-    let (answers, silent): (Vec<_>, Vec<_>) =
-        standing.partition(|session| !session.is_suspect(now, interval));
-    let from = if answers.is_empty() { silent } else { answers };
-    from.choose(&mut ctx.rng).copied()
+    let eligible = links.active().filter(|session| is_eligible(session, ctx));
+    let (responsive, silent): (Vec<_>, Vec<_>) =
+        eligible.partition(|session| !session.is_suspect(now, interval));
+    let candidates = if responsive.is_empty() { silent } else { responsive };
+    candidates.choose(&mut ctx.rng).copied()
 }
 
 /// Whether the remote peer holds every open register that this one holds, and the two can compare them.

@@ -1,7 +1,9 @@
-//! The private registers' part of a drain, in which this peer hands its transactions over to peers that stay. Owned by `Drain`.
+//! The private registers' part of a drain, in which this peer hands its transactions over to peers that stay.
+//! Owned by `Drain`.
 //!
-//! Only members hold a private register, so each register needs a staying member that holds all of its transactions. Reconciliation rounds
-//! (comparisons of both stores) show what a member lacks, and those ids are then queried until none is left.
+//! Only members hold a private register, so each register needs a staying member that holds all of its
+//! transactions. Reconciliation rounds (comparisons of both stores) show what a member lacks, and those ids
+//! are then queried until none is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,6 +14,7 @@ use crate::types::{PeerId, TxId};
 /// What the rounds with one staying member have shown.
 #[derive(Debug, Default)]
 struct Comparison {
+    /// The registers that were compared, sorted by id.
     registers: Vec<RegisterId>,
     /// Transactions of these registers that the member is not known to hold.
     unproven: BTreeSet<TxId>,
@@ -29,8 +32,9 @@ impl PrivateDrain {
         Self { registers, comparisons: BTreeMap::new() }
     }
 
-    /// Records that `peer` holds all transactions of these registers, except `uncovered`. What arrived since an earlier round came
-    /// from a peer that holds it.
+    /// Records that `peer` holds all transactions of these registers, except `uncovered`. After an earlier
+    /// round about the same registers, only the ids that both rounds lack stay unproven: a transaction that
+    /// arrived in between came from a peer that holds it.
     pub(super) fn covered(&mut self, peer: &PeerId, registers: &[RegisterId], uncovered: &[TxId]) {
         let mut unproven: BTreeSet<TxId> = uncovered.iter().copied().collect();
         if let Some(earlier) = self.comparisons.get(peer).filter(|earlier| earlier.registers == registers) {
@@ -48,7 +52,7 @@ impl PrivateDrain {
         self.settle();
     }
 
-    /// Marks the registers of each comparison without unproven transactions as handed over.
+    /// Marks registers as handed over if their comparison has no unproven transaction left.
     fn settle(&mut self) {
         for (_, done) in self.comparisons.extract_if(.., |_, comparison| comparison.unproven.is_empty()) {
             self.registers.retain(|id| done.registers.binary_search(id).is_err());
@@ -63,7 +67,13 @@ impl PrivateDrain {
 
     /// Ids to ask a staying member about, if it `is_member` of all the registers that were compared with it.
     pub(super) fn questions(&self, peer: &PeerId, is_member: impl Fn(&RegisterId) -> bool) -> Vec<TxId> {
-        let comparison = self.comparisons.get(peer).filter(|it| it.registers.iter().all(is_member));
-        comparison.into_iter().flat_map(|it| &it.unproven).take(IDS_PER_FRAME_MAX).copied().collect()
+        let comparison =
+            self.comparisons.get(peer).filter(|comparison| comparison.registers.iter().all(is_member));
+        comparison
+            .into_iter()
+            .flat_map(|comparison| &comparison.unproven)
+            .take(IDS_PER_FRAME_MAX)
+            .copied()
+            .collect()
     }
 }

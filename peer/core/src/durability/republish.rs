@@ -1,4 +1,8 @@
 //! Republishes transactions of the outbox: loads each, signs it again with a new time, and writes it back.
+//!
+//! The outbox lists the transactions submitted here that no other peer is known to hold. Other peers refuse
+//! such a transaction if it was published before their *floor* (the age limit of their retention), or if they
+//! do not trust its certificate. Republishing cures both.
 
 use std::sync::Arc;
 
@@ -11,30 +15,34 @@ use crate::event::{Loaded, Output};
 use crate::types::{OpId, TxId, WallTime};
 
 impl Durability {
-    /// Republishes outbox transactions older than `floor`, which a linked peer with durable storage no longer accepts. After a long time
-    /// offline no other peer may have them, and republishing resets their age. It also helps transactions signed after the certificate
-    /// expired, which this peer could not renew while offline.
-    pub(super) fn publish_again(&mut self, floor: WallTime, ctx: &mut Context) {
-        // A floor in the future means that a clock is wrong, and a transaction published now would be refused too.
-        self.renew_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
-        let floors = |private| floor_at(private, self.renew_before, ctx.now.wall, ctx);
+    /// Republishes outbox transactions older than `floor`, which a linked peer with durable storage no longer
+    /// accepts. After a long time offline no other peer may have them, and republishing resets their age. It
+    /// also helps transactions signed after the certificate expired, which this peer could not renew while
+    /// offline.
+    pub(super) fn republish(&mut self, floor: WallTime, ctx: &mut Context) {
+        // A floor in the future means that a clock is wrong, and a transaction published now would be refused
+        // too.
+        self.republish_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
+        let floors = |private| floor_at(private, self.republish_before, ctx.now.wall, ctx);
         for id in self.outbox.renew(floors, ctx.now) {
             self.load(id, DurabilityOperation::Read(id), ctx);
         }
     }
 
-    /// Passes a loaded transaction on to be sent, unless other peers would refuse its certificate and it is still in the outbox. That one
-    /// is republished under the current certificate instead.
+    /// Filters a loaded transaction before it is sent. If other peers would refuse its certificate and it may
+    /// still be in the outbox, returns `None`, and the transaction is republished under the current
+    /// certificate instead.
     pub(crate) fn withhold_untrusted(&mut self, found: Option<Loaded>, ctx: &mut Context) -> Option<Loaded> {
         let Some(Loaded::Untrusted { envelope, body }) = found else { return found };
         if !self.outbox.mark_untrusted(&envelope.id()) {
             return Some(Loaded::Envelope { envelope, body });
         }
-        self.publish_again(self.renew_before, ctx);
+        self.republish(self.republish_before, ctx);
         None
     }
 
-    /// Handles a loaded transaction of the outbox. Returns the transactions to push now.
+    /// Handles a transaction that was loaded for a retry, for a new link, or to be republished. Returns the
+    /// transactions to push now.
     pub(crate) fn loaded(&mut self, op: OpId, found: Option<Loaded>, ctx: &mut Context) -> Vec<Transaction> {
         let Some(operation) = self.operations.end(op) else { return Vec::new() };
         match (operation, found) {
@@ -77,22 +85,24 @@ impl Durability {
         ctx.output(Output::Replace { op, envelope });
     }
 
-    /// Handles the store's answer to writing a republished transaction; the caller must then call [`Durability::renewed`]. Returns the
-    /// transaction and whether to push it: large batches are left to reconciliation, which sends at the receivers' pace.
+    /// Handles the store's answer to writing a republished transaction; the caller must then call
+    /// [`Durability::renewed`]. Returns the transaction and whether to push it: large batches are left to
+    /// reconciliation, which sends at the receivers' pace.
     pub(crate) fn written_again(&mut self, op: OpId) -> Option<(Arc<Envelope>, Option<Payload>, bool)> {
         match self.operations.end(op)? {
-            DurabilityOperation::Write(envelope, body) => Some((envelope, body, self.outbox.renews_few)),
+            DurabilityOperation::Write(envelope, body) => Some((envelope, body, self.outbox.is_batch_small)),
             _ => None,
         }
     }
 
-    /// Records that a transaction was republished at `published`; `None` if that failed.
+    /// Records that a transaction was republished at `published`, which is `None` if that failed. After the
+    /// last transaction of a batch, starts the next batch.
     pub(crate) fn renewed(&mut self, id: TxId, published: Option<WallTime>, ctx: &mut Context) {
         let was_last = self.outbox.renewed(&id, published);
         self.schedule_outbox_write(ctx);
         // After a failure, republishing resumes with the next reconciliation round.
         if was_last && published.is_some() {
-            self.publish_again(self.renew_before, ctx);
+            self.republish(self.republish_before, ctx);
             self.compare_soon(ctx);
         }
     }

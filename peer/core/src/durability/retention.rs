@@ -1,11 +1,13 @@
-//! Retention: a periodic run that tells the store which old transactions to remove, by the configured age and size. It also moves the
-//! floor, the publication time before which this peer keeps and accepts nothing.
+//! Retention: a periodic run that tells the store which old transactions to remove, by the configured age and
+//! size. It also moves the floor, the publication time before which this peer keeps and accepts nothing.
 //!
-//! The store removes the oldest first. It skips transactions that no other peer is known to hold, regardless of age and disk usage; a full
-//! disk refuses new transactions instead. Nothing is removed by age while the clock is not trusted (see `clock_trust`).
+//! The store removes the oldest first. It skips transactions that no other peer is known to hold, regardless
+//! of age and disk usage; a full disk refuses new transactions instead. Nothing is removed by age while the
+//! clock is not trusted (see `clock_trust`).
 //!
-//! If the floor lies in the future, either the clock was ahead or it is behind now. The peer then works with a provisional floor, and
-//! leaves the stored one and the open transactions alone until the clock is trusted or is set forward again.
+//! If the floor lies in the future, either the clock was ahead or it is behind now. The peer then *suspends*
+//! the stored floor and works with a provisional one. It leaves the stored floor and the transactions of open
+//! registers alone until the clock is trusted or is set forward again.
 
 use std::time::Duration;
 
@@ -19,7 +21,8 @@ use crate::links::Links;
 use crate::types::bounds::RETAINED_AGE_MIN;
 use crate::types::{Now, OpId, Time, WallTime};
 
-/// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need not be exact to the second.
+/// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need
+/// not be exact to the second.
 const RUN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Later than any deadline.
@@ -36,14 +39,16 @@ struct SuspendedFloor {
 #[derive(Debug, Default)]
 pub(crate) struct Retention {
     suspended: Option<SuspendedFloor>,
-    /// Runs of the store, each with whether it replaces a suspended floor.
+    /// The pending runs of the store. The value says whether the run replaces a suspended floor.
     pub(crate) operations: Operations<bool>,
-    /// Requests to accept expired transactions, each with its token and its time.
+    /// The pending requests to accept expired transactions again, each with the caller's token and the time
+    /// of the request.
     pub(crate) acceptances: Operations<(u64, WallTime)>,
 }
 
 impl Retention {
-    /// Keeps the floor from lying in the future, where it would refuse every new transaction. Runs before each input.
+    /// Keeps the floor from lying in the future, where it would refuse every new transaction. Runs before
+    /// each input.
     pub(crate) fn follow_clock(&mut self, ctx: &mut Context) {
         let now = ctx.now;
         let is_set_forward =
@@ -71,7 +76,9 @@ impl Retention {
         let floor_of = |(id, register): (&RegisterId, &Register)| {
             let age = register.retention_age_ms.map_or(Duration::MAX, Duration::from_millis);
             let floor = register.floor(wall);
-            // A floor above that of the age is what had expired under an earlier retention. A clock that is ahead does not add to it.
+            // If the floor is later than the age limit alone gives, it stems from an earlier retention
+            // setting. A clock that is ahead does not raise such a floor, so it applies even before the clock
+            // is trusted.
             let is_due = floor > before(wall, age)
                 || register.retention_age_ms.is_some() && ctx.clock.is_steady_for(age);
             (register.has_transactions && is_due).then_some((*id, floor))
@@ -85,14 +92,15 @@ impl Retention {
         if is_trusted {
             limits.before = age.map_or(limits.before, |age| before(wall, age));
             if self.suspended.is_some() {
-                // What the wrong clock has removed or refused too early comes back from other peers.
+                // Let the floor move back. The transactions that were removed or refused too early under the
+                // wrong clock then come back from other peers.
                 limits.floor_max = if age.is_some() { limits.before } else { ctx.store.floor };
             }
         } else if self.suspended.is_some() {
             limits.keep_from = WallTime::default();
         }
-        // A removed transaction must not be acknowledged afterwards. So send pending acknowledgements now, and raise the floor before the
-        // store answers.
+        // A removed transaction must not be acknowledged afterwards. So send pending acknowledgements now,
+        // and raise the floor before the store answers.
         links.send_acks(NEVER, ctx);
         let floor = ctx.store.floor.min(limits.floor_max);
         ctx.store.floor = floor.max(limits.floor(floor));
@@ -102,14 +110,16 @@ impl Retention {
         ctx.output(Output::Expire { op, limits, private });
     }
 
-    /// Asks the store to lower its floor, which otherwise keeps expired transactions out after the retention was lengthened.
+    /// Asks the store to lower its floor, which otherwise keeps expired transactions out after the retention
+    /// was lengthened.
     pub(crate) fn accept_expired(&mut self, token: u64, ctx: &mut Context) {
         let at = ctx.now.wall;
         let op = self.acceptances.begin((token, at), ctx);
         ctx.output(Output::AcceptExpired { op, at });
     }
 
-    /// Handles the store's answer to [`Output::AcceptExpired`]. The next run raises the floor as far as the present retention does.
+    /// Handles the store's answer to [`Output::AcceptExpired`]. The next run raises the floor as far as the
+    /// present retention does.
     pub(crate) fn expired_accepted(&mut self, op: OpId, result: Result<(), StoreFault>, ctx: &mut Context) {
         let Some((token, at)) = self.acceptances.end(op) else { return };
         if result.is_ok() {
@@ -145,15 +155,17 @@ pub(super) fn has_limit(register: &Register, ctx: &Context) -> bool {
     register.retention_age_ms.is_some() || register.floor(ctx.now.wall) > WallTime::default()
 }
 
-/// The floor of open registers once the clock is trusted. Until then, a peer that has just started still stores older transactions, but is
-/// about to remove them. Such a copy must not take a transaction out of its origin's outbox.
+/// The floor that open registers will have once the clock is trusted. A peer that has just started still
+/// stores older transactions, but is about to remove them. Such a copy must not count as a confirmation,
+/// which would take the transaction out of its origin's outbox.
 pub(super) fn coming_floor(wall: WallTime, ctx: &Context) -> WallTime {
     let by_age = ctx.config.retention_age.map(|age| before(wall, age));
     ctx.store.floor.max(by_age.unwrap_or_default())
 }
 
-/// The time whose floors decide whether another peer's copy counts. A clock that is behind makes new transactions too old for other peers,
-/// so the time of most linked peers applies if it is later. One peer alone cannot advance this time.
+/// The time at which to compute the floors that decide whether another peer's copy counts as a confirmation.
+/// This is the local time, or the time of most linked peers if that is later, because a clock that is behind
+/// makes new transactions too old for other peers. One peer alone cannot advance this time.
 pub(super) fn confirmation_time(links: &Links, ctx: &Context) -> WallTime {
     if ctx.config.retention_age.is_none() && ctx.registers.is_empty() {
         // No floor depends on the time, and this runs for every acknowledgement.
@@ -176,6 +188,7 @@ pub(super) fn plan(ctx: &mut Context) {
     ctx.wake_in(Timer::Retention, RUN_INTERVAL);
 }
 
+/// The time that lies `age` before `wall`, but not before the Unix epoch.
 fn before(wall: WallTime, age: Duration) -> WallTime {
     let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
     WallTime::from_unix_ms(wall.as_unix_ms().saturating_sub(age))

@@ -1,6 +1,8 @@
-//! Sends delayed acknowledgements when they are due, for all links (connections to other peers). Owns `Timer::Acks`.
+//! Sends delayed acknowledgements when they are due, for all links (connections to other peers). Owns
+//! `Timer::Acks`.
 //!
-//! An acknowledgement is delayed so that it can travel with the next outgoing frame instead of needing its own.
+//! An acknowledgement is delayed so that it can travel with the next outgoing frame instead of needing its
+//! own.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +13,14 @@ use crate::event::{Output, SendPriority};
 use crate::message::Frame;
 use crate::types::{LinkId, Time};
 
-/// Links with a pending acknowledgement, by due time; at most one entry per link. An entry is stale if the acknowledgement has since been
-/// sent with another frame.
+/// The links with a pending acknowledgement, ordered by due time, with at most one entry per link. An entry
+/// is *stale* if its acknowledgement has since been sent with another frame.
 #[derive(Debug, Default)]
 pub(super) struct AckSchedule(BTreeSet<(Time, LinkId)>);
 
 impl AckSchedule {
-    /// Marks a frame for acknowledgement, and sends the acknowledgements of its link that are due at once.
+    /// Marks the received frame with this `sequence` number for acknowledgement. If that makes the link's
+    /// acknowledgements due, sends them at once.
     pub(super) fn acknowledge(
         &mut self,
         session: &mut Session,
@@ -43,6 +46,8 @@ impl AckSchedule {
         ctx.wake_at(Timer::Acks, self.next());
     }
 
+    /// Marks a frame, and moves the link's entry forward if the new deadline is earlier. Returns the frames
+    /// to send now.
     fn mark(&mut self, session: &mut Session, sequence: u64, now: Time, timing: AckTiming) -> Vec<Frame> {
         let due = session.acks.mark(sequence, now, timing);
         let frames = session.take_due_acks(now);
@@ -57,21 +62,22 @@ impl AckSchedule {
         frames
     }
 
-    /// Also drops stale entries up to the first that is not stale, because each would wake the peer in vain.
+    /// Takes the acknowledgements that are due. Also drops the stale entries at the front of the schedule,
+    /// because each would wake the peer for nothing.
     fn take_due(&mut self, now: Time, sessions: &mut Sessions) -> Vec<(LinkId, Frame)> {
-        let mut all = Vec::new();
+        let mut frames = Vec::new();
         while let Some((due, link)) = self.0.first().copied()
             && (due <= now || sessions.get(&link).is_none_or(|session| session.acks.due() != Some(due)))
         {
             self.0.pop_first();
             let Some(session) = sessions.get_mut(&link) else { continue };
-            all.extend(session.take_due_acks(now).into_iter().map(|frame| (link, frame)));
+            frames.extend(session.take_due_acks(now).into_iter().map(|frame| (link, frame)));
             session.acks.scheduled = session.acks.due();
             if let Some(due) = session.acks.scheduled {
                 self.0.insert((due, link));
             }
         }
-        all
+        frames
     }
 
     /// When the next acknowledgement may be due.

@@ -1,5 +1,9 @@
-//! The backlog that waits to be sent on one link: the pages that the remote peer has requested, and behind them the pushes for which
-//! the line had no room.
+//! The queue of stored transactions that wait to be sent on one link (the *backlog*). `Bulk` in `budget.rs`
+//! takes them from here whenever the link's window has room.
+//!
+//! The queue has two kinds of entries. A *page* is a batch of transactions with which this peer answers one
+//! request of the remote peer. A *deferred push* is a new transaction that this peer would have sent at once,
+//! but the network path (the *line*) was full. Pages are sent first.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -7,20 +11,25 @@ use crate::data::register::RegisterId;
 use crate::message::BacklogPage;
 use crate::types::TxId;
 
-/// The page that is being sent and the next one. The remote peer requests a further page only when the last one begins.
+/// Queued pages of one kind, open or private: the page that is being sent and the next one. The remote peer
+/// requests a further page only when the last one begins.
 const PAGES_MAX: usize = 2;
-/// Transactions in a page: those of a round trip of 600 ms at 10 Mbit/s, with a reserve.
+/// Maximum number of transactions in a page: enough to fill a round trip of 600 ms at 10 Mbit/s, with a
+/// reserve.
 pub(crate) const PAGE_IDS_MAX: usize = 8192;
-/// Deferred pushes on one link. One more leaves all of them to reconciliation.
+/// Maximum number of deferred pushes on one link. When one more arrives, the earlier ones are dropped, and
+/// the remote peer gets them when the two peers next compare their stores (reconciliation).
 const DEFERRED_MAX: usize = 4096;
-/// Each of the first registers whose pushes are deferred leaves this much more room for the others. Guess: the largest push, and a few
-/// sales.
+/// Extra bytes that other registers may push on a full line, for each register whose pushes are deferred.
+/// Guess: the largest push, and a few small transactions such as sales.
 const RESERVE_BYTES: u32 = 24 * 1024;
+/// At most this many registers add `RESERVE_BYTES` each.
 const RESERVES_MAX: usize = 3;
-/// All items of one queue.
+/// Upper bound on the transactions in one queue.
 pub(super) const ITEMS_MAX: usize = 2 * PAGES_MAX * PAGE_IDS_MAX + DEFERRED_MAX;
 
-/// A push without its transaction, which is read from the store when the line has room.
+/// A push without its transaction, which is read from the store when the line has room. The fields other than
+/// `id` are copied to the `Push`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DeferredPush {
     pub(crate) id: TxId,
@@ -29,13 +38,14 @@ pub(crate) struct DeferredPush {
     pub(crate) hops: u32,
 }
 
-/// The answer to one request.
+/// The transactions that answer one request of the remote peer.
 #[derive(Debug)]
 pub(crate) struct QueuedPage {
-    /// Sent before its transactions; `None` afterwards.
+    /// The message that announces the page, and is sent before its transactions. `None` once it has been
+    /// sent.
     pub(crate) start: Option<BacklogPage>,
     pub(crate) ids: VecDeque<TxId>,
-    /// The private registers that it covers.
+    /// The private registers that the page covers; empty for a page of open registers.
     pub(crate) private: Vec<RegisterId>,
     /// About how many transactions later pages will have.
     pub(crate) later: u64,
@@ -44,11 +54,13 @@ pub(crate) struct QueuedPage {
 /// The backlog of one link.
 #[derive(Debug, Default)]
 pub(crate) struct BacklogQueue {
-    /// Those of open registers, and those of private ones. The two take turns.
+    /// The pages of open registers (index 0) and of private registers (index 1). The two kinds take turns.
     pages: [VecDeque<QueuedPage>; 2],
+    /// The index in `pages` of the kind that sends next.
     turn: usize,
     deferred: VecDeque<DeferredPush>,
-    /// The registers of `deferred`. Their further pushes wait too, so that they stay in order.
+    /// The registers that have had a push deferred since `deferred` was last empty. Their later pushes are
+    /// deferred too, so that each register's pushes stay in order.
     deferred_registers: BTreeSet<RegisterId>,
 }
 
@@ -70,6 +82,7 @@ impl BacklogQueue {
         self.pages[usize::from(is_private)].len() < PAGES_MAX
     }
 
+    /// Queues a page. Its transactions are removed from the rest of the queue, so that each is sent once.
     pub(crate) fn add_page(&mut self, page: QueuedPage) {
         self.remove(page.ids.iter().copied());
         self.pages[usize::from(!page.private.is_empty())].push_back(page);
@@ -79,7 +92,7 @@ impl BacklogQueue {
         self.pages[usize::from(is_private)].clear();
     }
 
-    /// Takes out transactions that are sent in another way.
+    /// Removes these transactions from the queue, because they are sent in another way.
     pub(crate) fn remove(&mut self, ids: impl Iterator<Item = TxId>) {
         if self.is_empty() {
             return;
@@ -95,18 +108,21 @@ impl BacklogQueue {
         self.deferred.len()
     }
 
-    /// The bytes that other registers may push on a full line, so that they do not queue behind the burst that has filled it.
+    /// The bytes that other registers may push on a full line, so that they do not queue behind the burst
+    /// that has filled it.
     pub(super) fn reserve_bytes(&self) -> u32 {
         let registers = if self.deferred.is_empty() { 0 } else { self.deferred_registers.len() };
         RESERVE_BYTES * registers.min(RESERVES_MAX) as u32
     }
 
-    /// Whether earlier pushes of a register wait.
+    /// Whether new pushes of this register must wait behind deferred ones. `register` is only called if any
+    /// push is deferred.
     pub(crate) fn has_deferred(&self, register: impl FnOnce() -> RegisterId) -> bool {
         !self.deferred.is_empty() && self.deferred_registers.contains(&register())
     }
 
-    /// Queues a push. Returns `false` if the earlier ones had to be dropped for it.
+    /// Queues a push. Returns `false` if the queue was full, in which case all earlier deferred pushes are
+    /// dropped.
     pub(crate) fn defer(&mut self, push: DeferredPush, register: RegisterId) -> bool {
         let has_room = self.deferred.len().max(self.deferred_registers.len()) < DEFERRED_MAX;
         if !has_room || self.deferred.is_empty() {
@@ -118,7 +134,9 @@ impl BacklogQueue {
         has_room
     }
 
-    /// Takes the start of a page whose turn has come. Drops the pages of a register of which the remote peer is no longer a member.
+    /// Takes the start message of a page that has reached the front of its queue. First drops the finished
+    /// pages, and the pages that have not begun and cover a register of which the remote peer is no longer a
+    /// member.
     pub(super) fn take_page_start(&mut self, is_member: impl Fn(&RegisterId) -> bool) -> Option<BacklogPage> {
         self.pages.iter_mut().find_map(|pages| {
             pages.retain(|page| {
@@ -128,17 +146,19 @@ impl BacklogQueue {
         })
     }
 
-    /// Lets the other kind of pages send the next group.
+    /// Gives the turn to the other kind of pages, open or private.
     pub(super) fn end_turn(&mut self) {
         self.turn ^= 1;
     }
 
+    /// Takes the next transaction of a page whose start was sent. Prefers the kind whose turn it is.
     pub(super) fn pop_paged(&mut self) -> Option<TxId> {
         [self.turn, self.turn ^ 1].into_iter().find_map(|kind| {
             self.pages[kind].front_mut().filter(|page| page.start.is_none())?.ids.pop_front()
         })
     }
 
+    /// Takes the oldest deferred push, but only if no page is queued.
     pub(super) fn pop_deferred(&mut self) -> Option<DeferredPush> {
         if self.pages.iter().all(VecDeque::is_empty) { self.deferred.pop_front() } else { None }
     }

@@ -1,8 +1,9 @@
-//! Handles path MTU black holes: the connection is up and small frames pass, but a chunk never arrives and blocks everything behind
-//! it. The cause is a firewall or tunnel that silently drops oversized packets (RFC 2923 § 2.1).
+//! Handles path MTU black holes: the connection is up and small frames pass, but a chunk never arrives and
+//! blocks everything behind it. The cause is a firewall or tunnel that silently drops oversized packets (RFC
+//! 2923 § 2.1).
 //!
-//! Counts, per peer, the consecutive links that ended this way. The next link starts with small frames, one at a time, and tries
-//! one large frame after a pause.
+//! Counts, per peer, the consecutive links that ended this way. The next link starts with small frames, one
+//! at a time, and tries one large frame after a pause.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,12 +11,13 @@ use std::time::Duration;
 use crate::types::PeerId;
 use crate::view::Size;
 
-/// A frame of more bytes proves that large data passes. Guess: more than any packet of a path that drops large ones.
+/// A frame of more bytes proves that large data passes. Guess: more than any packet of a path that drops
+/// large ones.
 pub(super) const LARGE_BYTES: u32 = 4 * 1024;
-/// Pause before the first large frame after a link was broken by large data; doubles with each further such link. Guess: the
-/// backlog needs a few seconds.
+/// Pause before the first large frame after a link was broken by large data; doubles with each further such
+/// link. Guess: the backlog needs a few seconds.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
-/// See `PAUSE_MIN`. Guess: paths are repaired within minutes.
+/// Upper bound of that pause. Guess: paths are repaired within minutes.
 const PAUSE_MAX: Duration = Duration::from_secs(160);
 /// Maximum number of peers tracked. Further ones are ignored.
 const PEERS_MAX: usize = 1024;
@@ -30,23 +32,24 @@ impl BlackHoles {
         Size { name: "peers whose path drops large data", len: self.0.len(), max: PEERS_MAX }
     }
 
-    /// A link to this peer has ended, and the last large frame on it was never acknowledged.
+    /// Records that a link to this peer has ended while a large frame on it was unacknowledged.
     pub(super) fn note_dropped(&mut self, peer: PeerId) {
         if self.0.len() < PEERS_MAX || self.0.contains_key(&peer) {
-            let times = self.0.entry(peer).or_default();
-            *times = times.saturating_add(1);
+            let broken_links = self.0.entry(peer).or_default();
+            *broken_links = broken_links.saturating_add(1);
         }
     }
 
-    /// Large data passes again.
+    /// Forgets the peer's broken links, because a large frame has reached the peer.
     pub(super) fn note_passed(&mut self, peer: &PeerId) {
         self.0.remove(peer);
     }
 
-    /// How long a new link to this peer carries only small frames.
+    /// How long a new link to this peer carries only small frames; `None` if no link to it was broken by
+    /// large data.
     pub(super) fn pause(&self, peer: &PeerId) -> Option<Duration> {
-        let times = self.0.get(peer)?;
-        Some(PAUSE_MIN.saturating_mul(1 << (times - 1).min(8)).min(PAUSE_MAX))
+        let broken_links = self.0.get(peer)?;
+        Some(PAUSE_MIN.saturating_mul(1 << (broken_links - 1).min(8)).min(PAUSE_MAX))
     }
 }
 

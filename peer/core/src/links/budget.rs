@@ -1,11 +1,15 @@
-//! Flow control for bulk data: chunks of large bodies, and stored transactions that a remote peer has requested. Each link has a `Bulk`
-//! queue. An item is loaded from the store and sent only while the unacknowledged bytes fit the link's window. `bulk_scheduler.rs` applies a second
-//! window to all links together. Pings sent beside the data (*probes*) measure the queueing delay and resize both windows.
+//! Flow control for bulk data: chunks of large bodies, and stored transactions that a remote peer has
+//! requested. Each link has a `Bulk` queue. An item is loaded from the store and sent only while the
+//! unacknowledged bytes fit the link's window. `bulk_scheduler.rs` applies a second window to all links
+//! together. Pings sent beside the data (*probes*) measure the queueing delay and resize both windows.
 //!
-//! A link's window never falls below what `LineEstimate` needs to keep the line busy. On a slow line, that is the limit that applies.
+//! The *line* is the network path under a link. A link's window never falls below what `LineEstimate` needs
+//! to keep the line busy. On a slow line, that is the limit that applies.
 //!
-//! *Live* items go first on their link and are exempt from the total limit. They are chunks that follow their header, and transactions
-//! fetched after an announcement.
+//! *Live* items go first on their link and are exempt from the total limit. They are chunks that follow their
+//! header, and transactions fetched after an announcement. Other requested items go next, and the *backlog*
+//! (see `backlog_queue.rs`) goes last. Transactions that are loaded at the same time form a *group*, which is
+//! sent together so that it compresses well.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -20,15 +24,19 @@ use crate::message::BacklogPage;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{Time, TxId};
 
-/// Unacknowledged bulk bytes on one link, as far as the probes allow them; more waits in the queue.
+/// The initial window of a link, and the bounds within which probes resize it. The window limits the
+/// unacknowledged bulk bytes.
 const WINDOW: BulkWindow = BulkWindow::new(WINDOW_BYTES_MIN, WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
-/// Until the line is measured, as many chunks leave at once as may follow a header.
+/// The minimum window for chunks and live items until the line is measured: as many chunks as may follow a
+/// header without a request.
 const FIRST_CHUNKS_BYTES: u32 = CHUNKS_PUSHED_MAX * CHUNK_BYTES;
-/// For this long after an offer of chunks, the receiver's own window for this neighbour limits them, up to these bytes (`swarm.rs`).
-/// A second window that starts small would cost an exchange its first round trips. Guess.
+/// For this long after this peer has offered chunks on a link, the window for chunks and live items is at
+/// least `SWARM_WINDOW_BYTES`. The receiver limits its requests by a window of its own (`swarm.rs`), and a
+/// second window that starts small would slow down the first round trips. Guess.
 const SWARM_TIME: Duration = Duration::from_secs(2);
 const SWARM_WINDOW_BYTES: u32 = 32 * CHUNK_BYTES;
-/// Bounds on unacknowledged bulk frames on one link. The maximum is less than the remote peer admits (`PENDING_MAX`).
+/// Bounds on unacknowledged bulk frames on one link. The maximum is less than the remote peer admits
+/// (`PENDING_MAX`).
 const FRAMES_MIN: u32 = 768;
 const FRAMES_MAX: u32 = 6144;
 /// Concurrent store loads for one link: enough to keep a disk busy, few enough to be fair.
@@ -37,9 +45,11 @@ pub(crate) const LOADS_MAX: u16 = 64;
 const CHUNK_BYTES: u32 = 17 * 1024;
 /// Assumed size of a transaction until the first is sent. Guess.
 const ENVELOPE_BYTES: u32 = 2 * 1024;
-/// Maximum number of items queued for one link. Further ones are dropped, and the remote peer requests them again.
+/// Maximum number of items queued for one link. Further ones are dropped, and the remote peer requests them
+/// again.
 pub(super) const QUEUE_ITEMS_MAX: usize = 4096;
-/// Minimum interval between probes: pings that measure the delay added by bulk data. Guess: a few bytes per many kilobytes.
+/// Minimum interval between probes: pings that measure the delay added by bulk data. Guess: a few bytes per
+/// many kilobytes.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// A probe that is this late counts as a sample before its pong arrives. Guess: twice the target delay.
 const PROBE_LATE_AFTER: Duration = Duration::from_millis(100);
@@ -60,15 +70,18 @@ impl Default for BulkWindow {
 pub(crate) enum Item {
     /// An envelope, with its body if that is small.
     Envelope(TxId),
-    /// An envelope requested after an announcement: urgent.
+    /// An envelope that the remote peer has requested after an announcement. It is urgent.
     Fetched(TxId),
     /// As `Fetched`, but requested by short id. The remote peer may not be entitled to the whole id.
     Announced(TxId),
     /// An envelope with its full certificate, because the remote peer could not resolve the reference.
     Whole(TxId),
-    /// An envelope of a page of the backlog. The remote peer does not know its id.
+    /// An envelope from a page of the backlog. The remote peer has requested the page, and does not know the
+    /// transaction's id.
     Paged(TxId),
+    /// A push that had to wait because the line was full.
     Deferred(DeferredPush),
+    /// The chunk with this index of a large body.
     Chunk(TxId, u32),
 }
 
@@ -94,34 +107,39 @@ impl Item {
     }
 }
 
-/// A pending probe, with the bytes in flight on this link and on all links when it was sent. Pending loads do not count, for they are not
-/// ahead of it.
+/// A probe that awaits its pong, with the bytes that were in flight when it was sent. Pending loads do not
+/// count, because they are not ahead of the probe on the line.
 #[derive(Debug)]
 struct Probe {
     at: Time,
-    here: u32,
-    all: u32,
+    link_bytes: u32,
+    total_bytes: u32,
 }
 
 /// The bulk queue of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Bulk {
+    /// The live items, which are sent first.
     live: VecDeque<Item>,
+    /// The other items that the remote peer has requested.
     queue: VecDeque<Item>,
     pub(crate) backlog: BacklogQueue,
     /// The items in `live` and `queue`, for deduplication: a peer that waits long repeats its request.
     queued: BTreeSet<Item>,
-    /// Items that are being loaded, or wait in `group`; and the chunks among them.
+    /// The number of items that are being loaded from the store, or wait in `group`.
     loading: u16,
+    /// How many of the `loading` items are chunks.
     loading_chunks: u16,
     /// About how many of the items that are being loaded or in flight are deferred pushes.
     deferred_under_way: u16,
-    /// Loaded transactions that wait for the rest of their group.
+    /// Loaded transactions that wait for the rest of their group, each with what the store has found.
     group: Vec<(Item, Option<Loaded>)>,
-    /// The mean size of the recent frames with a transaction, and of those transactions with their chunks.
+    /// Moving average of the size of a frame with a transaction; `None` until the first is sent.
     envelope_bytes: Option<u32>,
+    /// Moving average of the size of a transaction, including the chunks of its body.
     pub(crate) transaction_bytes: u64,
-    /// The large bodies whose headers were sent, less the chunks that were sent since. Pages pause while this exceeds the window.
+    /// Bytes of large bodies whose headers were sent, but whose chunks were not. The backlog pauses while
+    /// this exceeds the window.
     promised_bytes: u64,
     /// Bytes sent and not acknowledged.
     pub(super) in_flight_bytes: u32,
@@ -134,16 +152,17 @@ pub(crate) struct Bulk {
     window: BulkWindow,
 
     probe: Option<Probe>,
+    /// When the last probe was sent.
     probed: Option<Time>,
-    /// Set if large data broke the last link to this peer. Chunks wait until this time, and then the first is a trial. While it is
-    /// set, at most one frame is in flight.
+    /// Set if large data broke the last link to this peer (see `black_holes.rs`). Chunks wait until this
+    /// time, and then the first chunk tests the path. While this is set, at most one frame is in flight.
     pub(super) small_frames_until: Option<Time>,
     /// A large frame was acknowledged.
     pub(super) has_passed_large: bool,
-    /// This link's share of the total bytes in flight.
+    /// The bytes that `BulkScheduler` last counted for this link in its total.
     pub(super) counted: u32,
-    /// Whether the link is in the round-robin queue.
-    pub(super) in_turn: bool,
+    /// Whether the link is in the round-robin queue of `BulkScheduler`.
+    pub(super) is_enqueued: bool,
 }
 
 impl Bulk {
@@ -152,17 +171,17 @@ impl Bulk {
         self.live.len() + self.queue.len()
     }
 
-    /// Whether anything waits for the window.
+    /// Whether any item or any backlog waits to be sent.
     pub(crate) fn has_more(&self) -> bool {
         self.len() > 0 || !self.backlog.is_empty()
     }
 
-    /// The unacknowledged bulk frames.
+    /// The number of unacknowledged bulk frames.
     pub(crate) fn count_in_flight(&self) -> usize {
         self.frames.into()
     }
 
-    /// The deferred pushes that the remote peer has yet to acknowledge.
+    /// The number of deferred pushes that the remote peer has yet to acknowledge, whether queued or sent.
     pub(super) fn count_deferred(&self) -> usize {
         self.backlog.count_deferred() + usize::from(self.count_deferred_under_way())
     }
@@ -187,7 +206,8 @@ impl Bulk {
         true
     }
 
-    /// The next item to load from the live queue, or from the others, if the window has room.
+    /// Takes the next item to load, if the window has room. With `live` it comes from the live queue, and
+    /// otherwise from the other queue or the backlog.
     pub(super) fn next(&mut self, live: bool, line: &LineEstimate, now: Time) -> Option<Item> {
         if !self.has_more() || !self.has_room(live, line, now) {
             return None;
@@ -216,7 +236,7 @@ impl Bulk {
 
     fn next_of_backlog(&mut self, line: &LineEstimate) -> Option<Item> {
         if self.loading + self.frames == 0 {
-            // The remote peer gets those bodies elsewhere.
+            // Nothing is loading or in flight, so the remote peer gets the promised bodies elsewhere.
             self.promised_bytes = 0;
         }
         if self.promised_bytes > self.window_bytes(line).into() {
@@ -225,12 +245,15 @@ impl Bulk {
         self.backlog.pop_paged().map(Item::Paged).or_else(|| self.backlog.pop_deferred().map(Item::Deferred))
     }
 
-    /// Takes the start of the next page, once all transactions before it have been sent.
+    /// Takes the start message of the next page of the backlog, once all transactions before it have been
+    /// sent.
     pub(crate) fn take_page_start(&mut self, is_member: impl Fn(&RegisterId) -> bool) -> Option<BacklogPage> {
         if self.loading > 0 { None } else { self.backlog.take_page_start(is_member) }
     }
 
-    /// When more may be sent although nothing is acknowledged: the chunks held back by `small_frames_until`, or a group in a stall.
+    /// When to try sending again even if no acknowledgement arrives: when `small_frames_until` releases the
+    /// chunks, or when a stall of the acknowledgements allows another group (see
+    /// `LineEstimate::stall_bytes`).
     pub(crate) fn tries_at(&self, line: &LineEstimate, now: Time) -> Option<Time> {
         match self.small_frames_until {
             Some(until) => self.has_chunks().then_some(until),
@@ -246,6 +269,8 @@ impl Bulk {
         self.window.bytes.max(line.window_bytes())
     }
 
+    /// Whether the limits on loads, bytes and frames allow loading another item. Also clears
+    /// `small_frames_until` if its time has passed and no chunk waits.
     fn has_room(&mut self, live: bool, line: &LineEstimate, now: Time) -> bool {
         if let Some(until) = self.small_frames_until {
             let is_idle = self.loading + self.frames == 0;
@@ -259,7 +284,8 @@ impl Bulk {
             return false;
         }
         let is_chunk = matches!(self.queue.front(), Some(Item::Chunk(..)));
-        let least = if (live || is_chunk) && self.offered_at.is_some_and(|at| now.since(at) < SWARM_TIME) {
+        let window_min = if (live || is_chunk) && self.offered_at.is_some_and(|at| now.since(at) < SWARM_TIME)
+        {
             SWARM_WINDOW_BYTES
         } else if (live || is_chunk) && !line.is_measured {
             FIRST_CHUNKS_BYTES
@@ -267,7 +293,7 @@ impl Bulk {
             0
         };
         let stall_bytes = line.stall_bytes(now);
-        let window = self.window_bytes(line).max(line.window_bytes() + stall_bytes).max(least);
+        let window = self.window_bytes(line).max(line.window_bytes() + stall_bytes).max(window_min);
         let frames = u32::from(self.frames + self.loading);
         if live {
             return self.under_way() < window && frames < FRAMES_MAX;
@@ -279,7 +305,8 @@ impl Bulk {
             // A group that has begun is filled, even beyond the window.
             return self.loading_bytes() < line.group_bytes();
         }
-        // Probes do not show a queue for the remote peer's processor or disk, which would delay new transactions too.
+        // Limit the number of frames too. Probes do not show a queue for the remote peer's processor or disk,
+        // and such a queue would also delay new transactions.
         let needed = (line.bytes_per_round_trip(line.round_trip() / 4 + QUEUE_DELAY_TARGET) + stall_bytes)
             / self.envelope_bytes();
         self.under_way() < window && frames < needed.clamp(FRAMES_MIN, FRAMES_MAX)
@@ -289,6 +316,7 @@ impl Bulk {
         self.envelope_bytes.unwrap_or(ENVELOPE_BYTES)
     }
 
+    /// The estimated size of the items that are being loaded.
     fn loading_bytes(&self) -> u32 {
         u32::from(self.loading_chunks) * CHUNK_BYTES
             + u32::from(self.loading - self.loading_chunks) * self.envelope_bytes()
@@ -304,7 +332,7 @@ impl Bulk {
         self.group.push((item, found));
     }
 
-    /// Takes the group if it is complete.
+    /// Takes the group if all its transactions are loaded; otherwise returns an empty list.
     pub(crate) fn take_group(&mut self) -> Vec<(Item, Option<Loaded>)> {
         if self.group.len() < usize::from(self.loading - self.loading_chunks) {
             return Vec::new();
@@ -322,7 +350,8 @@ impl Bulk {
         }
     }
 
-    /// Records the size of a transaction's frame. `chunked_bytes`: its body, if that travels in chunks.
+    /// Adds a sent transaction to the average sizes. `chunked_bytes` is the size of its body if that travels
+    /// in chunks, and otherwise 0.
     pub(crate) fn note_transaction(&mut self, frame_bytes: u32, chunked_bytes: u64) {
         let weight: u32 = if self.envelope_bytes.is_some() { 8 } else { 1 };
         self.envelope_bytes = Some(((weight - 1) * self.envelope_bytes() + frame_bytes) / weight);
@@ -332,13 +361,13 @@ impl Bulk {
         self.promised_bytes += chunked_bytes;
     }
 
-    /// A frame of this many bytes went out.
+    /// Records that a bulk frame of this size was sent.
     pub(crate) fn sent(&mut self, bytes: u32) {
         self.in_flight_bytes = self.in_flight_bytes.saturating_add(bytes);
         self.frames = self.frames.saturating_add(1);
     }
 
-    /// A frame of this many bytes was acknowledged.
+    /// Records that a bulk frame of this size was acknowledged.
     pub(crate) fn acknowledged(&mut self, bytes: u32) {
         if bytes > LARGE_BYTES {
             self.has_passed_large = true;
@@ -347,27 +376,30 @@ impl Bulk {
         self.remove_frame(bytes);
     }
 
-    /// A frame of this many bytes is no longer in flight.
+    /// Records that a bulk frame of this size is no longer in flight: it was acknowledged or has timed out.
     pub(crate) fn remove_frame(&mut self, bytes: u32) {
         self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
         self.frames = self.frames.saturating_sub(1);
         self.deferred_under_way = self.deferred_under_way.saturating_sub(1);
     }
 
-    /// Whether to send a probe now, to measure the queueing delay. `all`: the bytes under way on all links.
+    /// Whether to send a probe now, to measure the queueing delay. If the pending probe is late, also adjusts
+    /// both windows. `total_bytes` are under way on all links together, and `total_window` is their limit.
     pub(super) fn is_probe_due(
         &mut self,
-        all: u32,
-        window_all: &mut BulkWindow,
+        total_bytes: u32,
+        total_window: &mut BulkWindow,
         line: &LineEstimate,
         now: Time,
     ) -> bool {
         let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_INTERVAL_MIN);
-        // The first probes go behind all that the window allows, so that it can grow by much.
-        let is_early = !self.window.settled && self.loading > 0 && all < window_all.bytes / 2;
+        // Until the window has settled, a probe waits for the pending loads. It then follows a full window of
+        // data, which lets the window grow the most.
+        let is_early = !self.window.settled && self.loading > 0 && total_bytes < total_window.bytes / 2;
         if !is_due
             || is_early
-            || self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2) && all < window_all.bytes / 2
+            || self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2)
+                && total_bytes < total_window.bytes / 2
         {
             return false;
         }
@@ -375,9 +407,9 @@ impl Bulk {
             let waited = now.since(probe.at);
             // The probe is already late, so adjust the windows without waiting for the pong.
             if line.idle_rtt().is_some() && waited > line.round_trip() + PROBE_LATE_AFTER {
-                let sample = WindowSample { bytes: probe.here, rtt: waited, least: line.round_trip() };
+                let sample = WindowSample { bytes: probe.link_bytes, rtt: waited, least: line.round_trip() };
                 self.window.update(sample);
-                window_all.update_shared(WindowSample { bytes: probe.all, ..sample }, now);
+                total_window.update_shared(WindowSample { bytes: probe.total_bytes, ..sample }, now);
             }
             if waited < PROBE_TIMEOUT {
                 return false;
@@ -386,9 +418,9 @@ impl Bulk {
         true
     }
 
-    /// Records a probe that is sent now, while `all` bytes are in flight on all links.
-    pub(super) fn begin_probe(&mut self, all: u32, now: Time) {
-        self.probe = Some(Probe { at: now, here: self.in_flight_bytes, all });
+    /// Records a probe that is sent now, while `total_bytes` are in flight on all links.
+    pub(super) fn begin_probe(&mut self, total_bytes: u32, now: Time) {
+        self.probe = Some(Probe { at: now, link_bytes: self.in_flight_bytes, total_bytes });
         self.probed = Some(now);
     }
 
@@ -397,20 +429,23 @@ impl Bulk {
         self.probe.as_ref().is_some_and(|probe| probe.at == sent)
     }
 
-    /// Handles the pong for the ping sent at `sent`, which `line` has seen already.
+    /// Resizes both windows if the ping sent at `sent` was the pending probe. The caller must pass the pong
+    /// to `line` first.
     pub(super) fn receive_pong(
         &mut self,
         sent: Time,
         line: &LineEstimate,
-        window_all: &mut BulkWindow,
+        total_window: &mut BulkWindow,
         now: Time,
     ) {
-        let Some(Probe { here, all, .. }) = self.probe.take_if(|probe| probe.at == sent) else { return };
-        let sample = WindowSample { bytes: here, rtt: now.since(sent), least: line.round_trip() };
+        let Some(Probe { link_bytes, total_bytes, .. }) = self.probe.take_if(|probe| probe.at == sent) else {
+            return;
+        };
+        let sample = WindowSample { bytes: link_bytes, rtt: now.since(sent), least: line.round_trip() };
         if !self.window.settle(sample) {
             self.window.update(sample);
         }
-        window_all.update_shared(WindowSample { bytes: all, ..sample }, now);
+        total_window.update_shared(WindowSample { bytes: total_bytes, ..sample }, now);
     }
 }
 
@@ -427,15 +462,15 @@ mod tests {
         let window_after = |out_ms: u64, back_ms: u64| {
             let mut bulk = Bulk::default();
             let mut line = LineEstimate::default();
-            let mut all = BulkWindow::new(0, START_BYTES, WINDOW_BYTES_MAX);
+            let mut total_bytes = BulkWindow::new(0, START_BYTES, WINDOW_BYTES_MAX);
             let at = |ms: u64| NOW + Duration::from_millis(ms);
             let clock = |ms: u64| Some(WallTime::from_unix_ms(1_000_000 + ms));
             line.note_pong(at(0), clock(20), at(40));
-            bulk.sent(all.bytes);
-            bulk.begin_probe(all.bytes, at(1_000));
+            bulk.sent(total_bytes.bytes);
+            bulk.begin_probe(total_bytes.bytes, at(1_000));
             line.note_pong(at(1_000), clock(1_000 + out_ms), at(1_000 + out_ms + back_ms));
-            bulk.receive_pong(at(1_000), &line, &mut all, at(1_000 + out_ms + back_ms));
-            all.bytes
+            bulk.receive_pong(at(1_000), &line, &mut total_bytes, at(1_000 + out_ms + back_ms));
+            total_bytes.bytes
         };
         assert!(window_after(320, 20) < START_BYTES / 2);
         assert!(window_after(20, 320) >= START_BYTES);

@@ -1,5 +1,6 @@
-//! Shares one limit on unacknowledged bulk data among all links, round-robin. Bulk data means chunks of large bodies, and stored
-//! transactions that a remote peer has requested. Each link also has its own queue and limit, in `budget.rs`.
+//! Shares one limit (the *total window*) on unacknowledged bulk data among all links, round-robin. Bulk data
+//! means chunks of large bodies, and stored transactions that a remote peer has requested. Each link also has
+//! its own queue and limit, in `budget.rs`.
 
 use std::collections::VecDeque;
 
@@ -9,14 +10,15 @@ use super::session::{Session, Sessions};
 use super::window::BulkWindow;
 use crate::types::{LinkId, Time};
 
-/// Unacknowledged bulk bytes on all links together. The maximum is half of what the transport queues in total before it closes
-/// links (64 MiB). The first window fills 100 Mbit/s at a round trip of 120 ms. The minimum is 50 ms at 10 Mbit/s.
+/// Unacknowledged bulk bytes on all links together. The maximum is half of what the transport queues in total
+/// before it closes links (64 MiB). The first window fills 100 Mbit/s at a round trip of 120 ms. The minimum
+/// is 50 ms at 10 Mbit/s.
 const TOTAL_WINDOW: BulkWindow = BulkWindow::new(64 * 1024, 1536 * 1024, 32 * 1024 * 1024);
 
 /// Decides which link may load its next bulk item.
 #[derive(Debug)]
 pub(super) struct BulkScheduler {
-    /// Bulk bytes in flight on all links; `window` is their limit.
+    /// Bulk bytes that are in flight or being loaded, on all links together. `window` is their limit.
     under_way: u64,
     window: BulkWindow,
     /// Round-robin queue of the links that have bulk data to send.
@@ -36,7 +38,8 @@ impl Default for BulkScheduler {
 }
 
 impl BulkScheduler {
-    /// Starts bulk transfer on a new active link. If large data broke the last link to its peer, small frames go first.
+    /// Starts bulk transfer on a new active link. If large data broke the last link to its peer, small frames
+    /// go first.
     pub(super) fn add_link(&self, session: &mut Session, now: Time) {
         if let Some(pause) = self.black_holes.pause(&session.peer.id) {
             session.bulk.small_frames_until = Some(now + pause);
@@ -46,7 +49,7 @@ impl BulkScheduler {
     /// Frees the share of a link that has ended, and remembers whether large data passed on it.
     pub(super) fn remove_link(&mut self, session: &Session) {
         self.under_way -= u64::from(session.bulk.counted);
-        if session.bulk.in_turn {
+        if session.bulk.is_enqueued {
             self.turns.retain(|waiting| *waiting != session.link);
         }
         if session.bulk.has_passed_large {
@@ -63,7 +66,8 @@ impl BulkScheduler {
         session.bulk.counted = under_way;
     }
 
-    /// The next urgent ("live") item to load from the store for this link. Such items are exempt from the total window.
+    /// The next urgent ("live") item to load from the store for this link. Such items are exempt from the
+    /// total window.
     pub(super) fn next_live_bulk(&mut self, session: &mut Session, now: Time) -> Option<Item> {
         let item = session.bulk.next(true, &session.line, now)?;
         self.recount(session);
@@ -72,14 +76,14 @@ impl BulkScheduler {
 
     /// Adds the link to the round-robin queue.
     pub(super) fn enqueue(&mut self, session: &mut Session) {
-        if !std::mem::replace(&mut session.bulk.in_turn, true) {
+        if !std::mem::replace(&mut session.bulk.is_enqueued, true) {
             self.turns.push_back(session.link);
         }
     }
 
     /// The next item to load and its link, round-robin over the links, while the total window has room.
     pub(super) fn next_bulk(&mut self, sessions: &mut Sessions, now: Time) -> Option<(LinkId, Item)> {
-        // A link that sends alone is limited by its own window.
+        // If one link alone is sending, only its own window limits it.
         while self.under_way < u64::from(self.window.bytes)
             || self.turns.len() == 1
                 && sessions
@@ -93,12 +97,13 @@ impl BulkScheduler {
                 self.recount(session);
                 return Some((link, item));
             }
-            session.bulk.in_turn = false;
+            session.bulk.is_enqueued = false;
         }
         None
     }
 
-    /// Starts a probe on this link if one is due: a ping that measures the delay that bulk data adds. Returns whether to send that ping.
+    /// Starts a probe on this link if one is due: a ping that measures the delay that bulk data adds. Returns
+    /// whether to send that ping.
     pub(super) fn begin_probe(&mut self, link: LinkId, sessions: &mut Sessions, now: Time) -> bool {
         let under_way = u32::try_from(self.under_way).unwrap_or(u32::MAX);
         let is_due = |session: &mut Box<Session>| {

@@ -1,7 +1,8 @@
 //! Compares this peer's wall clock with those of linked peers, which send theirs in every pong.
 //!
-//! The local clock counts as wrong if most linked peers differ from it in the same direction, so one wrong clock raises no alarm on
-//! other peers. With a single linked peer it is impossible to tell which of the two is wrong.
+//! The local clock counts as wrong if most linked peers differ from it in the same direction, so one wrong
+//! clock raises no alarm on other peers. With a single linked peer it is impossible to tell which of the two
+//! is wrong.
 
 use std::time::Duration;
 
@@ -14,17 +15,20 @@ use crate::view::ClockView;
 
 /// Slower pongs are ignored: the measurement error is up to half a round trip, here 5 s.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
-/// Hysteresis: a clock reported as wrong counts as right again below this offset, so that the report does not flap.
+/// Hysteresis: a clock reported as wrong counts as right again below this offset, so that the report does not
+/// flap.
 const RECOVERED_OFFSET_MS_MAX: u64 = CLOCK_OFFSET_MS_MAX / 2;
 
-/// How far `own` is ahead of the clock of the peer that sent `theirs` in its pong, in ms. `None` if the pong took too long.
+/// How far the local clock (`own`) is ahead of the remote peer's clock (`theirs`, from its pong), in ms.
+/// `None` if the pong took too long.
 pub(crate) fn measure_offset_ms(own: WallTime, theirs: WallTime, round_trip: Duration) -> Option<i64> {
     let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
     let theirs_now = theirs.as_unix_ms().saturating_add(round_trip.as_millis() as u64 / 2);
     (round_trip <= ROUND_TRIP_MAX).then(|| signed(own.as_unix_ms()) - signed(theirs_now))
 }
 
-/// A warning if a linked peer's clock differs by more than the limit. `offset_ms` is how far the local clock is ahead.
+/// A warning if a linked peer's clock differs by more than the limit. `offset_ms` is how far the local clock
+/// is ahead.
 pub(crate) fn peer_fault(offset_ms: i64) -> Option<String> {
     let side = if offset_ms < 0 { "ahead of" } else { "behind" };
     let is_apart = offset_ms.unsigned_abs() > CLOCK_OFFSET_MS_MAX;
@@ -33,11 +37,12 @@ pub(crate) fn peer_fault(offset_ms: i64) -> Option<String> {
 
 /// Summary of the current clock offsets.
 struct Comparison {
-    /// The median; `None` if no linked peer has sent its time.
+    /// The median of how far the local clock is ahead; `None` if no linked peer has sent its time.
     offset_ms: Option<i64>,
     /// Linked peers that have sent their time.
     peers: usize,
-    /// Peers whose clock differs by more than the limit, in the direction of the median; 0 if the median is within the limit.
+    /// Peers whose clock differs by more than the limit, in the direction of the median; 0 if the median is
+    /// within the limit.
     apart: usize,
 }
 
@@ -46,11 +51,15 @@ impl Comparison {
         offsets_ms.sort_unstable();
         let peers = offsets_ms.len();
         let is_apart = |offset: i64| offset.unsigned_abs() > limit_ms;
-        // Of two middle values use the one nearer to zero: it exceeds the limit only if more than half of the offsets do.
+        // Of two middle values use the one nearer to zero: it exceeds the limit only if more than half of the
+        // offsets do.
         let middle = offsets_ms.get(peers.saturating_sub(1) / 2).zip(offsets_ms.get(peers / 2));
         let offset_ms = middle.map(|(lower, upper)| 0_i64.clamp(*lower, *upper));
         let apart = offset_ms.filter(|median| is_apart(*median)).map_or(0, |median| {
-            offsets_ms.iter().filter(|it| is_apart(**it) && it.signum() == median.signum()).count()
+            offsets_ms
+                .iter()
+                .filter(|offset| is_apart(**offset) && offset.signum() == median.signum())
+                .count()
         });
         Self { offset_ms, peers, apart }
     }
@@ -89,8 +98,8 @@ pub(crate) struct ClockWatch {
 }
 
 impl ClockWatch {
-    /// Reports when the local wall clock becomes wrong or right again. Returns whether it has just become right. `offsets_ms`: how far
-    /// it is ahead of each linked peer.
+    /// Reports when the local wall clock becomes wrong or right again. Returns whether it has just become
+    /// right. `offsets_ms`: how far it is ahead of each linked peer.
     pub(crate) fn check(&mut self, offsets_ms: Vec<i64>, ctx: &mut Context) -> bool {
         if let Comparison { offset_ms: Some(lead_ms), apart, .. } = self.compare(offsets_ms.clone()) {
             ctx.clock.record_comparison(lead_ms, apart);
@@ -105,12 +114,13 @@ impl ClockWatch {
         is_wrong == Some(false)
     }
 
-    /// Evaluates the offsets of all links. Returns whether the clock is wrong once a change has lasted for `stable_for`: links come up
-    /// one by one, and the first may lead to the peer whose clock is wrong.
+    /// Evaluates the offsets of all links. Returns the new value of `is_wrong` if it has changed, and
+    /// otherwise `None`. A change must last for `stable_for`, because links come up one by one, and the first
+    /// may lead to the peer whose clock is wrong.
     fn update(&mut self, offsets_ms: Vec<i64>, now: Time, stable_for: Duration) -> Option<bool> {
-        let found = self.compare(offsets_ms);
-        let is_wrong = found.apart > 0;
-        if is_wrong == self.is_wrong || found.peers == 0 {
+        let comparison = self.compare(offsets_ms);
+        let is_wrong = comparison.apart > 0;
+        if is_wrong == self.is_wrong || comparison.peers == 0 {
             self.contradicted_since = None;
             return None;
         }
@@ -124,9 +134,9 @@ impl ClockWatch {
 
     /// The clock status shown to users.
     pub(crate) fn view(&self, offsets_ms: Vec<i64>) -> ClockView {
-        let found = self.compare(offsets_ms);
-        let fault = found.warning().filter(|_| self.is_wrong);
-        ClockView { offset_ms: found.offset_ms, peers: found.peers, fault }
+        let comparison = self.compare(offsets_ms);
+        let fault = comparison.warning().filter(|_| self.is_wrong);
+        ClockView { offset_ms: comparison.offset_ms, peers: comparison.peers, fault }
     }
 
     fn compare(&self, offsets_ms: Vec<i64>) -> Comparison {

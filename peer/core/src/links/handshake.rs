@@ -1,7 +1,9 @@
-//! The rules for opening and closing links (connections to other peers), and the check of each received frame before a subsystem sees it.
+//! The rules for opening and closing links (connections to other peers), and the check of each received frame
+//! before a subsystem sees it.
 //!
-//! The side that dialled sends a hello, and the other side answers with its own. No other message but a goodbye or an acknowledgement may
-//! come before the hello, and a second hello is a protocol violation. Numbered frames are acknowledged.
+//! The side that dialled sends a hello, and the other side answers with its own. No other message but a
+//! goodbye or an acknowledgement may come before the hello, and a second hello is a protocol violation.
+//! Numbered frames are acknowledged.
 
 use std::sync::Arc;
 
@@ -20,7 +22,8 @@ use crate::types::{Address, LinkId, PeerId};
 /// Protocol version spoken, and the lowest accepted.
 const VERSION: u32 = 1;
 
-/// Builds this peer's hello, without the session id.
+/// Builds this peer's hello, with the session id still zero. `rows` is this peer's count of rows in the grid,
+/// and `record` its signed description of itself.
 pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context) -> Hello {
     Hello {
         version: VERSION,
@@ -44,7 +47,8 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
     }
 }
 
-/// Accepts or refuses a link that the transport has opened. `ban`: the reason, if its peer is banned.
+/// Accepts or refuses a link that the transport has opened, and sends `hello` if this peer dialled. `ban` is
+/// the reason of the ban, if the remote peer is banned.
 pub(crate) fn open(
     links: &mut Links,
     session: Session,
@@ -71,6 +75,7 @@ pub(crate) fn open(
     ctx.wake_in(Timer::Liveness, ctx.config.heartbeat_interval);
 }
 
+/// The goodbye with which to refuse a new link to `peer`; `None` if the link is accepted.
 fn refusal(
     links: &Links,
     peer: &PeerId,
@@ -94,7 +99,8 @@ fn refusal(
     Some((reason, detail.to_owned()))
 }
 
-/// Handles the remote peer's hello, and replies if that peer dialled. Returns `false` and closes the link if the two are incompatible.
+/// Handles the remote peer's hello, and replies if that peer dialled. Returns `false` and closes the link if
+/// the two are incompatible.
 pub(crate) fn receive_hello(
     links: &mut Links,
     heartbeats: &Heartbeats,
@@ -130,7 +136,8 @@ pub(crate) fn receive_hello(
     true
 }
 
-/// Checks a message against the link's rules and acknowledges it. Returns the message if it needs further handling.
+/// Checks a message against the link's rules and acknowledges it. Returns the message if it needs further
+/// handling.
 pub(crate) fn check_frame(
     links: &mut Links,
     link: LinkId,

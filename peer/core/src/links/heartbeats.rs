@@ -1,7 +1,9 @@
-//! `Heartbeats`: pings silent links, closes dead ones, and handles the pings and pongs of other peers. It runs on `Timer::Liveness`.
+//! `Heartbeats`: pings silent links, closes dead ones, and handles the pings and pongs of other peers. It
+//! runs on `Timer::Liveness`.
 //!
-//! Most idle links are *quiet*: they are pinged seldom. Each peer asks one linked peer, its *watcher*, to keep the usual heartbeat. A
-//! missing pong raises an *alarm*, which spreads in pings and makes every peer check all its links (see `quiet.rs`).
+//! Most idle links are *quiet*: they are pinged seldom. Each peer asks one linked peer, its *watcher*, to
+//! keep the usual heartbeat. A missing pong raises an *alarm*, which spreads in pings and makes every peer
+//! check all its links (see `quiet.rs`).
 
 use std::time::Duration;
 
@@ -28,18 +30,22 @@ impl Heartbeats {
         self.quiet_limits.size()
     }
 
-    /// The heartbeat of a new link to a peer that supports quiet links.
+    /// Creates the heartbeat state of a new link to a peer that supports quiet links.
     pub(super) fn start_link(&self, peer: &PeerId, theirs: &Hello, ctx: &Context) -> QuietLink {
         let mut link = self.quiet_limits.start_link(peer, theirs.incarnation, ctx.now.time);
-        // Peers that send pages know double turns. Each side needs a pong in every sync interval to skip its round.
+        // With double turns, each side sends two pings before the other side takes over. Every version that
+        // sends backlog pages supports that. Each side needs a pong in every sync interval to skip its round
+        // of reconciliation, so the four pings of both turns must fit in that interval.
         link.has_double_turns =
             theirs.backlog_pages && 4 * ctx.config.heartbeat_interval <= ctx.config.sync_interval;
         link
     }
 
-    /// Pings silent links and closes dead ones. `due` is when this check was scheduled. If it runs much later, this peer itself was
-    /// stalled and has unread input, so the delay does not count against any link (as in Lifeguard, arXiv:1707.00788). Returns the
-    /// links that were closed because no hello arrived.
+    /// Pings silent links and closes dead ones. Returns the links that were closed because no hello arrived.
+    /// `members` is the checksum of the member list, which pings carry.
+    ///
+    /// `due` is when this check was scheduled. If it runs much later, this peer itself was stalled and has
+    /// unread input, so the delay does not count against any link (as in Lifeguard, arXiv:1707.00788).
     pub(crate) fn check(
         &mut self,
         due: Time,
@@ -57,7 +63,7 @@ impl Heartbeats {
         choose_watcher(links, ctx);
         self.report_missing_pongs(links, now, interval);
         let mut next: Option<Time> = None;
-        let mut lower = |at: Time| next = Some(next.map_or(at, |next| next.min(at)));
+        let mut wake_by = |at: Time| next = Some(next.map_or(at, |next| next.min(at)));
         let mut pings = Vec::new();
         let mut dead = Vec::new();
         let mut lingered = Vec::new();
@@ -68,7 +74,7 @@ impl Heartbeats {
                 (LinkPhase::Closing, Some(at)) if at <= now => {
                     lingered.push((link, session.closure.retirement_reason().to_owned()));
                 }
-                (LinkPhase::Closing, Some(at)) => lower(at),
+                (LinkPhase::Closing, Some(at)) => wake_by(at),
                 (LinkPhase::Closing, None) => {}
                 (phase, _) => match session.liveness.check(session.rtt, now, interval) {
                     LivenessVerdict::Dead => {
@@ -82,8 +88,9 @@ impl Heartbeats {
                     }
                     LivenessVerdict::Ping if phase == LinkPhase::Ready => {
                         pings.push((link, session.ping(members, now)));
-                        // The link may time out, or have a further `PingNotice` to send, before its next heartbeat.
-                        lower(
+                        // The link may time out, or have a further `PingNotice` to send, before its next
+                        // heartbeat.
+                        wake_by(
                             if let LivenessVerdict::Fine(at) =
                                 session.liveness.check(session.rtt, now, interval)
                             {
@@ -93,12 +100,12 @@ impl Heartbeats {
                             },
                         );
                     }
-                    LivenessVerdict::Ping => lower(now + interval),
-                    LivenessVerdict::Fine(at) => lower(at),
+                    LivenessVerdict::Ping => wake_by(now + interval),
+                    LivenessVerdict::Fine(at) => wake_by(at),
                 },
             }
             if let Some(at) = session.alarm_at(interval) {
-                lower(at);
+                wake_by(at);
             }
         }
         for (link, ping) in pings {
@@ -131,14 +138,15 @@ impl Heartbeats {
         }
     }
 
-    /// Returns all quiet links to the usual heartbeat for a while, and has a ping notify their peers of the alarm.
+    /// Returns all quiet links to the usual heartbeat for a while, and has a ping notify their peers of the
+    /// alarm.
     fn raise_alarm(&mut self, links: &mut Links, now: Time, interval: Duration) {
         let quiet = links.iter_mut().filter_map(|session| session.liveness.quiet.as_mut());
         self.quiet_limits.raise_alarm(quiet, now, interval);
     }
 
-    /// Handles the loss of the last link to a peer: remembers that the network may have cut the link because it was idle, and raises an
-    /// alarm if one of the two peers was the other's watcher.
+    /// Handles the loss of the last link to a peer: remembers that the network may have cut the link because
+    /// it was idle, and raises an alarm if one of the two peers was the other's watcher.
     pub(crate) fn link_ended(&mut self, session: &Session, links: &mut Links, ctx: &mut Context) {
         let is_lost =
             !session.closure.unused && !session.closure.superseded && !links.is_linked(&session.peer.id);
@@ -148,7 +156,8 @@ impl Heartbeats {
         let process = (session.peer.id, session.incarnation);
         self.quiet_limits.end_link(process, quiet, session.liveness.idle(now), now, interval);
         if quiet.is_watch_link() {
-            // A firewall or a rebooted machine resets a connection only when it is used, so no pong becomes overdue.
+            // A firewall or a rebooted machine resets a connection only when it is used, so no pong becomes
+            // overdue.
             if session.phase == LinkPhase::Ready {
                 self.raise_alarm(links, now, interval);
             }
@@ -156,7 +165,8 @@ impl Heartbeats {
         }
     }
 
-    /// Handles a received ping: applies its notice (watch, unwatch or alarm), and notes which side pings next.
+    /// Handles a received ping: applies its notice (watch, unwatch or alarm), and notes which side pings
+    /// next.
     pub(crate) fn receive_ping(
         &mut self,
         link: LinkId,
@@ -174,7 +184,8 @@ impl Heartbeats {
         }
     }
 
-    /// Handles a pong. Its nonce is the time at which the ping was sent; `clock` is the remote peer's wall clock.
+    /// Handles a pong. Its nonce is the time at which the ping was sent; `clock` is the remote peer's wall
+    /// clock.
     pub(crate) fn receive_pong(
         &mut self,
         link: LinkId,
@@ -192,7 +203,8 @@ impl Heartbeats {
         session.clock_offset_ms = offset_ms.or(session.clock_offset_ms);
         session.remote_clock = clock.map(|wall| Now { time: now, wall });
         if jump_ms > CLOCK_OFFSET_MS_MAX / 2 {
-            // Only the pongs of the other links tell which of the two clocks was set.
+            // One of the two clocks was set. The alarm pings all links, and their pongs show which clock it
+            // was.
             self.raise_alarm(links, now, ctx.config.heartbeat_interval);
             ctx.wake_at(Timer::Liveness, now);
         }
@@ -200,9 +212,10 @@ impl Heartbeats {
     }
 }
 
-/// Chooses the responsive linked peer with the next id as this peer's watcher. The watched links thus form long chains: if a peer fails
-/// together with its watcher, the first live peer along the chain raises the alarm. Peers that can be dialled go first: any other peer
-/// may have no second link to carry its alarm.
+/// Chooses this peer's watcher: the responsive linked peer with the next higher id, wrapping around. The
+/// watched links thus form long chains: if a peer fails together with its watcher, the first live peer along
+/// the chain raises the alarm. Peers that can be dialled are preferred, because any other peer may have no
+/// second link to carry its alarm.
 fn choose_watcher(links: &mut Links, ctx: &Context) {
     let now = ctx.now.time;
     let interval = ctx.config.heartbeat_interval;

@@ -1,5 +1,10 @@
-//! `LineEstimate`: how fast the network path of one link carries this peer's frames, and how much of them is queued. Windows, groups
-//! and lists of ids take their sizes from it (docs/internals/flow-control.md).
+//! `LineEstimate`: how fast the network path under one link (the *line*) carries this peer's frames, and how
+//! much of them is queued.
+//!
+//! Three sizes follow from the estimate (docs/internals/flow-control.md): the *window* of unacknowledged
+//! bytes, the *group* of stored transactions that are sent together, and the number of ids in one message.
+//! The estimate also decides whether the transport *packs* (compresses) frames. A line is *near* or *distant*
+//! by its round trip, and *loaded* while enough bytes are in flight for a ping to measure it.
 //!
 //! Bytes are counted before the transport packs them, so the rate is higher for data that compresses well.
 
@@ -9,7 +14,8 @@ use std::time::Duration;
 use super::window::{QUEUE_DELAY_TARGET, RecentMinimum};
 use crate::types::{Time, WallTime};
 
-/// A group of transactions takes this long to leave. Guess: it compresses well, and delays a new transaction little.
+/// A group of transactions is sized so that sending it takes this long. Guess: such a group compresses well,
+/// and delays a new transaction little.
 const GROUP_TIME: Duration = Duration::from_millis(100);
 /// Smaller groups compress badly, and larger ones hardly better (measured with JSON orders).
 const GROUP_BYTES_MIN: u32 = 8 * 1024;
@@ -18,26 +24,33 @@ const GROUP_BYTES_MAX: u32 = 48 * 1024;
 pub(super) const WINDOW_BYTES_MIN: u32 = 2 * GROUP_BYTES_MIN;
 /// Fills 200 Mbit/s at a round trip of 160 ms.
 pub(super) const WINDOW_BYTES_MAX: u32 = 4 * 1024 * 1024;
-/// What the remote peer adds to a round trip before it acknowledges: its delay of acknowledgements, and a write. Guess.
+/// What the remote peer adds to a round trip before it acknowledges: its delay of acknowledgements, and a
+/// write. Guess.
 const ACK_TIME: Duration = Duration::from_millis(50);
-/// A throttled line lets this much pass at full speed. A smaller sample counts as having taken at least `GROUP_TIME`. Guess.
+/// A throttled line lets this many bytes pass at full speed. So that such a burst does not inflate the rate,
+/// a smaller sample counts as having taken at least `GROUP_TIME`. Guess.
 const BURST_BYTES: u64 = 32 * 1024;
 /// A frame that has waited this long was in a queue, so its sample may lower the rate. Guess.
 const LONG_QUEUE: Duration = Duration::from_millis(250);
-/// The longest queue of the remote peer that windows make up for. Two peers that both send would otherwise lengthen each other's
-/// queues without end (simulated at 256 kbit/s: a new transaction waited up to 9 s instead of 2).
+/// Upper bound of `LineEstimate::queued_back`, by which windows grow. Without it, two peers that both send
+/// would lengthen each other's queues without end (simulated at 256 kbit/s: a new transaction waited up to 9
+/// s instead of 2).
 const QUEUED_BACK_MAX: Duration = Duration::from_secs(1);
-/// With fewer bytes in flight, a late ping says nothing about the rate. They take `QUEUE_DELAY_TARGET` at 650 kbit/s.
+/// With fewer bytes in flight, a late ping says nothing about the rate. This many bytes take
+/// `QUEUE_DELAY_TARGET` at 650 kbit/s.
 const LOAD_BYTES_MIN: u32 = 4 * 1024;
-/// Pushes wait at this peer if they would queue for longer, and at least `PUSH_BYTES_MIN` are in flight. Guesses.
+/// New transactions (pushes) wait at this peer if they would queue in the network for longer than this, and
+/// more than `PUSH_BYTES_MIN` are in flight. Both values are guesses.
 const PUSH_QUEUE_MAX: Duration = Duration::from_millis(500);
 const PUSH_BYTES_MIN: u32 = 48 * 1024;
-/// The ids that a message may list on any line. They take half a second at 32 kbit/s.
+/// A message may list this many ids even on the slowest line. They take half a second at 32 kbit/s.
 pub(crate) const LIST_IDS_MIN: usize = 64;
-/// A line with a longer round trip leaves the building, so its bytes may cost money. Guess.
+/// A line with at least this round trip is distant: it leaves the building, so its bytes may cost money.
+/// Guess.
 const DISTANT_RTT_MIN: Duration = Duration::from_millis(8);
-/// From these bytes a second on, compression costs more time than it saves. On a near line, the limit is more often a busy processor,
-/// which all near links share.
+/// From this rate on, in bytes per second, a line is fast: compression costs more time than it saves. The
+/// threshold of a near line is lower, because its rate is more often limited by a busy processor, which all
+/// near links share.
 const FAST_RATE_DISTANT: u64 = 8_000_000;
 const FAST_RATE_NEAR: u64 = 1_000_000;
 
@@ -46,36 +59,41 @@ const FAST_RATE_NEAR: u64 = 1_000_000;
 pub(super) struct SendMark {
     pub(super) at: Time,
     delivered_bytes: u64,
-    /// How long the acknowledgements had stalled. Those that are missing will arrive while the frame is in flight.
+    /// How long the acknowledgements had stalled. Those that are missing will arrive while the frame is in
+    /// flight.
     stalled: Duration,
 }
 
 /// The estimate for one link.
 #[derive(Debug, Default)]
 pub(crate) struct LineEstimate {
-    /// Bytes a second. Until the line has been busy, it may be faster.
+    /// The estimated rate in bytes per second. Until the line has been busy, the real rate may be higher.
     rate: u64,
+    /// Bytes sent, and neither acknowledged nor counted as lost.
     in_flight_bytes: u32,
     delivered_bytes: u64,
     /// When a sample last lowered the rate.
     lowered_at: Time,
     /// Since when the next acknowledgement is expected.
     ack_expected_at: Time,
-    /// How many other near links of this peer were loaded at the last pong under load.
+    /// How many other near links of this peer were loaded when this link last received a pong while it was
+    /// loaded itself.
     pub(super) other_loaded_links: u64,
 
     idle_rtt: RecentMinimum,
-    /// The least difference between the time in a pong and that of its ping: the delay on the way out, plus the offset of the clocks.
+    /// The least difference between the time in a pong and that of its ping: the delay on the way out, plus
+    /// the offset of the clocks.
     idle_outward: RecentMinimum,
     /// How long the last pong waited behind the remote peer's own data. Sending less would not shorten that.
     queued_back: Duration,
-    /// Pings wait behind this peer's data.
+    /// Whether pings currently wait behind this peer's own data.
     is_congested: bool,
-    /// They have done so at some time, so `rate` is not merely a lower bound.
+    /// Whether the line has ever been congested. Until then, `rate` is only a lower bound.
     pub(super) is_measured: bool,
 }
 
 impl LineEstimate {
+    /// Records a sent frame. Pass the returned mark to `note_delivered` when the frame is acknowledged.
     pub(super) fn note_sent(&mut self, bytes: u32, now: Time) -> SendMark {
         if self.in_flight_bytes == 0 {
             self.ack_expected_at = now + self.round_trip();
@@ -88,8 +106,11 @@ impl LineEstimate {
         self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
     }
 
-    /// Samples the rate as BBR does: all bytes that were acknowledged while the `newest` of these frames was in flight, divided by that
-    /// time. `has_more`: data waits for the window.
+    /// Records that frames of `bytes` in total were acknowledged, and samples the rate as BBR does: all bytes
+    /// that were acknowledged while the `newest` of these frames was in flight, divided by that time.
+    ///
+    /// A sample lowers the rate only if the frame was queued, or if more data waits for the window
+    /// (`has_more`).
     pub(super) fn note_delivered(&mut self, bytes: u32, newest: SendMark, has_more: bool, now: Time) {
         self.in_flight_bytes = self.in_flight_bytes.saturating_sub(bytes);
         self.delivered_bytes += u64::from(bytes);
@@ -111,9 +132,11 @@ impl LineEstimate {
         }
     }
 
-    /// Handles the pong for the ping sent at `sent`. `clock`: when the remote peer answered, by its own clock.
+    /// Handles the pong for the ping sent at `sent`. `clock`: when the remote peer answered, by its own
+    /// clock.
     pub(super) fn note_pong(&mut self, sent: Time, clock: Option<WallTime>, now: Time) {
-        // Otherwise the minima would grow by this peer's own queue, again and again during a long transfer.
+        // The minimum delays expire only while little is in flight. Otherwise they would grow by this peer's
+        // own queue, again and again during a long transfer.
         let may_expire = self.in_flight_bytes <= 2 * WINDOW_BYTES_MIN;
         let queued = now.since(sent).saturating_sub(self.idle_rtt.measured(now.since(sent), may_expire, now));
         let outward = clock
@@ -124,6 +147,8 @@ impl LineEstimate {
         self.queued_back = queued.saturating_sub(queued_outward).min(QUEUED_BACK_MAX);
 
         let is_late = queued_outward > QUEUE_DELAY_TARGET;
+        // Only two cases change the verdict: a late pong on a loaded line, and a timely pong on a line
+        // without load.
         if self.is_loaded() == is_late {
             self.is_congested = is_late;
             self.is_measured |= is_late;
@@ -140,7 +165,7 @@ impl LineEstimate {
         self.idle_rtt().unwrap_or_default() + self.queued_back
     }
 
-    /// What the line carries in a round trip and this much more time.
+    /// The bytes that the line carries in one round trip plus the time `more`.
     pub(super) fn bytes_per_round_trip(&self, more: Duration) -> u32 {
         self.bytes_in(self.round_trip() + more)
     }
@@ -149,7 +174,7 @@ impl LineEstimate {
         (self.rate.saturating_mul(time.as_micros() as u64) / 1_000_000).min(WINDOW_BYTES_MAX.into()) as u32
     }
 
-    /// How long these bytes take to leave; `None` while nothing has been acknowledged.
+    /// How long the line takes to carry these bytes; `None` while nothing has been acknowledged.
     pub(crate) fn time_for(&self, bytes: u64) -> Option<Duration> {
         bytes.saturating_mul(1_000_000).checked_div(self.rate).map(Duration::from_micros)
     }
@@ -163,7 +188,7 @@ impl LineEstimate {
         }
     }
 
-    /// Whether a frame that was sent then would have been acknowledged by now, if it had met no queue.
+    /// Whether a frame sent at `sent` would have been acknowledged by now, if it had met no queue.
     pub(super) fn has_queued(&self, sent: Time, now: Time) -> bool {
         now.since(sent) > self.idle_rtt().unwrap_or_default() + LONG_QUEUE
     }
@@ -173,30 +198,35 @@ impl LineEstimate {
         self.bytes_in(GROUP_TIME).clamp(GROUP_BYTES_MIN, GROUP_BYTES_MAX)
     }
 
-    /// The bytes in flight that keep the line busy: those that await their acknowledgement, a group that leaves, and the next group.
+    /// The bytes in flight that keep the line busy: those that await their acknowledgement, a group that
+    /// leaves, and the next group.
     pub(super) fn window_bytes(&self) -> u32 {
         self.bytes_per_round_trip(ACK_TIME) + 2 * self.group_bytes()
     }
 
     /// The bytes that may be sent beyond the window, because acknowledgements stall.
     ///
-    /// While TCP repairs a lost packet, the remote peer gets nothing for a round trip, and then everything at once. A sender that
-    /// paused would then release its whole window in one burst, which overflows the router's buffer and causes the next loss. So the
-    /// sender keeps its pace, as TCP's fast recovery does (RFC 5681, section 3.2).
+    /// While TCP repairs a lost packet, the remote peer gets nothing for a round trip, and then everything at
+    /// once. A sender that paused would then release its whole window in one burst, which overflows the
+    /// router's buffer and causes the next loss. So the sender keeps its pace, as TCP's fast recovery does
+    /// (RFC 5681, section 3.2).
     pub(super) fn stall_bytes(&self, now: Time) -> u32 {
         self.bytes_in(self.stall_time(now))
     }
 
-    /// When a stall would allow the next group.
+    /// When a stall of the acknowledgements would allow sending the next group; `None` if the sender does not
+    /// keep its pace in this stall, or no longer does.
     pub(super) fn next_stall_step(&self, now: Time) -> Option<Time> {
         self.bridged_stall().filter(|stall| now < stall.end).map(|stall| stall.start.max(now) + GROUP_TIME)
     }
 
+    /// How long the acknowledgements have stalled, counting only the period of `bridged_stall`.
     fn stall_time(&self, now: Time) -> Duration {
         self.bridged_stall().map_or(Duration::ZERO, |stall| now.min(stall.end).since(stall.start))
     }
 
-    /// The period in which the sender keeps its pace if no acknowledgement arrives. `None` where the burst would be harmless.
+    /// The period in which the sender keeps its pace if no acknowledgement arrives. `None` where the burst
+    /// would be harmless.
     fn bridged_stall(&self) -> Option<Range<Time>> {
         let rtt =
             self.idle_rtt().filter(|rtt| *rtt > GROUP_TIME && self.is_measured && self.is_worth_packing())?;
@@ -209,8 +239,9 @@ impl LineEstimate {
         (self.bytes_per_round_trip(LONG_QUEUE) as usize / 32).clamp(LIST_IDS_MIN, max)
     }
 
-    /// Whether a further push would wait long in the network, where nothing can overtake it. `exempt_bytes` of the bytes in flight do
-    /// not count. Any line may be slow until acknowledgements have shown that it is fast.
+    /// Whether a further push would wait long in the network, where nothing can overtake it. `exempt_bytes`
+    /// of the bytes in flight do not count. Any line may be slow until acknowledgements have shown that it is
+    /// fast.
     pub(super) fn is_full(&self, exempt_bytes: u32) -> bool {
         let pushed = self.in_flight_bytes.saturating_sub(exempt_bytes);
         pushed > PUSH_BYTES_MIN && !self.is_fast() && pushed > self.bytes_per_round_trip(PUSH_QUEUE_MAX)
@@ -242,7 +273,7 @@ impl LineEstimate {
         self.is_congested && self.is_worth_packing()
     }
 
-    /// Whether to spend processor time on saving bytes.
+    /// Whether compression is worth its processor time: the line is not fast, and is distant or congested.
     pub(crate) fn is_worth_packing(&self) -> bool {
         !self.is_fast() && (self.is_distant() || self.is_congested)
     }

@@ -10,6 +10,10 @@
 //! | `PendingPings` | callers that wait for a pong | |
 //!
 //! `handshake.rs` has the rules for opening and closing a link, and no state.
+//!
+//! A `Session` is the state of one link. *Bulk data* means chunks of large bodies, and stored transactions
+//! that a remote peer has requested. An *alarm* makes every peer check all its links after one peer has
+//! missed a pong.
 
 mod ack_schedule;
 pub(crate) mod backlog_queue;

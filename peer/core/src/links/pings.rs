@@ -1,5 +1,5 @@
-//! Tracks the pings that callers have requested with `Input::Ping` to measure a round trip, until the pong arrives or the link ends.
-//! Heartbeat pings are not tracked here.
+//! Tracks the pings that callers have requested with `Input::Ping` to measure a round trip, until the pong
+//! arrives or the link ends. Heartbeat pings are not tracked here.
 
 use std::collections::VecDeque;
 
@@ -8,12 +8,13 @@ use crate::context::Context;
 use crate::event::{Output, SendPriority};
 use crate::types::{LinkId, PeerId, Time};
 
-/// Callers that can wait at the same time; one more evicts the oldest. Guess: people send these pings by hand, so few wait at once.
+/// Callers that can wait at the same time; one more evicts the oldest. Guess: people send these pings by
+/// hand, so few wait at once.
 const WAITING_MAX: usize = 256;
 
 #[derive(Debug)]
 struct PendingPing {
-    /// Comes back in the reply to the caller.
+    /// Identifies the caller's request, and is repeated in the reply.
     token: u64,
     link: LinkId,
     sent_at: Time,
@@ -24,7 +25,8 @@ struct PendingPing {
 pub(crate) struct PendingPings(VecDeque<PendingPing>);
 
 impl PendingPings {
-    /// Measures one round trip to a peer for a caller. Replies at once if there is no link.
+    /// Pings a peer to measure one round trip for a caller. Replies at once if there is no link. `members` is
+    /// the checksum of the member list, which pings carry.
     pub(crate) fn send(
         &mut self,
         token: u64,
@@ -66,8 +68,8 @@ impl PendingPings {
         evicted.map(|pending| pending.token)
     }
 
-    /// Takes the callers that a pong answers: the time at which its ping was sent identifies the ping on its link. Without a time,
-    /// takes all callers of the link, because it was closed.
+    /// Removes the callers whose ping was sent on this link at `sent_at`, and returns their tokens. If
+    /// `sent_at` is `None`, the link was closed, and all its callers are removed.
     fn take(&mut self, link: LinkId, sent_at: Option<Time>) -> Vec<u64> {
         let is_done = |pending: &PendingPing| {
             pending.link == link && sent_at.is_none_or(|sent_at| sent_at == pending.sent_at)

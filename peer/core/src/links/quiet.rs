@@ -1,8 +1,10 @@
-//! Decides how long a link may be idle without a ping (docs/internals/discovery.md#quiet-links). A *quiet* link is pinged only once in
-//! several heartbeat intervals, which saves most heartbeats of a peer with many links.
+//! Decides how long a link may be idle without a ping (docs/internals/discovery.md#quiet-links). A *quiet*
+//! link is pinged only once in several heartbeat intervals, which saves most heartbeats of a peer with many
+//! links.
 //!
-//! Each peer asks one linked peer to watch it, and only that link keeps the usual heartbeat. A peer that misses a pong raises an alarm,
-//! which pings carry over all links of the network: every peer then checks all its links, as if none had been quiet.
+//! Each peer asks one linked peer, its *watcher*, to watch it. Only that *watch link* keeps the usual
+//! heartbeat. A peer that misses a pong raises an *alarm*, which pings carry over all links of the network:
+//! every peer then checks all its links, as if none had been quiet.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,15 +15,19 @@ use crate::view::Size;
 
 /// Heartbeat intervals between the pings of a quiet link.
 const QUIET_INTERVALS: u32 = 9;
-/// Upper bound of the time between the pings of a quiet link, unless the heartbeat interval is longer: below the 50 s of haproxy's packaged
-/// configuration, and the 60 s of nginx, of AWS's load balancers and of the transport's HTTP/2 pings.
+/// Upper bound of the time between the pings of a quiet link, unless the heartbeat interval is longer: below
+/// the 50 s of haproxy's packaged configuration, and the 60 s of nginx, of AWS's load balancers and of the
+/// transport's HTTP/2 pings.
 const QUIET_MAX: Duration = Duration::from_secs(45);
-/// How long a new link is not quiet: if a link is cut within this time, the peer moves to another kind of transport.
+/// How long a new link is not quiet: if a link is cut within this time, the peer moves to another kind of
+/// transport.
 const NEW_LINK_PERIOD: Duration = Duration::from_secs(10);
-/// Heartbeat intervals for which no link is quiet after an alarm, and no further alarm is relayed. Frequent alarms, true or false, thus
-/// cost little more than the usual heartbeats. Guess: twice the time until a silent link ends.
+/// Heartbeat intervals for which no link is quiet after an alarm, and no further alarm is relayed. Frequent
+/// alarms, true or false, thus cost little more than the usual heartbeats. Guess: twice the time until a
+/// silent link ends.
 const ALARM_INTERVALS: u32 = 6;
-/// How long links to a peer are not quiet after one was cut while it was idle. Guess: one lost link a day bothers no operator.
+/// How long links to a peer are not quiet after one was cut while it was idle. Guess: one lost link a day
+/// bothers no operator.
 const CUT_LINK_PERIOD: Duration = Duration::from_secs(24 * 60 * 60);
 /// Peers whose cut links are remembered. Guess: more than a peer has links.
 const CUT_PEERS_MAX: usize = 1024;
@@ -33,25 +39,26 @@ pub(crate) struct QuietLink {
     quiet_from: Time,
     /// This peer has chosen the remote peer as its watcher.
     pub(super) is_watcher: bool,
-    /// The value of `is_watcher` that the remote peer knows.
+    /// The value of `is_watcher` that this peer last sent to the remote peer.
     notified_is_watcher: bool,
     /// The remote peer has chosen this peer as its watcher.
     is_watched: bool,
-    /// The remote peer has yet to be told of an alarm.
+    /// Set while the remote peer has yet to be told of an alarm, with how soon to tell it.
     alarm: Option<Urgency>,
     /// The sides take turns, so that their pings do not cross and both measure the round trip.
     turn: Turn,
-    /// On a watch link, each turn has two pings. Linux acknowledges the first with a packet of its own, and the second with the
-    /// pong.
+    /// Whether each turn has two pings while this is a watch link. That saves packets: Linux acknowledges the
+    /// first ping with a packet of its own, but the second together with the pong.
     pub(super) has_double_turns: bool,
     /// One ping of a double turn has been sent or received.
     is_in_mid_turn: bool,
-    /// The first ping since the remote peer was last heard.
+    /// When this peer sent the first ping since the remote peer was last heard; `None` if it has sent none.
     probed: Option<Time>,
-    /// When the remote peer was last heard, if the silence since then has raised an alarm.
-    reported: Option<Time>,
-    /// The longest silence that the link has survived.
-    proved: Duration,
+    /// Identifies the last silence that has raised an alarm, by the time at which it began. Each silence
+    /// raises only one alarm.
+    alarmed_silence: Option<Time>,
+    /// The longest time without traffic or ping that the link has survived.
+    longest_idle: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,12 +76,14 @@ enum Turn {
 }
 
 impl QuietLink {
-    /// The silence after which the link is pinged. `last_received`: the last sign of life.
+    /// The silence after which the link is pinged. `last_received` is the last sign of life, and `interval`
+    /// the usual heartbeat interval.
     pub(super) fn pause(&self, last_received: Time, interval: Duration) -> Duration {
         let is_quiet = last_received >= self.quiet_from && !self.is_watch_link() && self.probed.is_none();
         let pause =
             if is_quiet { (interval * QUIET_INTERVALS).min(QUIET_MAX).max(interval) } else { interval };
-        // The side whose turn it is pings a sixteenth earlier. That lead is longer than most one-way delays: 0.3 s or more by default.
+        // The side whose turn it is pings a sixteenth earlier. That lead is longer than most one-way delays:
+        // 0.3 s or more by default.
         if self.turn == Turn::Local { pause * 15 / 16 } else { pause }
     }
 
@@ -83,7 +92,7 @@ impl QuietLink {
         self.is_watcher || self.is_watched
     }
 
-    /// Whether the remote peer is to be told something without delay.
+    /// Whether a ping must go out at once, to tell the remote peer of an alarm or of a change of watcher.
     pub(super) fn has_notice(&self) -> bool {
         self.alarm == Some(Urgency::AtOnce) || self.is_watcher != self.notified_is_watcher
     }
@@ -102,7 +111,8 @@ impl QuietLink {
         self.count_ping(Turn::Local, Turn::Remote);
     }
 
-    /// Passes the turn to the `other` side, unless the `sender` of a ping has another to send.
+    /// Counts a ping of `sender`. The turn passes to the `other` side, unless this was the first ping of a
+    /// double turn.
     fn count_ping(&mut self, sender: Turn, other: Turn) {
         let is_second = self.is_in_mid_turn && self.turn == sender;
         self.is_in_mid_turn = self.pings_per_turn() > 1 && !is_second;
@@ -128,11 +138,11 @@ impl QuietLink {
 
     /// Records a sign of life; `last_received` is the one before it.
     pub(super) fn note_received(&mut self, last_received: Time, now: Time) {
-        self.proved = self.proved.max(self.idle(last_received, now));
+        self.longest_idle = self.longest_idle.max(self.idle(last_received, now));
         self.probed = None;
     }
 
-    /// This peer itself was stalled for `late`, which does not count against the remote peer.
+    /// Records that this peer itself was stalled for `late`, which does not count against the remote peer.
     pub(super) fn postpone(&mut self, late: Duration, now: Time) {
         self.probed = self.probed.map(|probed| (probed + late).min(now));
     }
@@ -147,28 +157,32 @@ impl QuietLink {
         self.probed.unwrap_or(now).since(last_received)
     }
 
-    /// When the unanswered ping raises an alarm, unless it has already. `timeout`: how long a pong may take.
+    /// When the unanswered ping raises an alarm; `None` if no ping is unanswered, or this silence has raised
+    /// an alarm already. `timeout` is how long a pong may take.
     pub(super) fn alarm_at(
         &self,
         last_received: Time,
         timeout: Duration,
         interval: Duration,
     ) -> Option<Time> {
-        let probed = self.probed.filter(|_| self.reported != Some(last_received))?;
+        let probed = self.probed.filter(|_| self.alarmed_silence != Some(last_received))?;
         Some((probed + timeout.max(interval / 5)).max(last_received + interval))
     }
 
     /// Records that the silence since `last_received` has raised an alarm.
     pub(super) fn note_reported(&mut self, last_received: Time) {
-        self.reported = Some(last_received);
+        self.alarmed_silence = Some(last_received);
     }
 }
 
 /// What keeps links from being quiet: an alarm, and paths that cut idle connections.
 #[derive(Debug, Default)]
 pub(crate) struct QuietLimits {
+    /// When the current or last alarm ends.
     alarm_until: Time,
-    /// Peers whose link ended in a longer silence than it had survived before, with their incarnation and the end of the limit.
+    /// Peers whose link ended during a longer silence than it had survived before, so the network may cut
+    /// idle connections to them. Each has its incarnation (the number of its start), and the time until which
+    /// its links are not quiet.
     cut: BTreeMap<PeerId, (u64, Time)>,
 }
 
@@ -177,15 +191,16 @@ impl QuietLimits {
         Size { name: "peers whose idle link was cut", len: self.cut.len(), max: CUT_PEERS_MAX }
     }
 
-    /// The heartbeat of a new link to this incarnation of a peer.
+    /// Creates the heartbeat state of a new link to this incarnation of a peer.
     pub(super) fn start_link(&self, peer: &PeerId, incarnation: u64, now: Time) -> QuietLink {
         // If the peer has restarted since, the restart explains the lost link, and the limit does not apply.
-        let cut = self.cut.get(peer).filter(|(cut, _)| *cut == incarnation);
+        let cut = self.cut.get(peer).filter(|(cut_incarnation, _)| *cut_incarnation == incarnation);
         let quiet_from = cut.map_or(self.alarm_until, |(_, until)| self.alarm_until.max(*until));
         QuietLink { quiet_from: quiet_from.max(now + NEW_LINK_PERIOD), ..QuietLink::default() }
     }
 
-    /// Handles the end of a link that had been [idle](QuietLink::idle) for this long.
+    /// Handles the end of a link that had been [idle](QuietLink::idle) for this long. If the link had never
+    /// survived such a silence, links to its peer are not quiet for `CUT_LINK_PERIOD`.
     pub(super) fn end_link(
         &mut self,
         (peer, incarnation): (PeerId, u64),
@@ -194,7 +209,7 @@ impl QuietLimits {
         now: Time,
         interval: Duration,
     ) {
-        if idle <= link.proved.max(interval) {
+        if idle <= link.longest_idle.max(interval) {
             return;
         }
         self.cut.insert(peer, (incarnation, now + CUT_LINK_PERIOD));
@@ -210,8 +225,8 @@ impl QuietLimits {
         now < self.alarm_until
     }
 
-    /// Raises an alarm on these links. If an alarm is in force already, the linked peers almost certainly know of it, so the notice waits
-    /// for the next regular ping.
+    /// Raises an alarm on these links. If an alarm is in force already, the linked peers almost certainly
+    /// know of it, so the notice waits for the next regular ping.
     pub(super) fn raise_alarm<'a>(
         &mut self,
         links: impl Iterator<Item = &'a mut QuietLink>,

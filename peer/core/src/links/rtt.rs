@@ -5,7 +5,8 @@ use std::time::Duration;
 /// One-way delay that is assumed while nothing is measured. Guess: one continent.
 const DELAY_UNMEASURED: Duration = Duration::from_millis(25);
 
-/// Round-trip time after RFC 6298 § 2.
+/// The smoothed round-trip time and its variation, as in RFC 6298 § 2. Both are zero until the first
+/// measurement.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Rtt {
     smoothed_us: u64,
@@ -25,18 +26,19 @@ impl Rtt {
         }
     }
 
-    /// Smoothed, once measured.
+    /// The smoothed round-trip time; `None` until the first measurement.
     pub(crate) fn smoothed(&self) -> Option<Duration> {
         (self.smoothed_us > 0).then(|| Duration::from_micros(self.smoothed_us))
     }
 
-    /// How long to wait before also asking another peer. Shorter than `timeout`, because a second request is cheap. Guess: three in
-    /// four responses arrive within 1.5 times the mean (lognormal delays, sigma 0.5).
+    /// How long to wait before also asking another peer. Shorter than `timeout`, because a second request is
+    /// cheap. Guess: three in four responses arrive within 1.5 times the mean (lognormal delays, sigma 0.5).
     pub(crate) fn answer(&self) -> Duration {
         self.smoothed().map_or_else(|| self.timeout(), |smoothed| smoothed * 3 / 2)
     }
 
-    /// How long to wait for an answer: smoothed + 4 variations; 1 s while nothing is measured (RFC 6298 § 2.1).
+    /// How long to wait for an answer: smoothed + 4 variations; 1 s while nothing is measured (RFC 6298 §
+    /// 2.1).
     pub(crate) fn timeout(&self) -> Duration {
         if self.smoothed_us == 0 {
             Duration::from_secs(1)
@@ -50,7 +52,7 @@ impl Rtt {
 #[derive(Debug, Default)]
 pub(super) struct MeanRtt {
     current_us: u64,
-    /// Of each link's shortest recent round trip, which includes no time in queues.
+    /// The average of each link's shortest recent round trip, which includes no time in queues.
     idle_us: u64,
 }
 

@@ -1,8 +1,12 @@
-//! `Session`: the state of one link (a connection to another peer): what the remote peer's hello has announced, sequence numbers, and the
-//! parts in `session/`, which track acknowledgements in both directions, liveness, transactions and private registers. `Links` holds all
-//! sessions and sends their frames.
+//! `Session`: the state of one link (a connection to another peer): what the remote peer's hello has
+//! announced, sequence numbers, and the parts in `session/`, which track acknowledgements in both directions,
+//! liveness, transactions and private registers. `Links` holds all sessions and sends their frames.
 //!
 //! Most frames are acknowledged on arrival, a transaction only when it is durable here.
+//!
+//! A *push* is a frame that carries a transaction. The *line* is the network path under the link. A *watched*
+//! frame is a sent frame whose acknowledgement this peer waits for. The *grid* is the arrangement of peers in
+//! rows, which decides the links that a peer needs.
 
 mod acks;
 mod capabilities;
@@ -80,7 +84,8 @@ pub(crate) struct Closure {
     pub(crate) reason: Option<String>,
     /// The remote peer sent a goodbye because it has another link to this identity.
     pub(crate) superseded: bool,
-    /// The link was closed on purpose, usually because the grid does not need it. That does not count as a failure of the peer.
+    /// The link was closed on purpose, usually because the grid does not need it. That does not count as a
+    /// failure of the peer.
     pub(crate) unused: bool,
     /// The remote peer violated the protocol.
     pub(crate) misbehaved: bool,
@@ -102,21 +107,25 @@ impl Closure {
 pub(crate) struct Session {
     pub(crate) link: LinkId,
     pub(crate) peer: LinkPeer,
+    /// Whether this peer opened the link.
     pub(crate) dialled: bool,
     pub(crate) address: Address,
     pub(crate) transport: TransportKind,
     pub(crate) path: LinkPath,
+    /// The socket addresses of the link's two ends, if they are known.
     pub(crate) ends: Option<LinkEnds>,
+    /// When the link was opened.
     pub(crate) since: Now,
     pub(crate) phase: LinkPhase,
-    /// The remote peer's count of rows (the groups of peers through which transactions spread), as it last sent it.
+    /// The remote peer's count of rows (the groups of peers through which transactions spread), as it last
+    /// sent it.
     pub(crate) rows: u32,
     /// The number of the remote peer's current start, from its hello.
     pub(crate) incarnation: u64,
     pub(crate) rtt: Rtt,
     pub(crate) line: LineEstimate,
     pub(crate) timeouts: LinkTimeouts,
-    /// What the transport was last told with `Output::SetPacking`.
+    /// Whether the transport was last told to compress frames, with `Output::SetPacking`.
     is_packing: bool,
     pub(crate) liveness: Liveness,
     /// The sequence number of the last numbered frame that was sent.
@@ -124,25 +133,29 @@ pub(crate) struct Session {
     in_flight: InFlight,
     pub(super) acks: Acks,
     pub(crate) closure: Closure,
-    /// How far the local wall clock is ahead of the remote peer's, in ms; `None` until that peer has sent its time.
+    /// How far the local wall clock is ahead of the remote peer's, in ms; `None` until that peer has sent its
+    /// time.
     pub(crate) clock_offset_ms: Option<i64>,
-    /// The remote peer's wall clock in its last pong, with the local monotonic time at which that pong arrived.
+    /// The remote peer's wall clock in its last pong, with the local monotonic time at which that pong
+    /// arrived.
     pub(super) remote_clock: Option<Now>,
     /// Whether the remote peer requested anything in its last round of reconciliation.
     fetches: bool,
     pub(crate) bulk: Bulk,
     pub(crate) downloads: LinkDownloads,
-    /// Limit on outstanding bulk requests.
+    /// The limit on transactions that this peer has requested on the link and not yet received.
     pub(crate) asks: RequestWindow,
-    /// The other side can be dialled, as far as its record says.
+    /// Whether the remote peer can be dialled, according to its record (its signed description of itself).
     pub(crate) reachable: bool,
-    /// Where its record says that it is.
+    /// The remote peer's location, according to its record.
     pub(crate) location: Location,
-    /// The failure domains that its record puts between it and this peer.
+    /// The kinds of failure domain, such as the site, in which the remote peer differs from this peer,
+    /// according to its record.
     pub(crate) apart: FailureDomains,
     /// This link is or was the active link to its peer.
     pub(crate) was_active: bool,
-    /// The link was opened to a bootstrap address, as a shortcut, or to check that its peer is alive or near. The grid does not count it.
+    /// The link was opened to a bootstrap address, as a shortcut, or to check that its peer is alive or near.
+    /// The grid does not count it.
     pub(crate) visit: bool,
     pub(crate) capabilities: Capabilities,
     pub(crate) transactions: LinkTransactions,
@@ -151,9 +164,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// `visit`: see [`Session::visit`].
+    /// Creates the state of a link that the transport has opened. A shortcut counts as a [`Session::visit`]
+    /// even if `visit` is false.
     pub(crate) fn new(up: LinkUp, visit: bool, now: Now) -> Self {
-        // The dialler only claims that a link is local, which a relayed one cannot be.
+        // The path is only the dialler's claim. A relayed link cannot be local, so the claim is ignored
+        // there.
         let path = if up.transport == TransportKind::Relayed { LinkPath::Direct } else { up.path };
         Self {
             link: up.link,
@@ -182,7 +197,7 @@ impl Session {
         !self.is_shortcut() && self.transport != TransportKind::Relayed
     }
 
-    /// Of two links to one process, the one with the lower rank stays.
+    /// Orders links by quality. Of two links to the same process, the one with the lower rank stays.
     pub(super) fn rank(&self) -> (bool, LinkPath, TransportKind) {
         (self.transport == TransportKind::Relayed, self.path, self.transport)
     }
@@ -210,7 +225,8 @@ impl Session {
         ]
     }
 
-    /// How long the remote peer has not been heard, without the time for which a quiet link has put off its ping.
+    /// How long the remote peer has not been heard, without the time for which a quiet link has put off its
+    /// ping.
     pub(crate) fn silence(&self, now: Time, interval: Duration) -> Duration {
         now.since(self.liveness.last_received.time)
             .saturating_sub(self.liveness.idle(now).saturating_sub(interval))
@@ -231,7 +247,8 @@ impl Session {
         }
     }
 
-    /// Whether the remote peer holds the register of this transaction. If not, it is sent nothing about the transaction.
+    /// Whether the remote peer holds the register of this transaction. If not, it is sent nothing about the
+    /// transaction.
     pub(crate) fn takes(&self, header: &Header, ctx: &Context) -> bool {
         match header.private {
             None => self.capabilities.holds.contains(&header.register),
@@ -239,18 +256,21 @@ impl Session {
         }
     }
 
-    /// Whether the remote peer may learn that a transaction exists. `private`: the id of the transaction's register, if that is private.
+    /// Whether the remote peer may learn that a transaction exists. `private`: the id of the transaction's
+    /// register, if that is private.
     pub(crate) fn may_know(&self, private: Option<RegisterId>, ctx: &Context) -> bool {
         private.is_none()
             || self.capabilities.knows_registers && ctx.registers.may_disclose(private, &self.peer.id)
     }
 
-    /// How far the remote peer may fill a queue of `max` entries. Partners leave a quarter to this peer's own trust domain.
+    /// How many entries the remote peer may fill in a queue of `max`. A peer of another trust domain gets
+    /// three quarters, so that room remains for this peer's own trust domain.
     pub(crate) fn share_of(&self, max: usize, ctx: &Context) -> usize {
         if trust_domain_of(&self.peer.uri) == trust_domain_of(&ctx.uri) { max } else { max / 4 * 3 }
     }
 
-    /// The private registers to compare with the remote peer, by id.
+    /// The private registers to compare with the remote peer, ordered by id. Registers that it has recently
+    /// refused are left out.
     pub(crate) fn shared_registers(&self, ctx: &Context) -> Vec<RegisterId> {
         let mut shared = if self.capabilities.knows_registers {
             ctx.registers.shared_with(&self.peer.id)
@@ -261,10 +281,11 @@ impl Session {
         shared
     }
 
-    /// Numbers a message and piggybacks the acknowledgements. Bodies are sent in a coding that the remote peer supports.
+    /// Makes a frame of a message: assigns the next sequence number and piggybacks the acknowledgements.
+    /// Bodies are sent in a coding that the remote peer supports.
     pub(crate) fn stamp(&mut self, message: Message) -> Frame {
-        // These need no acknowledgement: a pong answers a ping, records answer a request for records, and the next exchange repairs
-        // any loss.
+        // These need no acknowledgement: a pong answers a ping, records answer a request for records, and the
+        // next exchange repairs any loss.
         let sequence = match message {
             Message::Ack
             | Message::Ping { .. }
@@ -288,7 +309,8 @@ impl Session {
         self.stamp_as(sequence, message)
     }
 
-    /// As [`Session::stamp`], with this number.
+    /// As [`Session::stamp`], but with the given sequence number. A frame with the number 0 is not
+    /// acknowledged.
     pub(super) fn stamp_as(&mut self, sequence: u64, message: Message) -> Frame {
         let (ack, ack_bits) = self.acks.report(&message);
         Frame { sequence, ack, ack_bits, message: message.for_reader_of(self.capabilities.codings) }
@@ -307,7 +329,8 @@ impl Session {
         frames
     }
 
-    /// Watches the frame that was numbered last, and returns when to check it; `None` if too many frames are watched.
+    /// Watches the frame that was numbered last, and returns when to check it; `None` if too many frames are
+    /// watched.
     pub(crate) fn watch(&mut self, frame: SentFrame, now: Time) -> Option<Time> {
         self.in_flight.watch(self.sent, frame, &mut self.bulk, &mut self.line, self.rtt, now)
     }
@@ -323,7 +346,7 @@ impl Session {
         self.bulk.has_more() || self.bulk.count_in_flight() > 0 && self.is_queueing(now)
     }
 
-    /// What is in flight or about to be sent, without the backlog.
+    /// The transactions and chunks that are in flight or queued for sending, without the backlog.
     pub(crate) fn contents_under_way(&self) -> BTreeSet<Content> {
         self.in_flight.frames().filter_map(|(_, frame)| frame.content).chain(self.bulk.contents()).collect()
     }
@@ -333,14 +356,16 @@ impl Session {
         self.in_flight.frames().filter_map(|(_, frame)| frame.content).map(|(id, _)| id)
     }
 
-    /// Whether a push of this transaction is to wait in the backlog.
+    /// Whether a push of this transaction must wait in the backlog, because the line is full or earlier
+    /// pushes of its register wait.
     pub(crate) fn must_defer(&self, header: &Header) -> bool {
-        // Bulk data is limited by a window already.
+        // Bulk data does not count towards a full line, because its own window limits it.
         self.line.is_full(self.bulk.in_flight_bytes.saturating_add(self.bulk.backlog.reserve_bytes()))
             || self.bulk.backlog.has_deferred(|| header.register_id())
     }
 
-    /// Whether a large frame is unacknowledged, and so is a ping that followed it after its timeout.
+    /// Whether the path seems to drop large data: a large bulk frame is unacknowledged, and a ping that was
+    /// sent because of a timeout is unanswered too.
     pub(super) fn awaits_large_frame(&self) -> bool {
         self.timeouts.awaits_pong()
             && self.in_flight.frames().any(|(_, frame)| frame.is_bulk && frame.bytes > LARGE_BYTES)
@@ -352,7 +377,7 @@ impl Session {
         self.in_flight.acknowledge(ack, bits, &mut self.bulk, &mut self.line, self.rtt, now.time)
     }
 
-    /// Tells the transport if the line has become worth packing for, or no longer is.
+    /// Tells the transport to start or stop compressing frames, if the estimate of the line has changed.
     pub(super) fn update_packing(&mut self, ctx: &mut Context) {
         let is_on = self.line.is_worth_packing();
         if std::mem::replace(&mut self.is_packing, is_on) != is_on {
@@ -360,12 +385,12 @@ impl Session {
         }
     }
 
-    /// See [`InFlight::take_overdue`].
+    /// Takes the watched frames whose acknowledgement is overdue: see [`InFlight::take_overdue`].
     pub(crate) fn overdue(&mut self, now: Time) -> Overdue {
         self.in_flight.take_overdue(&self.timeouts, &mut self.bulk, &mut self.line, self.rtt, now)
     }
 
-    /// See [`InFlight::take_pushes`].
+    /// Takes the unacknowledged pushes, to send them on another link: see [`InFlight::take_pushes`].
     pub(crate) fn unacknowledged(&mut self) -> Vec<Push> {
         self.in_flight.take_pushes()
     }
@@ -375,18 +400,20 @@ impl Session {
         self.in_flight.len().saturating_sub(self.bulk.frames.into())
     }
 
-    /// Whether this peer's own transaction is the last one pushed on this link, or a recent one that is still unacknowledged.
+    /// Whether this peer's own transaction is the last one pushed on this link, or a recent one that is still
+    /// unacknowledged.
     pub(crate) fn was_sent(&self, id: &TxId) -> bool {
         self.transactions.last_pushed_own.as_ref() == Some(id)
             || self.in_flight.recent_own().any(|own| own == *id)
     }
 
-    /// Of this peer's own transactions that were pushed whole and are still unacknowledged, the last recent one that `matches`.
+    /// Among this peer's own transactions that were recently pushed with their body and are still
+    /// unacknowledged, the newest that `matches`.
     pub(crate) fn last_unacknowledged_own(&self, matches: impl Fn(&TxId) -> bool) -> Option<TxId> {
         self.in_flight.recent_own().find(matches)
     }
 
-    /// See [`Liveness::ping`].
+    /// Builds a ping and records it as sent: see [`Liveness::ping`].
     pub(crate) fn ping(&mut self, members: u64, now: Time) -> Message {
         self.liveness.ping(members, now)
     }
@@ -396,12 +423,12 @@ impl Session {
         self.liveness.note_pong(nonce, now).inspect(|rtt| self.rtt.sample(*rtt))
     }
 
-    /// See [`Liveness::expect_answer`].
+    /// Records a sent frame that the remote peer should acknowledge: see [`Liveness::expect_answer`].
     pub(crate) fn expect_answer(&mut self, now: Time, timing: AckTiming) {
         self.liveness.expect_answer(now, timing);
     }
 
-    /// See [`Liveness::is_suspect`].
+    /// Whether the remote peer seems to have failed: see [`Liveness::is_suspect`].
     pub(crate) fn is_suspect(&self, now: Time, interval: Duration) -> bool {
         self.liveness.is_suspect(self.rtt, now, interval)
     }
@@ -411,7 +438,7 @@ impl Session {
         liveness::silence_allowed(self.rtt, interval)
     }
 
-    /// Forgets the round-trip time until the next pong, so that a slow link gets only the usual patience.
+    /// Forgets the round-trip time until the next pong, so that a slow link times out as soon as any other.
     pub(crate) fn forget_rtt(&mut self) {
         self.rtt = Rtt::default();
     }
@@ -422,12 +449,14 @@ impl Session {
         quiet.alarm_at(self.liveness.last_received.time, self.rtt.timeout(), interval)
     }
 
-    /// Whether the remote peer relays the periodic renewal of a peer record to its row. Support for quiet links implies that.
+    /// Whether the remote peer relays the periodic renewal of a peer record to its row. Support for quiet
+    /// links implies that.
     pub(crate) fn relays_renewals(&self) -> bool {
         self.liveness.quiet.is_some()
     }
 
-    /// Records whether the remote peer requests anything in this round of reconciliation. Returns whether it did in the last one.
+    /// Records whether the remote peer requests anything in this round of reconciliation. Returns whether it
+    /// did in the last one.
     pub(crate) fn note_fetches(&mut self, wants: bool) -> bool {
         std::mem::replace(&mut self.fetches, wants)
     }

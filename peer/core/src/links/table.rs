@@ -1,9 +1,12 @@
-//! `Links`: the state (`Session`) of every connection to another peer, and the one active ("standing") link to each peer. Subsystems look
-//! links up here, send on them and close them.
+//! `Links`: the state (`Session`) of every connection to another peer, and the one *active* link to each
+//! peer, which carries the traffic. Subsystems look links up here, send on them and close them.
 //!
-//! If there are two links to a peer, the link to its later process wins. Otherwise both peers keep the link on the better path or
-//! transport. If those are equal, they keep the link dialled by the lower peer id, or the newer link if the same side dialled both. So both
-//! decide alike without negotiating.
+//! If there are two links to a peer, the link to its later process wins. Otherwise both peers keep the link
+//! on the better path or transport. If those are equal, they keep the link dialled by the lower peer id, or
+//! the newer link if the same side dialled both. So both decide alike without negotiating.
+//!
+//! A *shortcut* is a link over a LAN or through NATs to a peer that cannot be dialled. *Bulk data* means
+//! chunks of large bodies, and stored transactions that a remote peer has requested.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -28,11 +31,13 @@ use crate::view::Size;
 /// A replaced link is still read for this long, so that frames in flight are not lost.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// An answer may follow a pong by a write to the disk and the delay of acknowledgements. Guess.
+/// Delay between a pong and the check of the deadlines that waited for it. The awaited answer may follow the
+/// pong by a disk write and a delayed acknowledgement. Guess.
 const ANSWER_AFTER_PONG: Duration = Duration::from_millis(60);
-/// A link that works is silent for no longer while a frame arrives: a chunk takes 4.4 s at 32 kbit/s.
+/// The longest silence of a working link while one frame arrives: a chunk takes 4.4 s at 32 kbit/s.
 const FRAME_TIME_MAX: Duration = Duration::from_secs(5);
-/// No queue in the network is longer. Guess.
+/// Upper bound on how long the remote peer's other frames can prolong the wait for a pong. Guess: no queue in
+/// the network is longer.
 const PONG_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Sessions by link, and active links by peer.
@@ -43,11 +48,12 @@ pub(crate) struct Links {
     active: LiteMap<PeerId, LinkId>,
     /// A superset of the links that still wait for a hello.
     awaiting_hello: Vec<LinkId>,
-    /// The *visits*, in any phase: shortcuts, and links opened only to bootstrap, or to check that a peer is alive or near. Few.
+    /// The *visits*, in any phase: shortcuts, and links opened only to bootstrap, or to check that a peer is
+    /// alive or near. This list and the next two are short.
     visits: Vec<(PeerId, LinkId)>,
-    /// The links through a relay, in any phase. Few.
+    /// The links through a relay, in any phase.
     relayed: Vec<(PeerId, LinkId)>,
-    /// The links over a LAN or through NATs, in any phase. Few.
+    /// The shortcuts, in any phase.
     shortcuts: Vec<(PeerId, LinkId)>,
     acks: AckSchedule,
     bulk: BulkScheduler,
@@ -57,9 +63,9 @@ pub(crate) struct Links {
 /// The outcome for a link whose hello has arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkChoice {
-    /// The only one to this peer.
+    /// The new link is the only one to its peer, and is now active.
     First,
-    /// It replaces the given link.
+    /// The new link is now active, and replaces the given link.
     Replaces(LinkId),
     /// The given link stays active instead.
     Loses(LinkId),
@@ -96,7 +102,8 @@ impl Links {
             self.active.insert(peer, link);
             return Some(LinkChoice::First);
         };
-        // Better links rank lower, so they are swapped in this comparison.
+        // The higher incarnation wins, but the lower rank. That is why the two ranks are swapped in this
+        // comparison.
         let wins = match (new.incarnation, old.rank()).cmp(&(old.incarnation, new.rank())) {
             Ordering::Equal => old.dialled == new.dialled || new.dialled == (*me < peer),
             better => better == Ordering::Greater,
@@ -158,7 +165,8 @@ impl Links {
         self.active.values().filter_map(|link| self.get(*link))
     }
 
-    /// Peers with an active link, by id, and that link. Cheap: it touches no session, and those are scattered in memory.
+    /// Peers with an active link, by id, and that link. Cheap: it touches no session, and those are scattered
+    /// in memory.
     pub(crate) fn active_links(&self) -> &[(PeerId, LinkId)] {
         self.active.as_slice()
     }
@@ -208,7 +216,8 @@ impl Links {
         self.active_among(&self.shortcuts).filter_map(|peer| self.active_link_to(peer))
     }
 
-    /// The number of active links that show that this peer reaches the wider network. Shortcuts do not, nor the links that they may relay.
+    /// The number of active links that show that this peer reaches the wider network. Shortcuts do not count.
+    /// If there is a shortcut, relayed links do not count either, because they may run through it.
     pub(crate) fn count_outward(&self) -> usize {
         match self.shortcuts().count() {
             0 => self.linked(),
@@ -216,7 +225,8 @@ impl Links {
         }
     }
 
-    /// Whether this peer reaches at most other peers that cannot be dialled. It then cannot tell which members have failed.
+    /// Whether this peer has no link to the wider network, but at most to peers that cannot be dialled. It
+    /// then cannot tell which members have failed.
     pub(crate) fn is_cut_off(&self) -> bool {
         self.count_outward() == 0
     }
@@ -247,7 +257,8 @@ impl Links {
         LinkedClocks::new(self.active().map(|session| session.remote_clock), now)
     }
 
-    /// The number of pushes that more than half of the answering peers have yet to acknowledge.
+    /// The median, over the responsive linked peers, of the number of sent or deferred transactions (pushes)
+    /// that a peer has yet to acknowledge.
     pub(crate) fn count_backlog(&self, ctx: &Context) -> usize {
         let answering =
             self.active().filter(|session| !session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval));
@@ -283,7 +294,8 @@ impl Links {
         }
     }
 
-    /// Sends a message with so many ids. A long list counts in the estimate of the line.
+    /// Sends a message that lists `ids` transaction ids. The acknowledgement of a long list is tracked, so
+    /// that its bytes count in the estimate of the link's rate.
     pub(crate) fn send_list(&mut self, link: LinkId, message: Message, ids: usize, ctx: &mut Context) {
         self.send(link, SendPriority::Bulk, message, ctx);
         if let Some(session) = self.get_mut(link).filter(|_| ids >= LIST_IDS_MIN) {
@@ -330,7 +342,8 @@ impl Links {
         acknowledged
     }
 
-    /// Handles the pong for the ping sent on this link at `sent`. `rtt`: the round-trip time, if the pong is a valid sample.
+    /// Handles the pong for the ping sent on this link at `sent`. `rtt`: the round-trip time, if the pong is
+    /// a valid sample.
     pub(super) fn record_pong(
         &mut self,
         link: LinkId,
@@ -358,7 +371,8 @@ impl Links {
         session.update_packing(ctx);
     }
 
-    /// Tells a near link under load how many others compete with it for this peer's processors.
+    /// If this link is near (has a short round trip) and under load, records how many other such links
+    /// compete with it for this peer's processors.
     fn count_loaded_links(&mut self, link: LinkId) {
         if self.get(link).is_some_and(|session| session.line.is_near_and_loaded()) {
             let loaded = self.sessions.values().filter(|session| session.line.is_near_and_loaded()).count();
@@ -366,7 +380,9 @@ impl Links {
         }
     }
 
-    /// Sends a ping behind everything that is queued, so that deadlines can pass on the link. Returns when to try again.
+    /// Sends a ping behind everything that is queued, unless it is too early for another. Its pong shows that
+    /// an awaited answer is missing and not merely queued (see `session/timeouts.rs`). Returns when to try
+    /// again; `None` if the link is not ready.
     pub(crate) fn ping_for_timeout(&mut self, link: LinkId, ctx: &mut Context) -> Option<Time> {
         let now = ctx.now.time;
         let session = self.get_mut(link).filter(|session| session.phase == LinkPhase::Ready)?;
@@ -378,7 +394,9 @@ impl Links {
         Some(session.timeouts.ping_at())
     }
 
-    /// Checks a wait for an answer on this link. Returns when to check again, or `None` if the wait is over.
+    /// Checks whether the wait for an answer on this link has timed out. After the `deadline`, that takes a
+    /// pong without the answer, or a silence of `FRAME_TIME_MAX`. Returns when to check again, or `None` if
+    /// the wait is over.
     pub(crate) fn check_wait(&mut self, link: LinkId, deadline: Time, ctx: &mut Context) -> Option<Time> {
         if deadline > ctx.now.time {
             return Some(deadline);
@@ -406,44 +424,46 @@ impl Links {
         self.acks.send_due(by, &mut self.sessions, ctx);
     }
 
-    /// See [`BulkScheduler::add_link`].
+    /// Starts bulk transfer on a new active link: see [`BulkScheduler::add_link`].
     pub(crate) fn begin_bulk(&mut self, link: LinkId, now: Time) {
         if let Some(session) = self.sessions.get_mut(&link) {
             self.bulk.add_link(session, now);
         }
     }
 
-    /// See [`BulkScheduler::recount`].
+    /// Updates the total of bulk bytes after a change on this link: see [`BulkScheduler::recount`].
     pub(crate) fn recount_bulk(&mut self, link: LinkId) {
         if let Some(session) = self.sessions.get_mut(&link) {
             self.bulk.recount(session);
         }
     }
 
-    /// See [`BulkScheduler::enqueue`].
+    /// Queues this link for its turn to send bulk data: see [`BulkScheduler::enqueue`].
     pub(crate) fn enqueue_bulk(&mut self, link: LinkId) {
         if let Some(session) = self.sessions.get_mut(&link) {
             self.bulk.enqueue(session);
         }
     }
 
-    /// See [`BulkScheduler::next_live_bulk`].
+    /// The next urgent item to load for this link: see [`BulkScheduler::next_live_bulk`].
     pub(crate) fn next_live_bulk(&mut self, link: LinkId, now: Time) -> Option<Item> {
         self.bulk.next_live_bulk(self.sessions.get_mut(&link)?, now)
     }
 
-    /// See [`BulkScheduler::next_bulk`].
+    /// The next item to load and its link, round-robin: see [`BulkScheduler::next_bulk`].
     pub(crate) fn next_bulk(&mut self, now: Time) -> Option<(LinkId, Item)> {
         self.bulk.next_bulk(&mut self.sessions, now)
     }
 
-    /// See [`BulkScheduler::begin_probe`].
+    /// Returns whether to send a ping now that measures the delay of bulk data: see
+    /// [`BulkScheduler::begin_probe`].
     pub(crate) fn probe(&mut self, link: LinkId, now: Time) -> bool {
         self.bulk.begin_probe(link, &mut self.sessions, now)
     }
 
-    /// Handles a protocol violation. Closes the link with a goodbye that repeats the logged detail, because it may be a bug in
-    /// another implementation. Violations in frames that were already in flight are not counted.
+    /// Handles a protocol violation. Closes the link with a goodbye that repeats the logged detail, because
+    /// it may be a bug in another implementation. Violations in frames that were already in flight are not
+    /// counted.
     pub(crate) fn fault(&mut self, link: LinkId, detail: String, ctx: &mut Context) {
         if let Some(session) = self.get_mut(link).filter(|session| session.phase != LinkPhase::Closing) {
             session.closure.misbehaved = true;

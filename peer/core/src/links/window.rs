@@ -1,36 +1,42 @@
 //! Delay-based congestion windows for bulk data, driven by the round-trip time of pings sent alongside it.
 //!
-//! Excess data in flight queues in kernel or router buffers and delays urgent frames. So bulk transfer targets a fixed queueing
-//! delay, as LEDBAT does (RFC 6817). The bytes in flight when a ping was sent and its round-trip time give the path's capacity, so
-//! the window jumps to its target instead of moving in steps. This module knows only sizes and times, not contents or peers.
+//! Excess data in flight queues in kernel or router buffers and delays urgent frames. So bulk transfer
+//! targets a fixed queueing delay, as LEDBAT does (RFC 6817). The bytes in flight when a ping was sent and
+//! its round-trip time give the path's capacity, so the window jumps to its target instead of moving in
+//! steps. This module knows only sizes and times, not contents or peers.
 
 use std::time::Duration;
 
 use crate::types::Time;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 
-/// Queueing delay that bulk data may add. RFC 6817 § 2.5 allows 100 ms; half still fills a path, because windows adjust at once.
+/// Queueing delay that bulk data may add. RFC 6817 § 2.5 allows 100 ms; half still fills a path, because
+/// windows adjust at once.
 pub(super) const QUEUE_DELAY_TARGET: Duration = Duration::from_millis(50);
-/// Length of one period of `RecentMinimum`. A minimum expires after two periods, because a path may get longer (RFC 6817 § 4.2, ten
-/// minutes).
+/// Length of one period of `RecentMinimum`. A minimum expires after two periods, because a path may get
+/// longer (RFC 6817 § 4.2, ten minutes).
 const MINIMUM_PERIOD: Duration = Duration::from_secs(300);
-/// One ping grows the window to at most twice the bytes in flight, as in TCP (RFC 5681 § 3.1), or shrinks it to no less than a
-/// quarter. Guess: it then converges in two or three pings.
+/// One ping grows the window to at most twice the bytes in flight, as in TCP (RFC 5681 § 3.1), or shrinks it
+/// to no less than a quarter. Guess: it then converges in two or three pings.
 const GROWTH_FACTOR_MAX: u32 = 2;
 const SHRINK_DIVISOR_MAX: u32 = 4;
-/// Growth factor until the first late ping: the path is still unknown, and most carry more than the initial window. Guess: at worst
-/// this costs a second, once.
+/// Growth factor until the first late ping: the path is still unknown, and most carry more than the initial
+/// window. Guess: at worst this costs a second, once.
 const GROWTH_FACTOR_INITIAL: u32 = 8;
-/// Bounds on requested transactions: at least as many as fit in one message, and at most what the remote peer can queue
-/// (`QUEUE_ITEMS_MAX`) alongside other requests.
+/// Bounds of a `RequestWindow`: at least as many transactions as one message can request, and at most what
+/// the remote peer can queue (`QUEUE_ITEMS_MAX`) alongside other requests.
 const REQUESTED_MIN: u32 = IDS_PER_FRAME_MAX as u32;
 const REQUESTED_MAX: u32 = 3 * 1024;
 
-/// The recent minimum of a delay, which is that of the idle path.
+/// The minimum of a delay over the current and the previous `MINIMUM_PERIOD`. It estimates the delay of the
+/// idle path.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RecentMinimum {
+    /// The minimum of the current period.
     now: Option<Duration>,
+    /// The minimum of the previous period.
     before: Option<Duration>,
+    /// When the current period began.
     since: Time,
 }
 
@@ -40,7 +46,8 @@ impl RecentMinimum {
         self.now.into_iter().chain(self.before).min()
     }
 
-    /// Adds a measurement and returns the minimum. `may_expire`: whether it may replace lower measurements that are old.
+    /// Adds a measurement and returns the minimum. `may_expire`: whether it may replace lower measurements
+    /// that are old.
     pub(crate) fn measured(&mut self, delay: Duration, may_expire: bool, now: Time) -> Duration {
         if may_expire && now.since(self.since) > MINIMUM_PERIOD {
             self.before = self.now;
@@ -58,12 +65,14 @@ impl RecentMinimum {
 pub(crate) struct WindowSample {
     /// Bytes in flight when the ping was sent.
     pub(crate) bytes: u32,
-    /// The ping's round-trip time; `least` is the link's minimum.
+    /// The ping's round-trip time.
     pub(crate) rtt: Duration,
+    /// The round-trip time without a queue of this peer's data.
     pub(crate) least: Duration,
 }
 
 impl WindowSample {
+    /// Whether the ping was queued for longer than the target.
     fn is_late(&self) -> bool {
         self.rtt > self.least + QUEUE_DELAY_TARGET
     }
@@ -80,13 +89,14 @@ impl WindowSample {
     }
 }
 
-/// Bytes allowed in flight, between two bounds.
+/// The number of bytes allowed in flight, which stays between `least` and `most`.
 #[derive(Debug)]
 pub(crate) struct BulkWindow {
     pub(super) bytes: u32,
     least: u32,
     most: u32,
-    /// A ping has been late, so the path's capacity is known.
+    /// Whether the fast initial growth has ended. It ends when a ping meets a queue, which shows the path's
+    /// capacity.
     pub(super) settled: bool,
     /// The last ping met hardly any queue.
     was_prompt: bool,
@@ -95,6 +105,7 @@ pub(crate) struct BulkWindow {
 }
 
 impl BulkWindow {
+    /// Creates a window of `begin` bytes.
     pub(crate) const fn new(least: u32, begin: u32, most: u32) -> Self {
         Self { bytes: begin, least, most, settled: false, was_prompt: false, in_time: Time::ZERO }
     }
@@ -105,8 +116,9 @@ impl BulkWindow {
         self.shrink(sample);
     }
 
-    /// Ends the fast initial growth if a ping has met a queue. Until then a window leaves in one burst, with the ping behind it, so the
-    /// ping's delay is the time that those bytes take. Returns whether it has used the sample.
+    /// Ends the fast initial growth if a ping has met a queue. Until then a window leaves in one burst, with
+    /// the ping behind it, so the ping's delay is the time that those bytes take. Returns whether it has used
+    /// the sample.
     pub(super) fn settle(&mut self, sample: WindowSample) -> bool {
         if self.settled || sample.is_prompt() {
             return false;
@@ -119,18 +131,20 @@ impl BulkWindow {
         true
     }
 
-    /// A sample with little data in flight says little about capacity and leaves the window unchanged.
+    /// Grows the window if the sample shows room for more. A sample with little data in flight says little
+    /// about capacity, and leaves the window unchanged.
     fn grow(&mut self, sample: WindowSample) {
-        let first =
+        let initial_factor =
             if self.settled || sample.is_late() { 1 } else { GROWTH_FACTOR_INITIAL / GROWTH_FACTOR_MAX };
-        // One prompt ping may have slipped in between two bursts. On a long line, doubling would then add a whole round trip.
+        // One prompt ping may have slipped in between two bursts. On a long line, doubling would then add a
+        // whole round trip.
         let was_prompt = std::mem::replace(&mut self.was_prompt, sample.is_prompt());
         let has_room = sample.is_prompt() && (was_prompt || !self.settled);
-        let aim =
+        let target =
             if has_room { sample.bytes.saturating_mul(GROWTH_FACTOR_MAX) } else { sample.target_bytes() }
-                .saturating_mul(first);
-        if aim > self.bytes {
-            self.bytes = aim.min(self.most);
+                .saturating_mul(initial_factor);
+        if target > self.bytes {
+            self.bytes = target.min(self.most);
         }
     }
 
@@ -143,8 +157,9 @@ impl BulkWindow {
         }
     }
 
-    /// Updates a window shared by many links. A slow reader delays only its own link, so a late ping counts only if no other ping
-    /// has returned in time since it was sent, and if at least half of the window was in use: otherwise it was late for another reason.
+    /// Updates a window shared by many links. A slow reader delays only its own link, so a late ping counts
+    /// only if no other ping has returned in time since it was sent, and if at least half of the window was
+    /// in use: otherwise it was late for another reason.
     pub(crate) fn update_shared(&mut self, sample: WindowSample, now: Time) {
         self.grow(sample);
         if !sample.is_late() {
@@ -155,10 +170,13 @@ impl BulkWindow {
     }
 }
 
-/// Limit on transactions requested on one link and not yet received. A local backlog for CPU or disk would delay live traffic too.
+/// The limit on transactions requested on one link and not yet received. It shrinks when responses slow down,
+/// because a backlog for the local CPU or disk would also delay new transactions.
 #[derive(Debug)]
 pub(crate) struct RequestWindow {
+    /// Counts transactions here, not bytes.
     window: BulkWindow,
+    /// The shortest recent response time.
     least: RecentMinimum,
 }
 
@@ -176,7 +194,8 @@ impl RequestWindow {
         self.window.bytes as usize
     }
 
-    /// The first response to a request arrived after `took`. `outstanding` transactions were outstanding when the request was sent.
+    /// The first response to a request arrived after `took`. `outstanding` transactions were outstanding when
+    /// the request was sent.
     pub(crate) fn note_response(&mut self, outstanding: usize, took: Duration, now: Time) {
         let least = self.least.measured(took, true, now);
         self.window.update(WindowSample { bytes: outstanding as u32, rtt: took, least });
@@ -189,7 +208,8 @@ mod tests {
 
     const KIB: u32 = 1024;
 
-    /// Simulates round trips with a full window over a path of `rate` bytes a second and a minimum round-trip time of `least`.
+    /// Simulates round trips with a full window over a path of `rate` bytes a second and a minimum round-trip
+    /// time of `least`.
     fn settle(window: &mut BulkWindow, rate: f64, least: Duration, turns: u32) -> Duration {
         let mut rtt = least;
         for _ in 0..turns {

@@ -1,9 +1,14 @@
-//! Decides whether this peer knows enough to treat a name such as `partner.example/orders` as an open register.
+//! Decides whether this peer knows enough to treat a name such as `partner.example/orders` as an open
+//! register.
 //!
-//! The name could belong to a private register that this peer has not heard of, because its disk is new or it lacks a partner's
-//! root certificate. Treating that register as open would send private data to every peer. So this peer refuses new names of this
-//! form until it has learned about trust domains from a linked peer. It also refuses them while it encounters certificates that
-//! it does not trust.
+//! The name could belong to a private register that this peer has not heard of, because its disk is new or it
+//! lacks a partner's root certificate. Treating that register as open would send private data to every peer.
+//! So this peer refuses new names of this form until it has learned about trust domains from a linked peer.
+//! It also refuses them while it encounters certificates that it does not trust.
+//!
+//! A private register's name begins with a *trust domain*, here `partner.example`. Linked peers *offer*
+//! (send) the *declarations* of private registers, which are their signed member lists. A *label* is the name
+//! of an open register.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,12 +20,14 @@ use crate::context::Context;
 use crate::data::register::SignedDeclaration;
 use crate::types::Time;
 
-/// From the first link until the linked peers have offered their declarations and records. Guess: several round trips of a slow WAN.
+/// How long after the first link this peer waits for the linked peers to offer their declarations and
+/// records. Guess: several round trips of a slow WAN.
 const OFFERS_WAIT: Duration = Duration::from_secs(3);
-/// How long an untrusted certificate counts. Guess: longer than the longest pause between two dials or exchanges of records.
+/// How long new names are refused after an untrusted certificate. Guess: longer than the longest pause
+/// between two dials or exchanges of records.
 const UNTRUSTED_TTL: Duration = Duration::from_secs(600);
-/// Trust domains of offered declarations that are remembered. With more, every domain counts as offered. Guess: many times the roots that a
-/// peer can trust.
+/// Maximum number of offered trust domains that are remembered. Once it is reached, any domain may have been
+/// offered, so `is_informed` stays false. Guess: many times the roots that a peer can trust.
 const DOMAINS_MAX: usize = 1024;
 
 /// What this peer has learnt of the network's trust domains since its start.
@@ -34,7 +41,8 @@ pub(crate) struct DomainKnowledge {
     untrusted_at: Option<Time>,
     /// The trust domains of the declarations that other peers have offered, also of those that were refused.
     offered_domains: BTreeSet<String>,
-    /// The labels of [`ProtocolConfig::kept_labels`](crate::ProtocolConfig::kept_labels) for which a declaration was offered.
+    /// The labels of [`ProtocolConfig::kept_labels`](crate::ProtocolConfig::kept_labels) for which a
+    /// declaration was offered.
     offered_labels: BTreeSet<String>,
 }
 
@@ -47,13 +55,15 @@ impl DomainKnowledge {
         self.untrusted_at = Some(now);
     }
 
-    /// The certificates that were untrusted may be trusted now. Those that are not will be met again.
+    /// Starts the wait for offers again, because this peer trusts a new domain. Untrusted certificates are
+    /// forgotten: those that are still untrusted will be encountered again.
     pub(crate) fn note_new_trust_domains(&mut self, now: Time) {
         self.untrusted_at = None;
         self.listening_since = self.listening_since.map(|_| now);
     }
 
-    /// Notes the names in declarations from another peer. They need not be verified, because they can only cause refusals.
+    /// Notes the names in declarations from another peer. They need not be verified, because they can only
+    /// cause refusals.
     pub(crate) fn note_offers(&mut self, declarations: &[Arc<SignedDeclaration>], ctx: &Context) {
         for name in declarations.iter().map(|signed| &signed.declaration.name) {
             if self.offered_domains.len() < DOMAINS_MAX {
@@ -73,7 +83,8 @@ impl DomainKnowledge {
         self.offered_labels.contains(label)
     }
 
-    /// Whether a trust domain that this peer does not know is none of the network, as far as it can tell.
+    /// Whether this peer has heard enough to conclude that a trust domain which it does not know is not part
+    /// of the network.
     pub(super) fn is_informed(&self, now: Time) -> bool {
         let has_listened = self.listening_since.map_or(self.is_alone, |since| now >= since + OFFERS_WAIT);
         has_listened && !self.has_met_untrusted(now) && self.offered_domains.len() < DOMAINS_MAX

@@ -1,12 +1,15 @@
-//! Takes a transaction from a local application through these steps: check the limits, wait for flow control, look up its idempotency key
-//! (if it has one), number it, sign it, store it durably, and reply. The driver performs the lookup, the signing and the write; `Peer`
-//! passes each result back here, and publishes the stored transaction.
+//! Takes a transaction from a local application through these steps: check the limits, wait for flow control,
+//! look up its idempotency key (if it has one), number it, sign it, store it durably, and reply. The driver
+//! performs the lookup, the signing and the write; `Peer` passes each result back here, and publishes the
+//! stored transaction.
 //!
-//! A register is open (for all peers) or private (for its members). A peer that has just started may not know which, so a submission to a
-//! name that looks private is *undecided*: it first waits a few seconds for other peers to tell.
+//! A register is open (for all peers) or private (for its members). A peer that has just started may not know
+//! which, so a submission to a name that looks private is *undecided*: it first waits a few seconds for other
+//! peers to send their private registers.
 //!
-//! A submission takes the lowest free sequence number when it is signed. If the submission fails, the number is freed for the next one. A
-//! gap remains if no further submission follows before the peer restarts, or if the store cannot tell whether anything was written.
+//! A submission takes the lowest free sequence number when it is signed. If the submission fails, the number
+//! is freed for the next one. A gap remains if no further submission follows before the peer restarts, or if
+//! the store cannot tell whether anything was written.
 
 mod domain_knowledge;
 mod flow_control;
@@ -45,32 +48,40 @@ pub(crate) struct Submission {
     numbers: Option<Numbers>,
     /// Set once it is signed.
     envelope: Option<Arc<Envelope>>,
-    /// Tokens of further submissions with the same key.
+    /// The tokens of later submissions with the same idempotency key. They are answered together with this
+    /// one.
     followers: Vec<u64>,
 }
 
 /// State of the submission subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Submissions {
-    /// All submissions under way, each with the effect that it waits for, or its place in `flow_control` or `undecided`.
+    /// All submissions under way. Each is stored under the id of the effect that it waits for, or the id with
+    /// which it is queued in `flow_control`, `undecided` or `ordered_lookups`.
     pub(crate) waiting: Operations<Box<Submission>>,
-    /// How many of their callers will also wait until other peers have stored the transaction.
+    /// How many callers of the `waiting` submissions will also wait until other peers have stored the
+    /// transaction.
     pub(crate) wanting_holders: usize,
     flow_control: FlowControl,
     permissions: Permissions,
     /// The submissions that wait until this peer can tell whether their register is open, in order.
     undecided: Vec<OpId>,
+    /// The submission under way for each idempotency key.
     keys: BTreeMap<String, OpId>,
-    /// The ordered submissions that wait for the lookup of their own key (`None`) or of an earlier one. The ids ascend with arrival.
+    /// Submissions with `is_ordered` must be numbered in the order of their arrival, which is the order of
+    /// these ids. The value is `None` while the submission's key is being looked up. With a result, it waits
+    /// for the earlier submissions.
     ordered_lookups: BTreeMap<OpId, Option<KeyLookup>>,
     numbering: Numbering,
 }
 
 impl Submissions {
-    /// Starts, delays or refuses a submission. `backlog`: the sent transactions that most linked peers have yet to acknowledge.
+    /// Starts, delays or refuses a submission. `backlog`: the sent transactions that most linked peers have
+    /// yet to acknowledge.
     pub(crate) fn submit(&mut self, submit: Submit, privacy: Privacy, backlog: usize, ctx: &mut Context) {
         if !self.undecided.is_empty() && self.domain_knowledge().wait_until(ctx).is_none() {
-            // The timer of the undecided submissions may fire later than this input, which must not overtake them.
+            // The timer of the undecided submissions may fire later than this input, which must not overtake
+            // them.
             self.start_undecided(backlog, ctx);
         }
         let token = submit.token;
@@ -81,7 +92,8 @@ impl Submissions {
         }
     }
 
-    /// Starts an admitted submission, or lets it wait until its register is known to be open or the links have room.
+    /// Starts an admitted submission, or lets it wait until its register is known to be open or the links
+    /// have room.
     fn schedule(&mut self, submission: Box<Submission>, backlog: usize, ctx: &mut Context) {
         let wait_until = self.domain_knowledge().wait_until(ctx).filter(|_| {
             let checked = self.permissions.check(&submission.submit, submission.privacy, ctx);
@@ -100,7 +112,8 @@ impl Submissions {
         }
     }
 
-    /// Goes on with the submissions that have waited to learn whether their register is open. Runs on `Timer::Undecided`.
+    /// Goes on with the submissions that have waited to learn whether their register is open. Runs on
+    /// `Timer::Undecided`.
     pub(crate) fn start_undecided(&mut self, backlog: usize, ctx: &mut Context) {
         for op in std::mem::take(&mut self.undecided) {
             if let Some(submission) = self.take(op) {
@@ -109,8 +122,9 @@ impl Submissions {
         }
     }
 
-    /// What this peer knows of the network's trust domains, which decides whether a label such as `partner.example/orders` may name a
-    /// private register. Mutable, because `Peer` records new links, untrusted certificates and offered declarations in it.
+    /// What this peer knows of the network's trust domains, which decides whether a label such as
+    /// `partner.example/orders` may name a private register. Mutable, because `Peer` records new links,
+    /// untrusted certificates and offered declarations in it.
     pub(crate) fn domain_knowledge(&mut self) -> &mut DomainKnowledge {
         &mut self.permissions.domain_knowledge
     }
@@ -143,6 +157,8 @@ impl Submissions {
         }
     }
 
+    /// Looks up the submission's idempotency key, or signs it at once if it has none. An ordered submission
+    /// without a key still waits for the lookups of earlier ordered ones.
     fn start(&mut self, submission: Box<Submission>, ctx: &mut Context) {
         let idempotency_key = submission.submit.idempotency_key.clone();
         let has_key = !idempotency_key.is_empty();
@@ -160,7 +176,8 @@ impl Submissions {
         }
     }
 
-    /// Admits or refuses a submission. `None`: one with the same key is in progress, and both are answered together.
+    /// Admits or refuses a submission. Returns `Ok(None)` if a submission with the same idempotency key is
+    /// under way; both are then answered together.
     fn admit(
         &mut self,
         submit: Submit,
@@ -208,7 +225,7 @@ impl Submissions {
         })))
     }
 
-    /// Parks a submission until the effect with the returned id is answered.
+    /// Adds a submission to `waiting`. Returns the id with which `take` gets it back.
     fn wait(&mut self, submission: Box<Submission>, ctx: &mut Context) -> OpId {
         let key = submission.submit.idempotency_key.clone();
         self.wanting_holders += usize::from(submission.submit.holders_wanted > 0);
@@ -255,8 +272,10 @@ impl Submissions {
         }
     }
 
+    /// Numbers the submission, builds its header, and asks the driver to sign it.
     fn sign(&mut self, mut submission: Box<Submission>, ctx: &mut Context) {
-        // Checked again, because the register's members and writers may have changed while the submission waited.
+        // Checked again, because the register's members and writers may have changed while the submission
+        // waited.
         let private = match self.permissions.check(&submission.submit, submission.privacy, ctx) {
             Ok(private) => private,
             Err(refused) => return answer(&submission, Err(refused), ctx),
@@ -282,7 +301,8 @@ impl Submissions {
         ctx.output(Output::Sign { op, header });
     }
 
-    /// Handles the result of signing. Returns the `SyncKey` of the transaction that is now being persisted.
+    /// Handles the result of signing, and asks the driver to store the transaction. Returns the transaction's
+    /// `SyncKey`; `None` if the submission has failed.
     pub(crate) fn signed(
         &mut self,
         op: OpId,
@@ -316,7 +336,8 @@ impl Submissions {
         }
     }
 
-    /// Answers the submission of a transaction that has become durable. Returns the transaction, to be published.
+    /// Answers the submission of a transaction that has become durable. Returns the transaction, to be
+    /// published.
     pub(crate) fn persisted(&mut self, op: OpId, ctx: &mut Context) -> Option<(Arc<Envelope>, Submit)> {
         let submission = self.take(op)?;
         let envelope = submission.envelope.clone()?;
@@ -340,7 +361,8 @@ impl Submissions {
     /// Refuses the submission of a transaction that could not be persisted. Returns its id.
     pub(crate) fn not_persisted(&mut self, op: OpId, fault: StoreFault, ctx: &mut Context) -> Option<TxId> {
         let submission = self.take(op)?;
-        // After a device error the transaction may have been written anyway, and its number must not be used twice.
+        // After a device error the transaction may have been written anyway, and its number must not be used
+        // twice.
         if !matches!(fault, StoreFault::Failed(_)) {
             self.numbering.free(submission.numbers);
         }
@@ -349,18 +371,21 @@ impl Submissions {
     }
 }
 
-/// Refuses a submission because the network is overloaded. `pending`: the callers that are already waiting for other peers.
+/// Refuses a submission because the network is overloaded. `pending`: the callers that are already waiting
+/// for other peers.
 pub(crate) fn refuse_as_busy(submit: &Submit, pending: usize, ctx: &mut Context) {
     let result = Err(SubmitRefused::Busy { pending, retry_after: RETRY_AFTER });
     ctx.output(Output::SubmitReply { token: submit.token, result });
 }
 
-/// Answers a submission, and all that followed it under the same key as duplicates of it.
+/// Answers a submission and its followers. If it was accepted, the followers are told that they are
+/// duplicates.
 fn answer(submission: &Submission, result: Result<Accepted, SubmitRefused>, ctx: &mut Context) {
-    let again = result.clone().map(|first| Accepted { duplicate: true, published_unix_ms: 0, ..first });
+    let follower_result =
+        result.clone().map(|first| Accepted { duplicate: true, published_unix_ms: 0, ..first });
     ctx.output(Output::SubmitReply { token: submission.submit.token, result });
     for token in &submission.followers {
-        ctx.output(Output::SubmitReply { token: *token, result: again.clone() });
+        ctx.output(Output::SubmitReply { token: *token, result: follower_result.clone() });
     }
 }
 

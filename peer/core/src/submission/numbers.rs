@@ -1,15 +1,17 @@
-//! Gives submitted transactions their sequence numbers, which restart at 1 with each start of the peer. A transaction of an open register
-//! (a named series that any peer may hold) gets two: one among all open registers, and one within its register. A transaction of a private
-//! register is numbered only within its register.
+//! Gives submitted transactions their sequence numbers, which restart at 1 with each start of the peer. A
+//! transaction of an open register (a named series that any peer may hold) gets two: one among all open
+//! registers, and one within its register. A transaction of a private register is numbered only within its
+//! register.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::data::register::RegisterId;
 
-/// Limit on open registers with a series of their own, about 1 MB of memory. Transactions of further registers get `register_sequence` 0.
+/// Maximum number of open registers with a counter of their own, about 1 MB of memory. Transactions of
+/// further registers get `register_sequence` 0.
 const OPEN_SERIES_MAX: usize = 16_384;
 
-/// Hands out numbers from 1, freed ones first.
+/// A counter that hands out numbers from 1, and reuses freed numbers first.
 #[derive(Debug, Default)]
 struct Series {
     last: u64,
@@ -29,31 +31,36 @@ impl Series {
 /// The numbers of one transaction, as in its header.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Numbers {
+    /// The number among all open registers, or within the private register.
     pub(super) sequence: u64,
+    /// The number within the open register; 0 for a private register, and beyond `OPEN_SERIES_MAX`.
     pub(super) register_sequence: u64,
     register: RegisterId,
     is_private: bool,
 }
 
-/// All series of this incarnation.
+/// All counters since the peer started.
 #[derive(Debug, Default)]
 pub(super) struct Numbering {
+    /// The counter that all open registers share.
     open: Series,
-    of_open: BTreeMap<RegisterId, Series>,
-    of_private: BTreeMap<RegisterId, Series>,
+    per_open_register: BTreeMap<RegisterId, Series>,
+    per_private_register: BTreeMap<RegisterId, Series>,
 }
 
 impl Numbering {
-    /// Takes the lowest free numbers for a transaction. `private`: the id of its register, if that is private; `label`: the register's
-    /// name.
+    /// Takes the lowest free numbers for a transaction. `private`: the id of its register, if that is
+    /// private; `label`: the register's name.
     pub(super) fn take(&mut self, private: Option<RegisterId>, label: &str) -> Numbers {
         if let Some(register) = private {
-            let sequence = self.of_private.entry(register).or_default().take();
+            let sequence = self.per_private_register.entry(register).or_default().take();
             return Numbers { sequence, register_sequence: 0, register, is_private: true };
         }
         let register = RegisterId::of_open(label);
-        let has_series = self.of_open.len() < OPEN_SERIES_MAX || self.of_open.contains_key(&register);
-        let register_sequence = if has_series { self.of_open.entry(register).or_default().take() } else { 0 };
+        let has_series =
+            self.per_open_register.len() < OPEN_SERIES_MAX || self.per_open_register.contains_key(&register);
+        let register_sequence =
+            if has_series { self.per_open_register.entry(register).or_default().take() } else { 0 };
         Numbers { sequence: self.open.take(), register_sequence, register, is_private: false }
     }
 
@@ -61,11 +68,11 @@ impl Numbering {
     pub(super) fn free(&mut self, numbers: Option<Numbers>) {
         let Some(Numbers { sequence, register_sequence, register, is_private }) = numbers else { return };
         if is_private {
-            self.of_private.entry(register).or_default().free.insert(sequence);
+            self.per_private_register.entry(register).or_default().free.insert(sequence);
             return;
         }
         self.open.free.insert(sequence);
-        if let Some(series) = self.of_open.get_mut(&register) {
+        if let Some(series) = self.per_open_register.get_mut(&register) {
             series.free.insert(register_sequence);
         }
     }

@@ -1,8 +1,9 @@
-//! Decides whether a submitted transaction goes to an open register (any peer may hold it) or a private one (members only), and
-//! whether this peer may publish there.
+//! Decides whether a submitted transaction goes to an open register (any peer may hold it) or a private one
+//! (members only), and whether this peer may publish there.
 //!
-//! A name that looks like a mistyped or unknown private register is refused, because a transaction cannot be recalled once it has
-//! gone to all peers.
+//! A name that looks like a mistyped or unknown private register is refused, because a transaction cannot be
+//! recalled once it has gone to all peers. The name of an open register is called a *label*. The name of a
+//! private register begins with a *trust domain*, as in `partner.example/orders`.
 
 use std::collections::BTreeSet;
 
@@ -14,17 +15,19 @@ use crate::data::label::{self, Spelling};
 use crate::data::register::RegisterId;
 use crate::event::{Privacy, Submit, SubmitRefused};
 
-/// Labels in the cache of [`Permissions`]. When it is full it starts again empty. Guess: more than the applications of one peer use.
+/// Maximum number of labels in the cache of [`Permissions`]. A full cache is cleared. Guess: more than the
+/// applications of one peer use.
 const DISTINCT_MAX: usize = 1024;
 
-/// Checks submissions.
+/// Checks whether submissions may be published in their registers.
 #[derive(Debug, Default)]
 pub(crate) struct Permissions {
     pub(crate) domain_knowledge: DomainKnowledge,
-    /// Labels that resemble no private name, so that not every submission is compared with every name.
+    /// A cache of the labels that resemble no private register's name, so that not every submission is
+    /// compared with every name.
     distinct: BTreeSet<String>,
-    /// The version of the register table for which `distinct` holds.
-    distinct_at: u64,
+    /// The version of the register table for which `distinct` is valid.
+    distinct_version: u64,
 }
 
 impl Permissions {
@@ -56,7 +59,8 @@ impl Permissions {
         Ok(Some(id))
     }
 
-    /// Checks that a label, which names no private register of this peer, is meant as an open one.
+    /// Checks that a label may be used as an open register. The caller has found no private register of this
+    /// name.
     fn check_open(&mut self, label: &str, ctx: &Context) -> Result<(), SubmitRefused> {
         let config = &ctx.config;
         let register = || label.to_owned();
@@ -66,6 +70,8 @@ impl Permissions {
         if config.allows_only_listed {
             return Err(SubmitRefused::NotListed { register: register() });
         }
+        // A label that an earlier version of this peer has used stays open until a private register of that
+        // name is declared.
         if config.kept_labels.contains(label) && !self.domain_knowledge.was_label_offered(label) {
             return Ok(());
         }
@@ -90,11 +96,11 @@ impl Permissions {
             || ctx.registers.named(&label.trim().to_ascii_lowercase()).is_some()
     }
 
-    /// The name of a private register that is one slip away from the label.
+    /// The name of a private register that differs from the label only by a typing mistake.
     fn find_near_name(&mut self, label: &str, ctx: &Context) -> Option<String> {
-        if self.distinct_at != ctx.registers.version || self.distinct.len() >= DISTINCT_MAX {
+        if self.distinct_version != ctx.registers.version || self.distinct.len() >= DISTINCT_MAX {
             self.distinct.clear();
-            self.distinct_at = ctx.registers.version;
+            self.distinct_version = ctx.registers.version;
         }
         if ctx.registers.is_empty() || self.distinct.contains(label) {
             return None;

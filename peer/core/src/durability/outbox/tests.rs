@@ -171,7 +171,7 @@ fn no_transaction_of_a_removed_writer_is_confirmed_before_the_store_is_listed() 
 fn ids_beyond_the_bound_wait_in_the_store() {
     let count = TRACKED_MAX as u64 + 10;
     let mut outbox = outbox(count);
-    assert_eq!((outbox.followed.len(), outbox.len()), (TRACKED_MAX, count));
+    assert_eq!((outbox.tracked.len(), outbox.len()), (TRACKED_MAX, count));
     assert!(!outbox.wants_list(), "enough are followed");
     outbox.covered(at(count + 1), floor(0), &[]);
     assert_eq!((outbox.len(), outbox.take_delivered().len()), (10, TRACKED_MAX));

@@ -1,27 +1,32 @@
-//! The optional protocol features that can be used on one link. Each peer announces its features in its first message, the hello.
-//! Some features need support only from the remote peer, others from both peers.
+//! The optional protocol features that can be used on one link. Each peer announces its features in its first
+//! message, the hello. Some features need support only from the remote peer, others from both peers.
 
 use crate::data::payload::Codings;
 use crate::data::register::OpenRegisters;
 use crate::message::Hello;
 use crate::view::Feature;
 
-/// Until the remote peer's hello arrives, a link has no optional feature.
+/// The features of one link. Until the remote peer's hello arrives, a link has no optional feature.
 #[derive(Debug)]
 pub(crate) struct Capabilities {
-    /// The remote peer stores durably, so it counts as a holder.
+    /// The remote peer stores transactions durably, so its copies count when this peer counts the holders of
+    /// a transaction.
     pub(crate) keeps: bool,
-    /// The remote peer supports private registers, peers that hold only some open registers, and relayed links.
+    /// The remote peer supports private registers, peers that hold only some open registers, and relayed
+    /// links.
     pub(crate) knows_registers: bool,
-    /// The remote peer reads witnessed declarations, and follows the recovery of a register.
+    /// The remote peer reads witnessed declarations (a declaration is the signed member list of a private
+    /// register), and follows the recovery of a register.
     pub(crate) reads_witnessed: bool,
     /// The remote peer reads erasures, and stores the headers of erased transactions.
     pub(crate) reads_erasures: bool,
-    /// The remote peer reports what it holds of a removed writer, and reads such reports.
+    /// When a writer is removed from a private register, the remote peer reports which of the writer's
+    /// transactions it holds. It also reads such reports.
     pub(crate) reports_removals: bool,
-    /// The remote peer sends a backlog by pages.
+    /// The remote peer can send the transactions that this peer lacks in batches (pages), without being asked
+    /// for each id.
     pub(crate) sends_pages: bool,
-    /// Both peers read offers of chunks.
+    /// Both peers read the messages with which a peer offers chunks of a large body.
     pub(crate) reads_offers: bool,
     /// Both peers read the messages with which peers behind NATs arrange links.
     pub(crate) traverses: bool,

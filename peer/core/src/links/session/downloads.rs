@@ -1,20 +1,26 @@
-//! What reconciliation remembers about the transactions that this peer has requested on one link.
+//! Per-link state of reconciliation, in which two peers compare their stores in *rounds* and fetch the
+//! transactions that they lack. A *download* is the fetching of many such transactions (a *backlog*).
 
 use crate::data::register::RegisterId;
 use crate::types::{PeerId, Time};
 
-/// The origin of a transaction and its private register; `None` stands for all open registers.
+/// A series of transactions, identified by their origin and their private register. `None` stands for all
+/// open registers.
 pub(crate) type Series = (PeerId, Option<RegisterId>);
 
-/// The state of downloads on one link. Each array has the value for open registers, and then that for private ones.
+/// The state of downloads on one link. Each array has the value for open registers, and then that for private
+/// ones.
 #[derive(Debug, Default)]
 pub(crate) struct LinkDownloads {
-    /// When a requested transaction or a chunk last arrived. Later requests wait behind those at the remote peer.
+    /// When a requested transaction or a chunk last arrived. Later requests wait behind those at the remote
+    /// peer.
     pub(crate) served_at: Time,
-    /// The series of the last requested transaction that arrived.
+    /// The series of the last requested transaction that arrived. It shows whether this link offers the same
+    /// backlog as a download on another link.
     pub(crate) last_series: [Option<Series>; 2],
-    /// Until then, no round looks at a backlog again that is on its way.
+    /// Until this time, no round runs on this link if it would only find a backlog that is being downloaded
+    /// already.
     pub(crate) paused_until: [Time; 2],
-    /// Transactions a second in the last download.
+    /// The rate of the last download, in transactions per second.
     pub(crate) rate: Option<f64>,
 }

@@ -1,7 +1,8 @@
 //! Tracks the frames sent on one link that await acknowledgement, and decides which to resend.
 //!
-//! Only *pushes*, the frames that carry a transaction, are resent. Other frames are watched to release their share of the bulk data window,
-//! or to learn that the remote peer holds a transaction of this peer.
+//! Such frames are *watched*. Only *pushes*, the frames that carry a transaction, are resent. Other frames
+//! are watched to release their share of the bulk data window, or to learn that the remote peer holds a
+//! transaction of this peer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,36 +16,39 @@ use crate::links::rtt::Rtt;
 use crate::message::Push;
 use crate::types::{Time, TxId};
 
-/// Frames other than bulk data that are watched on one link; further ones go unwatched, reconciliation covers them.
+/// Maximum number of watched frames on one link, not counting bulk data. Further frames are not resent if
+/// they are lost; the periodic comparison of the stores (reconciliation) repairs that.
 pub(super) const WATCHED_MAX: usize = 4096;
 /// Most recent watched frames searched for a transaction; they cover the last few milliseconds.
 const RECENT_FRAMES_MAX: usize = 64;
 /// Shortest wait for an acknowledgement: the other side verifies and syncs to disk before it acknowledges.
 const RESEND_AFTER_MIN: Duration = Duration::from_millis(300);
-/// If more pushes than this are unacknowledged, they probably wait in a queue of the remote peer, where second copies would double its load
-/// just when it is overloaded. Each further push lengthens the wait before a resend by `TIME_PER_QUEUED_PUSH`, up to `QUEUE_TIME_MAX`.
-/// Guesses.
+/// If more pushes than this are unacknowledged, they probably wait in a queue of the remote peer, where
+/// second copies would double its load just when it is overloaded. Each further push lengthens the wait
+/// before a resend by `TIME_PER_QUEUED_PUSH`, up to `QUEUE_TIME_MAX`. Guesses.
 const PUSHES_WITHOUT_QUEUE: usize = 16;
 const TIME_PER_QUEUED_PUSH: Duration = Duration::from_millis(10);
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(3);
-/// Maximum sends of an unacknowledged push on one link, including the first. The first three are evenly spaced, because lost frames
-/// are more common than slow peers (simulated, ten peers, a fifth of all frames lost, 60 seeds: the last of 10,800 deliveries took
-/// 1.8 s; with two evenly spaced, 4.8 s).
+/// Maximum sends of an unacknowledged push on one link, including the first. The first three are evenly
+/// spaced, because lost frames are more common than slow peers (simulated, ten peers, a fifth of all frames
+/// lost, 60 seeds: the last of 10,800 deliveries took 1.8 s; with two evenly spaced, 4.8 s).
 pub(crate) const SENDS_MAX: u8 = 6;
-/// A head is the peer that is asked to relay a transaction to its group of peers. If it has not acknowledged the transaction after this
-/// many sends, another peer replaces it as head for that transaction.
+/// A head is the peer that is asked to relay a transaction to its group of peers. If it has not acknowledged
+/// the transaction after this many sends, another peer replaces it as head for that transaction.
 const HEAD_SENDS: u8 = 2;
 
-/// What the sender of a frame says about it.
+/// The description of a sent frame that is to be watched.
 #[derive(Debug, Default)]
 pub(crate) struct SentFrame {
     pub(crate) bytes: u32,
-    /// It counts in the window for bulk data.
+    /// The frame counts in the window for bulk data.
     pub(crate) is_bulk: bool,
+    /// The transaction or chunk that the frame carries, if any.
     pub(crate) content: Option<Content>,
-    /// The push to resend, and how often it was sent.
+    /// The push to resend if the frame is lost, and how often it was sent; `None` if the frame is not resent.
     pub(crate) again: Option<(Arc<Push>, u8)>,
-    /// It carries a whole transaction of this peer. The acknowledgement then confirms that the remote peer holds it.
+    /// The frame carries a whole transaction of this peer. The acknowledgement then confirms that the remote
+    /// peer holds it.
     pub(crate) is_own: bool,
 }
 
@@ -59,12 +63,13 @@ impl SentFrame {
 struct Watched {
     sequence: u64,
     sent: SendMark,
-    /// When it has probably left the queues. Its timeout starts then.
+    /// When the frame has probably left the network's queues. Its timeout starts then.
     left_at: Time,
     frame: SentFrame,
 }
 
-/// The latest acknowledgement of a push that came after the usual timeout. It shows that the pushes behind it are in a queue that moves.
+/// The latest acknowledgement of a push that came after the usual timeout. It shows that the pushes behind it
+/// are in a queue that moves.
 #[derive(Debug, Clone, Copy)]
 struct LateAck {
     sequence: u64,
@@ -76,7 +81,7 @@ struct LateAck {
 pub(crate) struct Acknowledged {
     /// Whether any bulk frame was acknowledged.
     pub(crate) bulk: bool,
-    /// Transactions of this peer's that the other side holds.
+    /// This peer's own transactions that the remote peer now holds.
     pub(crate) own: Vec<TxId>,
 }
 
@@ -85,7 +90,8 @@ pub(crate) struct Acknowledged {
 pub(crate) struct Overdue {
     /// Pushes to resend, with how often each was sent.
     pub(crate) again: Vec<(Arc<Push>, u8)>,
-    /// Pushes that another head is to relay.
+    /// Pushes whose head (the peer that was asked to relay them) has not answered in time. Another head is to
+    /// relay them.
     pub(crate) to_substitute: Vec<Arc<Push>>,
     /// A deadline is reached, and a ping has to show whether its frame is lost or merely queued.
     pub(crate) needs_ping: bool,
@@ -100,6 +106,8 @@ pub(super) struct InFlight {
     late_ack: Option<LateAck>,
 }
 
+/// How long to wait for the acknowledgement of a frame that was sent `sends` times. The wait doubles with the
+/// fourth send and again with the fifth.
 fn resend_after(rtt: Rtt, sends: u8) -> Duration {
     let base = (rtt.timeout() + ACK_DELAY).max(RESEND_AFTER_MIN);
     base.saturating_mul(1 << u32::from(sends.saturating_sub(3)).min(2))
@@ -184,7 +192,8 @@ impl InFlight {
         self.watched.iter().map(|watched| (watched.sent.at, &watched.frame))
     }
 
-    /// Handles the frames whose timeouts have passed on the link: returns pushes for resending and drops the rest.
+    /// Handles the frames whose timeouts have passed on the link: returns pushes for resending and drops the
+    /// rest.
     pub(super) fn take_overdue(
         &mut self,
         timeouts: &LinkTimeouts,
@@ -211,6 +220,7 @@ impl InFlight {
                     *left_at + (resend_after(rtt, 1) * u32::from(HEAD_SENDS + 1 - *sends)).max(wait);
                 if substitute_at <= now {
                     found.to_substitute.push(Arc::clone(push));
+                    // The higher count keeps the head from being replaced a second time.
                     *sends = HEAD_SENDS + 1;
                 } else {
                     check_at(substitute_at);
@@ -238,7 +248,7 @@ impl InFlight {
         found
     }
 
-    /// Pushes without acknowledgement, to go out on another link to the same peer.
+    /// Takes the unacknowledged pushes, to send them on another link to the same peer.
     pub(super) fn take_pushes(&mut self) -> Vec<Push> {
         let pushes = self.watched.iter_mut().filter_map(|watched| watched.frame.again.take());
         pushes.map(|(push, _)| Arc::unwrap_or_clone(push)).collect()
@@ -290,7 +300,8 @@ mod tests {
         assert_eq!(resent_at(WATCHED_MAX), resent_at(1) + QUEUE_TIME_MAX);
     }
 
-    /// Sends 1,000 pushes at once to a peer that stores 100 a second. Returns how many are sent again, to any peer, within 15 s.
+    /// Sends 1,000 pushes at once to a peer that stores 100 a second. Returns how many are sent again, to any
+    /// peer, within 15 s.
     fn count_resends(head: bool, is_acknowledged: impl Fn(u64) -> bool) -> usize {
         let mut session = session();
         send(&mut session, 1_000, head, 1);

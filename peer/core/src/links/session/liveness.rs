@@ -1,4 +1,8 @@
-//! Failure detection on one link: when to ping the remote peer, when it is suspect, and when the link is dead.
+//! Failure detection on one link: when to ping the remote peer, when it is *suspect* (probably failed, so
+//! that other peers are preferred), and when the link is dead.
+//!
+//! `interval` is the heartbeat interval throughout. A *quiet* link is an idle link that is pinged less often
+//! than that; `links/quiet.rs` decides which links are quiet.
 
 use std::time::Duration;
 
@@ -8,36 +12,41 @@ use crate::links::rtt::Rtt;
 use crate::message::{Message, PingNotice};
 use crate::types::{Now, Time};
 
-/// Even a busy link is pinged, because pings carry the member checksum: after the remote peer's turn and this many further pauses.
+/// Even a busy link is pinged, because pings carry the checksum of the member list. This peer pings at the
+/// latest after one pause for each ping of the remote peer's turn, plus this many pauses. A pause is the
+/// silence after which an idle link is pinged.
 const PAUSES_AFTER_TURN_MAX: u32 = 2;
-/// Maximum liveness checks per heartbeat interval, so that hundreds of links do not each wake the peer. Guess: a ping can be an
-/// eighth of an interval late.
+/// Maximum liveness checks per heartbeat interval, so that hundreds of links do not each wake the peer.
+/// Guess: a ping can be an eighth of an interval late.
 pub(crate) const CHECKS_PER_INTERVAL: u32 = 8;
-/// Minimum wait for a pong before a silent peer becomes suspect (RFC 6298 § 2.4). With only the measured timeout, and no allowance
-/// for pings sent an eighth late, a peer that had just been pinged was skipped by pushes: one transaction in twenty took 117 ms
-/// instead of 57 to reach the last of 50 peers (simulated, 20 ms, two transactions in 1.5 s).
+/// Minimum wait for a pong before a silent peer becomes suspect (RFC 6298 § 2.4). With only the measured
+/// timeout, and no allowance for pings sent an eighth late, a peer that had just been pinged was skipped by
+/// pushes: one transaction in twenty took 117 ms instead of 57 to reach the last of 50 peers (simulated, 20
+/// ms, two transactions in 1.5 s).
 const PONG_WAIT_MIN: Duration = Duration::from_secs(1);
 /// Silent heartbeat intervals after which a link is dead, unless its round trips are slow.
 const SILENT_INTERVALS_MAX: u32 = 3;
-/// Measured pong timeouts (RFC 6298) after which a link is dead. Guess: TCP also gives up after several, not one. On a machine so
-/// busy that answers take seconds, redialling closed links would cost more than keeping them.
+/// Measured pong timeouts (RFC 6298) after which a link is dead. Guess: TCP also gives up after several, not
+/// one. On a machine so busy that answers take seconds, redialling closed links would cost more than keeping
+/// them.
 const SILENT_TIMEOUTS_MAX: u32 = 3;
 /// Upper bound on the silence allowed because of slow round trips.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// A peer that stays silent for this long after frames were sent to it is suspect: it should acknowledge within `ACK_DELAY` and a
-/// round trip. Guess: long enough for a lost TCP segment and a busy disk.
+/// A peer that stays silent for this long after frames were sent to it is suspect: it should acknowledge
+/// within `ACK_DELAY` and a round trip. Guess: long enough for a lost TCP segment and a busy disk.
 const ANSWER_WAIT_MIN: Duration = Duration::from_secs(2);
-/// Unanswered frames needed to make a peer suspect. If a fifth of all frames is dropped, one link in twenty is wrongly suspect.
+/// Unanswered frames needed to make a peer suspect. If a fifth of all frames is dropped, one link in twenty
+/// is wrongly suspect.
 pub(super) const UNANSWERED_MIN: u32 = 3;
 
 /// The result of a liveness check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LivenessVerdict {
-    /// Nothing to do until then.
+    /// There is nothing to do until this time.
     Fine(Time),
     /// Send a ping now.
     Ping,
-    /// Silent for too long, usually three intervals.
+    /// The link has been silent for too long, usually three intervals.
     Dead,
 }
 
@@ -51,10 +60,12 @@ pub(crate) struct Liveness {
     pinged: Option<Time>,
     /// When the first ping since the last pong was sent.
     first_unanswered_ping: Option<Time>,
-    /// State for pinging an idle link seldom. `None` if the remote peer expects the usual heartbeat, or no hello has arrived.
+    /// State for pinging an idle link seldom. `None` if the remote peer expects the usual heartbeat, or no
+    /// hello has arrived.
     pub(in crate::links) quiet: Option<QuietLink>,
-    /// Frames sent since the last sign of life; `owes_since` is since when it owes an acknowledgement.
+    /// The number of frames that expect an acknowledgement and were sent since the last sign of life.
     unanswered: u32,
+    /// Since when the remote peer has owed an acknowledgement.
     owes_since: Option<Time>,
 }
 
@@ -73,7 +84,7 @@ impl Liveness {
         self.owes_since = None;
     }
 
-    /// Takes the time for which this peer itself was stalled off the silence of the link.
+    /// Shortens the link's silence by `late`, the time for which this peer itself was stalled.
     pub(crate) fn postpone(&mut self, late: Duration, now: Time) {
         self.last_received.time = (self.last_received.time + late).min(now);
         if let Some(quiet) = &mut self.quiet {
@@ -93,7 +104,8 @@ impl Liveness {
             Some(quiet) => {
                 let owed = self.owes_since.map(|since| since.max(pinged) + interval);
                 let earlier = owed.into_iter().chain(quiet.has_notice().then_some(now));
-                // An alarm comes up to half an interval later than this peer's own heartbeat would have.
+                // A quiet link is pinged when an alarm arrives, which is up to half an interval later than
+                // the usual heartbeat. The wait for the pong is shorter by that much.
                 let wait = patience.saturating_sub(interval + interval / 2);
                 let dead_at = quiet.probed().map(|probed| (probed + wait).max(last_received + patience));
                 (earlier.fold(ping_after(quiet.pause(last_received, interval)), Time::min), dead_at)
@@ -108,7 +120,8 @@ impl Liveness {
         }
     }
 
-    /// Whether the grid should avoid this peer: it has been silent for an interval plus a ping timeout, or acknowledgements are overdue.
+    /// Whether the remote peer is suspect: it has been silent for an interval plus a ping timeout, or its
+    /// acknowledgements are overdue. On a quiet link, silence counts only if a ping is overdue too.
     pub(crate) fn is_suspect(&self, rtt: Rtt, now: Time, interval: Duration) -> bool {
         let timeout = rtt.timeout();
         let answer_wait = ANSWER_WAIT_MIN.max(timeout * 4);
@@ -121,18 +134,21 @@ impl Liveness {
                 && self.owes_since.is_some_and(|since| now.since(since) > answer_wait)
     }
 
-    /// See [`QuietLink::idle`]; zero on a link that cannot be quiet.
+    /// How long the link has been silent without being pinged (see [`QuietLink::idle`]); zero on a link that
+    /// cannot be quiet.
     pub(crate) fn idle(&self, now: Time) -> Duration {
         self.quiet.as_ref().map_or(Duration::ZERO, |quiet| quiet.idle(self.last_received.time, now))
     }
 
-    /// Whether no ping is unanswered that was sent less than `pause` ago.
+    /// Whether another ping is useful: the remote peer has been heard since the last ping, or that ping is at
+    /// least `pause` old.
     pub(crate) fn may_ping_again(&self, pause: Duration, now: Time) -> bool {
         let unanswered = self.pinged.filter(|pinged| *pinged > self.last_received.time);
         unanswered.is_none_or(|pinged| pinged + pause <= now)
     }
 
-    /// A ping; its nonce is the time, so that the pong measures the round trip. `members`: see [`Message::Ping`].
+    /// Builds a ping and records it as sent. Its nonce is the time, so that the pong measures the round trip.
+    /// `members` is the checksum of the member list (see [`Message::Ping`]).
     pub(crate) fn ping(&mut self, members: u64, now: Time) -> Message {
         self.pinged = Some(now);
         self.first_unanswered_ping.get_or_insert(now);
@@ -146,12 +162,13 @@ impl Liveness {
     /// Handles a ping of the remote peer. `dialled`: this peer dialled the link.
     pub(crate) fn note_ping(&mut self, notice: Option<PingNotice>, dialled: bool) {
         if let Some(quiet) = &mut self.quiet {
-            // If two pings have crossed, that of the side that dialled counts as the earlier one.
+            // If two pings have crossed, the ping of the side that dialled counts as the earlier one.
             quiet.note_ping_received(notice, self.first_unanswered_ping.is_none() || dialled);
         }
     }
 
-    /// Handles a pong. Returns the round-trip time if the nonce is that of the last ping, or of the first unanswered one.
+    /// Handles a pong. Returns the round-trip time if the nonce is that of the last ping, or of the first
+    /// unanswered one.
     pub(crate) fn note_pong(&mut self, nonce: u64, now: Time) -> Option<Duration> {
         let pinged = self
             .first_unanswered_ping

@@ -1,5 +1,8 @@
-//! Per-link state about private registers: which registers were refused on the link, when the remote peer was told of its removal
-//! from a register, and when the two peers last compared their registers.
+//! Per-link state about private registers: which registers were refused on the link, when the remote peer was
+//! told of its removal from a register, and when the two peers last compared their registers.
+//!
+//! A *declaration* is the signed history of a private register's members. A peer may refuse a declaration,
+//! for example because it does not trust the signer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,46 +10,58 @@ use std::time::Duration;
 use crate::data::register::RegisterId;
 use crate::types::{Time, TxId};
 
-/// How long a comparison of private registers counts as current. Guess: enough to compare with all members of a register.
+/// How long a comparison of private registers counts as current. Guess: enough to compare with all members of
+/// a register.
 const COMPARISON_TTL: Duration = Duration::from_secs(10);
-/// How long a private register whose declaration the remote peer has refused is left out. Guess: its trust may change.
+/// How long a private register is left out of comparisons after the remote peer has refused its declaration.
+/// Guess: the remote peer's trust may change.
 const REFUSAL_TTL: Duration = Duration::from_secs(60);
-/// Shortest time between two notices of one removal. Guess: longer than a round trip, shorter than the periodic exchange.
+/// Shortest time between two notices of one removal. Guess: longer than a round trip, shorter than the
+/// periodic exchange.
 const REMOVAL_NOTICE_INTERVAL_MIN: Duration = Duration::from_secs(3);
-/// How long the remote peer counts as refusing erasures after it was sent them. Guess: several exchanges, each of which renews it.
+/// How long the remote peer counts as refusing erasures after it was sent them. Guess: several exchanges,
+/// each of which renews it.
 const ERASURE_REFUSAL_TTL: Duration = Duration::from_secs(120);
-/// Registers in `LinkRegisters::untrusted`. The remote peer offers further ones again after `REFUSAL_TTL`.
+/// Maximum number of registers in `LinkRegisters::untrusted`. The remote peer offers further ones again after
+/// `REFUSAL_TTL`.
 const UNTRUSTED_MAX: usize = 256;
 
 /// How a peer is told that it is not a member of a private register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RemovalNotice {
-    /// By the declaration that removed it.
+    /// The peer is sent the declaration that removed it.
     Usual,
-    /// By declarations that correct one which the peer has sent (`sorcha_registers::correction`). Each declaration of the peer may need
-    /// another correction, so the digest of the last one tells them apart.
+    /// The peer is sent declarations that correct one which it has sent (`sorcha_registers::correction`).
+    /// Each declaration of the peer may need a different correction, so the value, a digest of the last
+    /// declaration, tells the corrections apart.
     Correction(u64),
 }
 
 /// The state of the private registers on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkRegisters {
-    /// Shared private registers whose declarations the remote peer has refused, each with the time until which it is left out.
+    /// Shared private registers whose declarations the remote peer has refused, each with the time until
+    /// which it is left out.
     pub(crate) refused: BTreeMap<RegisterId, Time>,
-    /// When a round of reconciliation last showed that this peer holds all private transactions that it shares with the remote peer.
+    /// When a round of reconciliation last showed that this peer holds all private transactions that it
+    /// shares with the remote peer.
     pub(crate) compared_at: Option<Time>,
-    /// When the remote peer last had its turn in the periodic comparison of private registers. A new link is compared anyway.
+    /// When the remote peer last had its turn in the periodic comparison of private registers. A new link is
+    /// compared anyway.
     pub(crate) chosen_at: Option<Time>,
-    /// Private registers of whose removal the remote peer was notified, each with the time until which that notice is not repeated.
+    /// Private registers of whose removal the remote peer was notified, each with the time until which that
+    /// notice is not repeated.
     removal_notices: BTreeMap<(RegisterId, RemovalNotice), Time>,
-    /// Private registers of which the remote peer has sent a declaration whose signer this peer did not trust.
+    /// Private registers of which the remote peer has sent a declaration whose signer this peer did not
+    /// trust.
     untrusted: BTreeSet<RegisterId>,
-    /// By register: erased transactions whose erasures the remote peer lacks and cannot take from this peer, and until when that counts.
+    /// For each register: the erased transactions whose erasures the remote peer lacks and cannot take from
+    /// this peer, and the time at which this entry expires.
     refused_headers: BTreeMap<RegisterId, (BTreeSet<TxId>, Time)>,
 }
 
 impl LinkRegisters {
-    /// Whether `compared_at` is recent.
+    /// Whether the private registers were compared within `COMPARISON_TTL`.
     pub(crate) fn is_compared(&self, now: Time) -> bool {
         self.compared_at.is_some_and(|at| now.since(at) < COMPARISON_TTL)
     }
@@ -63,12 +78,13 @@ impl LinkRegisters {
         }
     }
 
-    /// The registers of `note_untrusted` since the last call.
+    /// Takes the registers that `note_untrusted` has recorded since the last call.
     pub(crate) fn take_untrusted(&mut self) -> Vec<RegisterId> {
         std::mem::take(&mut self.untrusted).into_iter().collect()
     }
 
-    /// Replaces the erased transactions of a register that the remote peer cannot store, because it refuses their erasures.
+    /// Replaces the erased transactions of a register that the remote peer cannot store, because it refuses
+    /// their erasures.
     pub(crate) fn set_refused_headers(&mut self, id: RegisterId, ids: BTreeSet<TxId>, now: Time) {
         if ids.is_empty() {
             self.refused_headers.remove(&id);
@@ -82,8 +98,9 @@ impl LinkRegisters {
         self.refused_headers.get(&register).is_some_and(|(ids, until)| now < *until && ids.contains(id))
     }
 
-    /// Whether to tell the remote peer of its removal from a register now. Two peers that take each other for removed would
-    /// otherwise answer each other for ever.
+    /// Whether to tell the remote peer of its removal from a register now. If so, records the notice as sent.
+    /// Without this rate limit, two peers that each consider the other removed would answer each other for
+    /// ever.
     pub(crate) fn may_notify_of_removal(&mut self, id: RegisterId, notice: RemovalNotice, now: Time) -> bool {
         let is_due = self.removal_notices.get(&(id, notice)).is_none_or(|until| *until <= now);
         if is_due {

@@ -1,15 +1,19 @@
 //! Decides whether a wait for an answer on one link is over.
 //!
-//! The clock alone cannot tell, because the question or its answer may still be in a router's buffer. But a link delivers in order. At
-//! the deadline the peer therefore sends a ping, and the wait is over if the pong arrives without the answer (as in TCP's RACK, RFC 8985).
+//! The clock alone cannot tell, because the request or its answer may still be in a router's buffer. But a
+//! link delivers in order. At the deadline the peer therefore sends a ping, and the deadline has *passed* if
+//! the pong arrives without the answer (as in TCP's RACK, RFC 8985).
+//!
+//! If the ping itself was queued, the request may have only just arrived. The deadline then passes only with
+//! the pong of a second ping, sent `ANSWER_TIME` later.
 
 use std::time::Duration;
 
 use crate::types::Time;
 
-/// After a ping that was queued, the question has only just arrived. The remote peer gets this long to answer. Guess: a busy disk.
+/// How long the remote peer gets to answer after the pong of a queued ping. Guess: a busy disk.
 const ANSWER_TIME: Duration = Duration::from_millis(300);
-/// Between pings that are not answered. Guess.
+/// The interval between pings that are not answered. Guess.
 const PING_AGAIN_AFTER: Duration = Duration::from_millis(1500);
 
 /// A ping that was queued in one of the two directions.
@@ -24,6 +28,7 @@ struct QueuedPing {
 pub(crate) struct LinkTimeouts {
     /// Deadlines up to this time have passed.
     passed: Time,
+    /// The queued ping that waits for a second ping to confirm it.
     queued_ping: Option<QueuedPing>,
     /// When the unanswered ping for a deadline was sent.
     pinged: Option<Time>,
@@ -34,10 +39,10 @@ impl LinkTimeouts {
         deadline <= self.passed
     }
 
-    /// From when the next ping is of use.
+    /// The earliest time at which another ping is useful.
     pub(crate) fn ping_at(&self) -> Time {
-        let again = self.pinged.map(|at| at + PING_AGAIN_AFTER);
-        again.max(self.queued_ping.map(|ping| ping.answered + ANSWER_TIME)).unwrap_or_default()
+        let retry_at = self.pinged.map(|at| at + PING_AGAIN_AFTER);
+        retry_at.max(self.queued_ping.map(|ping| ping.answered + ANSWER_TIME)).unwrap_or_default()
     }
 
     pub(crate) fn awaits_pong(&self) -> bool {
@@ -48,7 +53,8 @@ impl LinkTimeouts {
         self.pinged = Some(now);
     }
 
-    /// Handles the pong for any ping. Returns whether a deadline has waited for it.
+    /// Handles the pong for any ping of the link, which was sent at `sent`. Returns whether a deadline was
+    /// waiting for this pong.
     pub(crate) fn note_pong(&mut self, sent: Time, was_queued: bool, now: Time) -> bool {
         if self.queued_ping.is_none_or(|earlier| sent >= earlier.answered + ANSWER_TIME) {
             let earlier = std::mem::replace(

@@ -1,26 +1,30 @@
-//! Per-link state for linking peers that cannot be dialled: what the two peers have asked and told each other about their addresses.
+//! Per-link state for NAT traversal, which links peers that cannot be dialled: what the two peers have asked
+//! and told each other about their addresses. An *introducer* is a peer that helps two such peers to connect.
 
 use core::net::SocketAddr;
 use std::time::Duration;
 
 use crate::types::Time;
 
-/// Requests of one link that an introducer serves in `REQUEST_WINDOW`; it drops further ones. Guess: two steps for each punched link.
+/// Maximum number of requests that an introducer serves on one link in `REQUEST_WINDOW`; it drops further
+/// ones. Guess: two steps for each link that is punched through NATs.
 const REQUESTS_MAX: u8 = 64;
 const REQUEST_WINDOW: Duration = Duration::from_secs(2);
 
 /// The state of traversal on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkTraversal {
-    /// When this peer last asked where the remote peer sees it.
+    /// When this peer last asked the remote peer for the address from which it sees this peer.
     pub(crate) asked_at: Option<Time>,
-    /// The response to that.
+    /// The address that the remote peer has answered.
     pub(crate) observed: Option<SocketAddr>,
     /// The remote peer wants to know the other peers at its public address.
     pub(crate) finds_neighbours: bool,
     /// This peer has sent its present local addresses.
     pub(crate) has_sent_addresses: bool,
+    /// When the current `REQUEST_WINDOW` began.
     window_start: Time,
+    /// The remote peer's requests in the current window.
     requests: u8,
 }
 
