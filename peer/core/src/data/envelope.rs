@@ -1,7 +1,8 @@
-//! The two signed values that peers exchange. An *envelope* is a transaction's header with the signature and certificate of its origin, the
-//! peer that published it. A *record* is a peer's description of itself.
+//! The two signed values that peers exchange. An *envelope* is a transaction's header with the signature and
+//! certificate of its origin, the peer that published it. A *record* is a peer's description of itself.
 //!
-//! `peer/wire` decodes each once. The signed bytes are kept beside the decoded form, and are stored and relayed verbatim.
+//! `peer/wire` decodes each once. The signed bytes are kept beside the decoded form, and are stored and
+//! relayed verbatim.
 
 use std::sync::{Arc, OnceLock};
 
@@ -25,14 +26,15 @@ pub struct Header {
     pub origin: PeerId,
     /// Number of the origin's start: later starts have higher ones.
     pub incarnation: u64,
-    /// From 1 in each incarnation, without gaps. All open registers are numbered together, each private one by itself.
+    /// From 1 in each incarnation, without gaps. All open registers are numbered together, each private one
+    /// by itself.
     pub sequence: u64,
     /// Label of the open register it belongs to, or the full name of the private one.
     pub register: String,
     /// The id of the register, if it is private.
     pub private: Option<RegisterId>,
-    /// As `sequence`, within one open register. Peers that hold only some open registers deliver in this order. 0: not numbered, or of a
-    /// private register.
+    /// As `sequence`, within one open register. Peers that hold only some open registers deliver in this
+    /// order. 0: not numbered, or of a private register.
     pub register_sequence: u64,
     /// When the origin accepted it. It was published at the same time, unless no peer was reachable.
     pub published: WallTime,
@@ -107,8 +109,8 @@ impl Envelope {
         Self::published_again(header, signed, None, signature, certificate)
     }
 
-    /// Creates an envelope that its origin republished at `again`, because no peer had stored it before it became too old for their
-    /// retention. Its age counts from `again`; its id does not change.
+    /// Creates an envelope that its origin republished at `again`, because no peer had stored it before it
+    /// became too old for their retention. Its age counts from `again`; its id does not change.
     pub fn published_again(
         header: Header,
         signed: Bytes,
@@ -171,14 +173,15 @@ impl Envelope {
         self.signed.key()
     }
 
-    /// This envelope with its certificate by reference; `digest` is the certificate's SHA-256. Nothing is copied.
+    /// This envelope with its certificate by reference; `digest` is the certificate's SHA-256. Nothing is
+    /// copied.
     pub fn referring(&self, digest: Hash) -> Referring {
         Referring { signed: self.signed.clone(), digest }
     }
 }
 
-/// An envelope that names its certificate by SHA-256 instead of carrying it. It cannot be verified, stored or delivered until a
-/// peer that knows the certificate turns it into an [`Envelope`].
+/// An envelope that names its certificate by SHA-256 instead of carrying it. It cannot be verified, stored or
+/// delivered until a peer that knows the certificate turns it into an [`Envelope`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Referring {
     signed: Arc<Signed>,
@@ -212,8 +215,8 @@ impl Referring {
     }
 }
 
-/// The message that the origin signs: the encoded header, and the time of republication if there is one. For a transaction that was
-/// not republished, its SHA-256 is the id.
+/// The message that the origin signs: the encoded header, and the time of republication if there is one. For
+/// a transaction that was not republished, its SHA-256 is the id.
 pub fn signed_message(signed: &[u8], again: Option<WallTime>) -> Vec<u8> {
     match again {
         None => [TX_DOMAIN, signed].concat(),
@@ -359,7 +362,8 @@ pub struct SignedRecord {
 }
 
 impl SignedRecord {
-    /// Whether this is only a periodic renewal of `old`: nothing but the sequence has changed, and by at least the refresh interval.
+    /// Whether this is only a periodic renewal of `old`: nothing but the sequence has changed, and by at
+    /// least the refresh interval.
     pub(crate) fn only_renews(&self, old: &Self, refresh_ms: u64) -> bool {
         let new = &self.record;
         let before = &old.record;
@@ -369,8 +373,8 @@ impl SignedRecord {
     }
 }
 
-/// Identifies one version of a peer's record: SHA-256 of (peer, incarnation, sequence), the numbers as 8 bytes little-endian each. The
-/// digest in a `RecordsRequest` is the sum of these marks.
+/// Identifies one version of a peer's record: SHA-256 of (peer, incarnation, sequence), the numbers as 8
+/// bytes little-endian each. The digest in a `RecordsRequest` is the sum of these marks.
 pub fn mark(peer: &PeerId, record: &Record) -> TxId {
     let numbers = [record.incarnation.to_le_bytes(), record.sequence.to_le_bytes()];
     TxId::from_bytes(sha256(&[peer.as_bytes(), &numbers[0], &numbers[1]]))

@@ -1,6 +1,7 @@
 //! Types about erasures that the core, the store and the wire format share (docs/internals/registers.md).
 //!
-//! An *erasure* is an owner's signed order to remove the bodies of transactions of a private register. Its *mark* is a short hash of it.
+//! An *erasure* is an owner's signed order to remove the bodies of transactions of a private register. Its
+//! *mark* is a short hash of it.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -21,7 +22,8 @@ pub fn erased_ids(signed: &SignedErasure) -> impl Iterator<Item = TxId> {
     signed.erasure.ids.iter().copied().map(TxId::from_bytes)
 }
 
-/// A member's statement that its disk has no body of `count` erasures, whose marks add up to `sum`. The greater one replaces the other.
+/// A member's statement that its disk has no body of `count` erasures, whose marks add up to `sum`. The
+/// greater one replaces the other.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Confirmation {
     /// Counts the member's statements.
@@ -33,7 +35,8 @@ pub struct Confirmation {
 }
 
 impl Confirmation {
-    /// What a member states that has left the register. Version 0.2.0 passes it on, and counts no erasure as confirmed.
+    /// What a member states that has left the register. Version 0.2.0 passes it on, and counts no erasure as
+    /// confirmed.
     pub(crate) const LEFT: Self = Self { version: 0, count: u64::MAX, sum: 0 };
 
     /// Whether the member has left the register, and its disk has no body of it at all.
@@ -70,7 +73,8 @@ pub struct StoredErasures {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ErasureSummary {
     pub register: RegisterId,
-    /// The sum of the marks in each of some equal parts of all marks: a power of two up to [`ERASURE_SUMS_MAX`].
+    /// The sum of the marks in each of some equal parts of all marks: a power of two up to
+    /// [`ERASURE_SUMS_MAX`].
     pub sums: Vec<u64>,
     /// A digest of the members' confirmations.
     pub confirmations: u64,

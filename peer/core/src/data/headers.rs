@@ -1,6 +1,8 @@
-//! The headers that an application attaches to a transaction: pairs of text, such as `content-type` and `traceparent`.
+//! The headers that an application attaches to a transaction: pairs of text, such as `content-type` and
+//! `traceparent`.
 //!
-//! They are a part of the transaction's signed [`Header`](crate::data::envelope::Header), so an erasure cannot remove them.
+//! They are a part of the transaction's signed [`Header`](crate::data::envelope::Header), so an erasure
+//! cannot remove them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +12,8 @@ use sorcha_text::excerpt;
 /// What an HTTP token may contain besides letters and digits (RFC 9110 § 5.6.2).
 const TOKEN_PUNCTUATION: &str = "!#$%&'*+-.^_`|~";
 
-/// Valid headers in their encoding: a line `name:value` for each, sorted by name. Cheap to clone, and without an allocation if empty.
+/// Valid headers in their encoding: a line `name:value` for each, sorted by name. Cheap to clone, and without
+/// an allocation if empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Headers(Option<Arc<str>>);
 
@@ -33,9 +36,11 @@ pub enum HeadersError {
 }
 
 impl Headers {
-    /// Bytes of the encoding. With it, the largest signed header stays within the 2 KiB that all released peers accept.
+    /// Bytes of the encoding. With it, the largest signed header stays within the 2 KiB that all released
+    /// peers accept.
     pub const BYTES_MAX: usize = 1024;
-    /// Headers of one transaction. Each takes a few more bytes in gRPC, and a full batch must fit into one message.
+    /// Headers of one transaction. Each takes a few more bytes in gRPC, and a full batch must fit into one
+    /// message.
     pub const COUNT_MAX: usize = 64;
 
     /// Checks pairs of name and value, and converts the names to lower case.

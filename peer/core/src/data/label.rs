@@ -1,18 +1,20 @@
 //! Detects register names (*labels*) that look like the name of a private register, `<trust domain>/<name>`.
 //!
-//! Without this check, a mistyped private name would be treated as an open register, and its transactions would go to every peer.
+//! Without this check, a mistyped private name would be treated as an open register, and its transactions
+//! would go to every peer.
 
 /// Stands for a letter or digit outside ASCII, which no private name has.
 const FOREIGN_LETTER: char = '?';
 
-/// The trust domain of a label that has the form of a private name, in lower case. Blanks and quotes around it are ignored.
+/// The trust domain of a label that has the form of a private name, in lower case. Blanks and quotes around
+/// it are ignored.
 pub fn domain_of(label: &str) -> Option<String> {
     let label = label.trim_matches(|c: char| !c.is_alphanumeric() && c != '/').to_ascii_lowercase();
     label.contains('/').then(|| sorcha_registers::trust_domain_of(&label).trim().to_owned())
 }
 
-/// Whether a label could be the name of a private register of any organisation: `partner.example/orders`, but neither `sensors/7` nor
-/// `v1.2/events`.
+/// Whether a label could be the name of a private register of any organisation: `partner.example/orders`, but
+/// neither `sensors/7` nor `v1.2/events`.
 pub fn has_private_form(label: &str) -> bool {
     let label = label.trim_matches(|c: char| !c.is_alphanumeric() && c != '/');
     let suffix = label.split_once('/').and_then(|(domain, _)| domain.rsplit_once('.'));
@@ -47,7 +49,8 @@ impl Spelling {
         Self { text, letters }
     }
 
-    /// Whether the label is one slip away from the full name of a private register. The bare name, without any domain, is not.
+    /// Whether the label is one slip away from the full name of a private register. The bare name, without
+    /// any domain, is not.
     pub fn is_near(&self, full_name: &str) -> bool {
         let Some((domain, name)) = full_name.split_once('/') else { return false };
         let own = self.letters.as_bytes();
@@ -58,7 +61,8 @@ impl Spelling {
         !is_bare && (is_swapped || is_mistyped || self.has_other_parts(domain, name))
     }
 
-    /// Whether the label is the full name with something around it, or the name after a domain with more, fewer or another last part.
+    /// Whether the label is the full name with something around it, or the name after a domain with more,
+    /// fewer or another last part.
     fn has_other_parts(&self, domain: &str, name: &str) -> bool {
         let Some((before, after)) = self.text.rsplit_once('/') else { return false };
         if !words(name).all(|word| self.letters.contains(word)) {
@@ -104,8 +108,8 @@ fn contains(whole: &[&str], part: &[&str]) -> bool {
     part.is_empty() || whole.windows(part.len()).any(|window| window == part)
 }
 
-/// Whether at most one letter is added, missing or replaced, or two neighbours are swapped. Linear, unlike a general edit distance: a label
-/// is compared with thousands of names.
+/// Whether at most one letter is added, missing or replaced, or two neighbours are swapped. Linear, unlike a
+/// general edit distance: a label is compared with thousands of names.
 fn is_within_one_edit(one: &[u8], other: &[u8]) -> bool {
     let same = one.iter().zip(other).take_while(|(a, b)| a == b).count();
     let one = &one[same..];

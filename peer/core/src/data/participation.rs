@@ -1,7 +1,7 @@
 //! Whether this peer takes part in a private register, or has left or suspended it.
 //!
-//! The register's owners decide which peers may be members. Taking part is each member's own decision, which the owners cannot
-//! override (docs/internals/registers.md).
+//! The register's owners decide which peers may be members. Taking part is each member's own decision, which
+//! the owners cannot override (docs/internals/registers.md).
 
 /// How this peer takes part in one private register. Stores keep the numbers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -11,9 +11,11 @@ pub enum Participation {
     Declared = 0,
     /// The administrator has had the register's transactions discarded.
     Left = 1,
-    /// This peer had no room for an erasure. The store has set all transactions aside, because any of them may be erased.
+    /// This peer had no room for an erasure. The store has set all transactions aside, because any of them
+    /// may be erased.
     Suspended = 2,
-    /// The administrator has ended a suspension. The register's erasures now count apart from those of its trust domain.
+    /// The administrator has ended a suspension. The register's erasures now count apart from those of its
+    /// trust domain.
     Resumed = 3,
 }
 

@@ -1,7 +1,8 @@
 //! The bytes of a body or chunk, in plain and optionally compressed form (docs/internals/encoding.md).
 //!
-//! Holds both forms and lists the codings, but does not compress or decompress: that needs CPU time that the driver's loop cannot
-//! spare. `peer/wire` does it when frames are read and when bodies are submitted or loaded.
+//! Holds both forms and lists the codings, but does not compress or decompress: that needs CPU time that the
+//! driver's loop cannot spare. `peer/wire` does it when frames are read and when bodies are submitted or
+//! loaded.
 
 use bytes::Bytes;
 
@@ -51,7 +52,8 @@ impl Codings {
     }
 }
 
-/// The bytes of a body or chunk, with their compressed form if there is one. The compressed form is the shorter.
+/// The bytes of a body or chunk, with their compressed form if there is one. The compressed form is the
+/// shorter.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Payload {
     plain: Bytes,
@@ -94,7 +96,8 @@ impl Payload {
         self.plain.len() + self.packed.as_ref().map_or(0, |(_, bytes)| bytes.len())
     }
 
-    /// Replaces the buffer of the plain bytes. The caller guarantees that they are the same bytes again before the payload is used.
+    /// Replaces the buffer of the plain bytes. The caller guarantees that they are the same bytes again
+    /// before the payload is used.
     #[must_use]
     pub(crate) fn kept_in(self, plain: Bytes) -> Self {
         Self { plain, ..self }

@@ -1,7 +1,7 @@
 //! Types about registers that the core, the store and the wire format share (docs/internals/registers.md).
 //!
-//! A *register* is a named series of transactions. Any peer may hold an *open* register. Only members get a *private* register, and its
-//! signed *declarations* say which peers are members and writers.
+//! A *register* is a named series of transactions. Any peer may hold an *open* register. Only members get a
+//! *private* register, and its signed *declarations* say which peers are members and writers.
 
 use std::sync::Arc;
 
@@ -69,8 +69,8 @@ pub enum Scope {
     Private,
 }
 
-/// The transactions that a range query is about, if not those of all open registers. They are ordered by register, then by
-/// publication time and id.
+/// The transactions that a range query is about, if not those of all open registers. They are ordered by
+/// register, then by publication time and id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Selection {
     /// Whether the registers are open ones, which a store may index only on demand.
@@ -110,7 +110,8 @@ pub struct StoredRegister {
     pub has_transactions: bool,
     /// Whether this peer takes part in it.
     pub participation: Participation,
-    /// Whether it holds one that these declarations do not allow: the run ended before the declaration that allowed it was saved.
+    /// Whether it holds one that these declarations do not allow: the run ended before the declaration that
+    /// allowed it was saved.
     pub has_invalid: bool,
     /// See [`RegisterUpdate::ignored_expiry`].
     pub ignored_expiry: WallTime,
@@ -120,7 +121,8 @@ pub struct StoredRegister {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterUpdate {
     pub id: RegisterId,
-    /// The store deletes all transactions of a register that this peer has left, and sets aside all of one that it has suspended.
+    /// The store deletes all transactions of a register that this peer has left, and sets aside all of one
+    /// that it has suspended.
     pub participation: Participation,
     /// Replace the stored declarations. Empty: the register is forgotten.
     pub declarations: Vec<Arc<SignedDeclaration>>,
@@ -128,12 +130,14 @@ pub struct RegisterUpdate {
     pub bases: Vec<Basis>,
     /// The encoded [`PendingRemovals`]: what the members have reported of removed writers.
     pub reports: Bytes,
-    /// The last valid transaction of each origin (publishing peer), sorted by origin. The store sets aside later transactions, and all
-    /// transactions of origins that are not listed: it then neither serves, compares nor delivers them, and those of this peer return to
-    /// the outbox. Transactions that were set aside and are valid again are restored, as new arrivals.
+    /// The last valid transaction of each origin (publishing peer), sorted by origin. The store sets aside
+    /// later transactions, and all transactions of origins that are not listed: it then neither serves,
+    /// compares nor delivers them, and those of this peer return to the outbox. Transactions that were set
+    /// aside and are valid again are restored, as new arrivals.
     pub last_valid: Vec<(PeerId, TransactionNumber)>,
-    /// The value of [`Declaration::expired_before_unix_ms`] when this peer was added, which this peer does not apply. Every member that
-    /// knows of this peer knows that time too, and so offers an older transaction only if its administrator has restored it.
+    /// The value of [`Declaration::expired_before_unix_ms`] when this peer was added, which this peer does
+    /// not apply. Every member that knows of this peer knows that time too, and so offers an older
+    /// transaction only if its administrator has restored it.
     pub ignored_expiry: WallTime,
 }
 

@@ -1,5 +1,5 @@
-//! An idempotency key that is carried in the header of its transaction. If an application fails over and retries a submission at
-//! another peer, that peer can recognise the retry by this key.
+//! An idempotency key that is carried in the header of its transaction. If an application fails over and
+//! retries a submission at another peer, that peer can recognise the retry by this key.
 
 use std::sync::Arc;
 
@@ -20,8 +20,9 @@ pub struct SharedKey {
     pub hash: [u8; 16],
     /// Their names, separated by commas.
     pub peers: Arc<str>,
-    /// When the application sent the submission, by its own clock. A transaction and its retry are published by two peers, whose clocks
-    /// may differ, so only this time tells a retry from a later reuse of the key. `None`: the time of publication counts.
+    /// When the application sent the submission, by its own clock. A transaction and its retry are published
+    /// by two peers, whose clocks may differ, so only this time tells a retry from a later reuse of the key.
+    /// `None`: the time of publication counts.
     pub submitted: Option<WallTime>,
 }
 
@@ -29,7 +30,8 @@ impl SharedKey {
     /// Bytes of [`Self::peers`], which every such header carries.
     pub const PEERS_BYTES_MAX: usize = 512;
 
-    /// Reads an untrusted value for [`Self::submitted`]. `None` if no clock that has been set shows this time.
+    /// Reads an untrusted value for [`Self::submitted`]. `None` if no clock that has been set shows this
+    /// time.
     pub fn check_time(unix_ms: u64) -> Option<WallTime> {
         Some(WallTime::from_unix_ms(unix_ms))
             .filter(|time| (WallTime::CLOCK_SET_MIN..=TIME_MAX).contains(time))
@@ -43,15 +45,17 @@ impl SharedKey {
         Self { submitted, ..self.clone() }
     }
 
-    /// The idempotency key under which a serving peer stores the transaction. A caller cannot send it over REST, whose keys are visible
-    /// ASCII, nor as an application, whose keys are hashed.
+    /// The idempotency key under which a serving peer stores the transaction. A caller cannot send it over
+    /// REST, whose keys are visible ASCII, nor as an application, whose keys are hashed.
     pub fn stored_key(&self) -> String {
         format!("\u{1}{}", hex::encode(self.hash))
     }
 
-    /// A value that is equal for a transaction and for its retry at another of [`Self::peers`]. `None` if the origin is not one of them.
+    /// A value that is equal for a transaction and for its retry at another of [`Self::peers`]. `None` if the
+    /// origin is not one of them.
     ///
-    /// Any peer can compute it. One that copies the hash into its own header must name other peers, and so gets another value.
+    /// Any peer can compute it. One that copies the hash into its own header must name other peers, and so
+    /// gets another value.
     pub fn duplicate_mark(&self, origin_uri: &str, register: &str) -> Option<[u8; 16]> {
         let (network, name) = origin_uri.rsplit_once('/')?;
         self.peers.split(',').find(|pattern| matches_name(pattern, name))?;

@@ -1,4 +1,5 @@
-//! The Merkle tree over a body's chunks (RFC 9162 § 2.1, SHA-256), so that each chunk is verifiable on its own.
+//! The Merkle tree over a body's chunks (RFC 9162 § 2.1, SHA-256), so that each chunk is verifiable on its
+//! own.
 
 use bytes::Bytes;
 
@@ -97,9 +98,9 @@ pub fn proof(leaves: &[Hash], index: usize) -> Option<Vec<Hash>> {
     Some(path)
 }
 
-/// The whole tree by levels, leaves first, the root alone in the last: the parent of nodes `2i` and `2i + 1` is node `i`
-/// of the next level, and a last node without a sibling rises unchanged. For callers that keep the tree of a large
-/// body, so that a proof costs a few reads (see [`proof_nodes`]).
+/// The whole tree by levels, leaves first, the root alone in the last: the parent of nodes `2i` and `2i + 1`
+/// is node `i` of the next level, and a last node without a sibling rises unchanged. For callers that keep
+/// the tree of a large body, so that a proof costs a few reads (see [`proof_nodes`]).
 pub fn levels(leaves: Vec<Hash>) -> Vec<Vec<Hash>> {
     let mut levels = vec![leaves];
     while let Some(below) = levels.last().filter(|below| below.len() > 1) {
@@ -112,7 +113,8 @@ pub fn levels(leaves: Vec<Hash>) -> Vec<Vec<Hash>> {
     levels
 }
 
-/// Which nodes of [`levels`] the proof of leaf `index` of `count` consists of: (level, place in it), leaf side first.
+/// Which nodes of [`levels`] the proof of leaf `index` of `count` consists of: (level, place in it), leaf
+/// side first.
 pub fn proof_nodes(index: u64, count: u64) -> Vec<(u32, u64)> {
     let mut at = index;
     let mut length = count;
@@ -122,28 +124,29 @@ pub fn proof_nodes(index: u64, count: u64) -> Vec<(u32, u64)> {
         if at ^ 1 < length {
             nodes.push((level, at ^ 1));
         }
-        at = at >> 1;
+        at >>= 1;
         length = length.div_ceil(2);
-        level = level + 1;
+        level += 1;
     }
     nodes
 }
 
-/// Whether `proof` shows that `leaf` is at `index` in the tree of `count` leaves with this root (RFC 9162 § 2.1.3.2).
+/// Whether `proof` shows that `leaf` is at `index` in the tree of `count` leaves with this root (RFC 9162 §
+/// 2.1.3.2).
 pub fn verify(leaf: Hash, index: u64, count: u64, proof: &[Hash], expected: &Hash) -> bool {
     root_by_proof(leaf, index, count, proof).is_some_and(|root| root == *expected)
 }
 
-/// Computes the root of a tree of `count` leaves from `leaf` at `index` and its proof (RFC 9162 § 2.1.3.2). `None` if the proof has
-/// the wrong length or the index is out of range.
+/// Computes the root of a tree of `count` leaves from `leaf` at `index` and its proof (RFC 9162 § 2.1.3.2).
+/// `None` if the proof has the wrong length or the index is out of range.
 pub fn root_by_proof(leaf: Hash, index: u64, count: u64, proof: &[Hash]) -> Option<Hash> {
     let mut rest = proof.iter().copied();
     let root = follow_proof(leaf, index, count, || rest.next(), |_, [left, right]| node(&left, &right))?;
     rest.next().is_none().then_some(root)
 }
 
-/// Like [`root_by_proof`], but takes only as many hashes from `next_sibling` as the proof needs. `parent_of` gets a level and two
-/// siblings of that level, and returns their [`root`], which it may have cached.
+/// Like [`root_by_proof`], but takes only as many hashes from `next_sibling` as the proof needs. `parent_of`
+/// gets a level and two siblings of that level, and returns their [`root`], which it may have cached.
 pub fn follow_proof(
     leaf: Hash,
     index: u64,
@@ -165,9 +168,9 @@ pub fn follow_proof(
         } else if at < last {
             hash = parent_of(level, [hash, next_sibling()?]);
         }
-        at = at >> 1;
-        last = last >> 1;
-        level = level + 1;
+        at >>= 1;
+        last >>= 1;
+        level += 1;
     }
     Some(hash)
 }

@@ -1,7 +1,13 @@
-//! Inputs of the core, the peer's state machine without I/O. The driver (the code that does the I/O) passes each to `Peer::handle`.
+//! Inputs of the core, the peer's state machine without I/O. The driver (the code that does the I/O) passes
+//! each to `Peer::handle`.
 //!
-//! An input is an external event, or the result of an *effect*: an output that asked the driver to sign, verify, store, load or dial. A
-//! result carries the token `op` of its effect.
+//! An input is an external event, or the result of an *effect*: an output that asked the driver to sign,
+//! verify, store, load or dial. A result carries the token `op` of its effect.
+//!
+//! A *link* is a connection to another peer, and a *frame* is one message on it. A *holder* of a transaction
+//! is a peer that has it on disk. The *outbox* lists this peer's transactions that have no other known
+//! holder. A *declaration* is the signed member list of a private register, and an *erasure* is an owner's
+//! signed order to remove transaction bodies. A *record* is a peer's signed description of itself.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +36,7 @@ use crate::types::{Address, Hash, LinkId, OpId, PeerId, TransportKind, TxId, Wal
 pub enum Input {
     /// The deadline of `poll_deadline` has come.
     Tick,
-    /// A local application wants a transaction accepted.
+    /// A local application submits a transaction.
     Submit(Submit),
     /// As [`Input::Submit`], with [`Privacy::Required`].
     SubmitPrivate(Submit),
@@ -40,12 +46,13 @@ pub enum Input {
         token: u64,
         /// A transaction that this peer holds.
         id: TxId,
-        /// Answered as soon as this many others hold it (at most 64).
+        /// The reply is sent as soon as this many other peers hold the transaction (at most 64).
         wanted: u32,
         /// Timeout after which the reply is sent anyway; zero: reply at once with the current count.
         wait: Duration,
     },
-    /// As [`Input::AwaitHolders`], for one holder outside this peer's failure domain. The reply counts 1 or 0.
+    /// As [`Input::AwaitHolders`], for one holder outside this peer's failure domain. The reply counts 1
+    /// or 0.
     AwaitHolderOutside {
         /// Comes back in [`Output::HoldersReply`].
         token: u64,
@@ -63,35 +70,41 @@ pub enum Input {
         /// The peer to be measured.
         peer: PeerId,
     },
-    /// The trust configuration has changed: quarantined transactions are verified again.
+    /// The trust configuration has changed. Transactions that were quarantined because their signer was not
+    /// trusted are verified again.
     TrustChanged,
-    /// The trust domains that the peer trusts have changed, see [`ProtocolConfig::trust_domains`](crate::ProtocolConfig::trust_domains).
+    /// The trust domains that the peer trusts have changed, see
+    /// [`ProtocolConfig::trust_domains`](crate::ProtocolConfig::trust_domains).
     TrustDomains {
-        /// All of them.
+        /// The complete new list.
         domains: Vec<String>,
     },
-    /// The peers that the network has removed, revoked or banned. This peer is `online` without links to them.
+    /// The peers that the network has removed, revoked or banned. This peer needs no links to them to count
+    /// as `online`.
     Excluded(BTreeSet<PeerId>),
-    /// When the network has last removed each of these peers. One that has returned under its name is sent nothing of a private register
-    /// whose membership it was granted before.
+    /// When the network last removed each of these peers. A peer that has returned under the same name is
+    /// sent nothing of a private register whose membership it was granted before the removal.
     Removals {
         /// Unix time in milliseconds, by SPIFFE URI.
         removed_at: BTreeMap<String, u64>,
     },
-    /// The local API or the operator hands over a declaration of a private register. It is verified like one from a peer.
+    /// The local API or the operator hands over a declaration of a private register. It is verified like one
+    /// from a peer.
     Declare {
         /// Comes back in [`Output::DeclareReply`].
         token: u64,
         /// Signed by an owner.
         declaration: Arc<SignedDeclaration>,
     },
-    /// As [`Input::Declare`], for a declaration from a backup. Its signer's certificate may have been replaced since.
+    /// As [`Input::Declare`], for a declaration from a backup. Its signer's certificate may have been
+    /// replaced since.
     RestoreDeclaration {
         /// Comes back in [`Output::DeclareReply`].
         token: u64,
         /// Signed by a present or former owner.
         declaration: Arc<SignedDeclaration>,
-        /// Whether the peer that was backed up had witnessed it.
+        /// Whether the peer that was backed up had *witnessed* the declaration: stored it before learning of
+        /// any removal of its signer.
         is_witnessed: bool,
     },
     /// The local API hands over an erasure. It is verified like one from a peer.
@@ -100,7 +113,7 @@ pub enum Input {
         token: u64,
         /// Signed by an owner.
         erasure: Arc<SignedErasure>,
-        /// It comes from a backup, so its signer may be a former owner.
+        /// Whether the erasure comes from a backup. If so, its signer may be a former owner.
         is_restored: bool,
     },
     /// Verify transactions from a backup, and store them in this order.
@@ -110,7 +123,8 @@ pub enum Input {
         /// The caller bounds their number and size.
         transactions: Vec<RestoredTransaction>,
     },
-    /// Accept transactions again that have expired under an earlier retention, as far as the present one allows.
+    /// Accept transactions that have expired under an earlier retention setting again, as far as the present
+    /// setting allows.
     AcceptExpired {
         /// Comes back in [`Output::DeclareReply`].
         token: u64,
@@ -123,19 +137,22 @@ pub enum Input {
         /// What the administrator asks for.
         change: ParticipationChange,
     },
-    /// Compare a private register with all linked members, for [`RegisterView::uncovered`](crate::view::RegisterView::uncovered).
+    /// Compare a private register with all linked members, to find the transactions that only this peer
+    /// holds. The result appears in [`RegisterView::uncovered`](crate::view::RegisterView::uncovered).
     CheckCopies {
         register: RegisterId,
-        /// Forget what earlier comparisons have shown.
+        /// Whether to start afresh, and forget what earlier comparisons have shown.
         is_new: bool,
     },
-    /// This peer has a new certificate: its record is signed again, so that other peers learn of it, and failed dials are repeated.
+    /// This peer has a new certificate: its record is signed again, so that other peers learn of it, and
+    /// failed dials are repeated.
     CertificateChanged,
-    /// Send these transactions to other peers now. Those not in the outbox (the list of those without a known holder) are skipped.
+    /// Send these transactions to other peers now. Ids that are not in the outbox are skipped.
     RetryOutbox { ids: Vec<TxId> },
     /// Stop tracking these transactions in the outbox; they stay in the store.
     DiscardOutbox { ids: Vec<TxId> },
-    /// The store has removed these transactions because they were corrupted on disk. They are requested from other peers.
+    /// The store has removed these transactions because they were corrupted on disk. They are requested from
+    /// other peers.
     Damaged { ids: Vec<TxId> },
     /// Answer to [`Output::Sign`] and [`Output::SignAgain`].
     Signed {
@@ -169,10 +186,11 @@ pub enum Input {
     Persisted {
         /// The effect's token.
         op: OpId,
-        /// Durable, or why nothing was stored.
+        /// `Ok` once the write is durable; otherwise why nothing was stored.
         result: Result<(), StoreFault>,
     },
-    /// The room on the store's disk has changed. Until the first such input, every body is taken to fit.
+    /// The free space on the store's disk has changed. Until the first such input, the core assumes that
+    /// every body fits.
     StoreRoom {
         /// The size of the largest body that the store would accept.
         body_bytes: u64,
@@ -209,7 +227,7 @@ pub enum Input {
     LastNumbersRead {
         /// The effect's token.
         op: OpId,
-        /// By origin. `None`: the store cannot be read.
+        /// The number of each origin's last transaction. `None`: the store cannot be read.
         numbers: Option<Vec<(PeerId, TransactionNumber)>>,
     },
     /// Answer to [`Output::ListOutbox`].
@@ -227,24 +245,25 @@ pub enum Input {
         /// Human-readable reason.
         reason: String,
     },
-    /// Answer to [`Output::Dial`], [`Output::DialThrough`], [`Output::DialLocal`] and [`Output::Punch`] if the dial failed.
+    /// Answer to [`Output::Dial`], [`Output::DialThrough`], [`Output::DialLocal`] and [`Output::Punch`] if
+    /// the dial failed.
     DialFailed {
         /// The effect's token.
         op: OpId,
         error: DialError,
     },
-    /// A frame came in.
+    /// A frame has arrived.
     Frame {
-        /// On this link.
+        /// The link on which it arrived.
         link: LinkId,
-        /// Decoded.
+        /// The decoded frame.
         frame: Frame,
         /// Its length on the wire.
         bytes: u32,
     },
     /// Data arrived that is not a valid frame; the link is still up.
     BadFrame {
-        /// On this link.
+        /// The link on which the data arrived.
         link: LinkId,
         /// What is wrong with it.
         error: String,
@@ -256,7 +275,8 @@ pub enum Input {
     },
     /// The addresses at which this peer listens on its LANs, at the start and after each change.
     LocalAddresses(Vec<LocalAddress>),
-    /// A beacon of this network has arrived on a LAN. It may be a replay.
+    /// A beacon, the broadcast by which a peer of this network announces itself, has arrived on a LAN. It may
+    /// be a replay.
     BeaconHeard {
         peer: PeerId,
         /// The beacon's source, with the port at which the peer listens.
@@ -264,7 +284,7 @@ pub enum Input {
     },
     /// The configured bootstrap addresses have changed.
     Bootstrap {
-        /// All of them.
+        /// The complete new list.
         addresses: Vec<Address>,
     },
     /// Bans a peer or a network; replaces an earlier ban of the same subject by the same authority.
@@ -273,25 +293,27 @@ pub enum Input {
     Unban(Subject),
     /// The configured bans have changed.
     Bans {
-        /// All of them.
+        /// The complete new list.
         configured: Vec<Ban>,
     },
-    /// Stop accepting submissions and hand all stored transactions over to peers that stay. Repeating it continues the drain.
+    /// Stop accepting submissions and hand all stored transactions over to peers that stay. Repeating it
+    /// continues the drain.
     Drain {
-        /// Peers that leave too: what they hold does not count (at most 10,000).
+        /// Other peers that are leaving too, and therefore do not count as holders (at most 10,000).
         leaving: Vec<PeerId>,
-        /// Once that is done, tell the others to forget this peer.
+        /// Whether to tell the other peers to forget this peer once the drain is done.
         leave: bool,
     },
     /// Reconciles with the linked members of a private register, unless that was just done.
     CompareRegister(RegisterId),
     /// Cancel a drain and accept submissions again.
     Resume,
-    /// Replaces the peers that keep the same cursors as this one. It stays linked to those of them that exist.
+    /// Replaces the list of peers that keep replicas of the same cursors as this peer. This peer stays linked
+    /// to those of them that exist.
     CursorKeepers(Vec<PeerId>),
-    /// Stop accepting, say goodbye on every link.
+    /// Stop accepting submissions, and send a goodbye on every link.
     Shutdown {
-        /// Whether the peer leaves for good: its record says so, and the others forget it.
+        /// Whether the peer leaves for good. If so, its record says so, and the other peers forget it.
         leaving: bool,
     },
 }
@@ -333,7 +355,8 @@ pub struct OutboxItem {
     pub key: SyncKey,
     /// Its register, if that is private.
     pub private: Option<RegisterId>,
-    /// The transaction is set aside, because this peer was removed as a writer of the register.
+    /// The transaction is back in the outbox and hidden from readers, because this peer was removed as a
+    /// writer of the register.
     pub is_returned: bool,
 }
 
@@ -342,19 +365,21 @@ pub struct OutboxItem {
 pub struct Submit {
     /// Comes back in [`Output::SubmitReply`].
     pub token: u64,
-    /// Register label.
+    /// The name of the register.
     pub register: String,
-    /// Body with its tree, hashed by the API that took it in.
+    /// The body with the hashes of its chunks, which the API has computed on receiving it.
     pub body: Arc<Body>,
-    /// Empty: none.
+    /// The key by which a retry of this submission is recognised; empty if there is none.
     pub idempotency_key: String,
     /// Goes into the header, so that other peers know the idempotency key too.
     pub shared_key: Option<SharedKey>,
     /// What the application attaches to the transaction.
     pub headers: Headers,
-    /// Submissions with this flag are numbered in the order of their arrival, however long the lookups of their keys take.
+    /// Submissions with this flag are numbered in the order of their arrival, however long the lookups of
+    /// their keys take.
     pub is_ordered: bool,
-    /// Other peers that the caller will wait for. A private register with fewer other members refuses the submission.
+    /// How many other holders the caller will wait for. The submission is refused if its register is private
+    /// and has fewer other members.
     pub holders_wanted: u32,
 }
 
@@ -370,11 +395,11 @@ pub enum Privacy {
 /// A newly opened link.
 #[derive(Debug, Clone)]
 pub struct LinkUp {
-    /// New, never used before.
+    /// An id that was never used before.
     pub link: LinkId,
     /// Which side opened it.
     pub opened: LinkOrigin,
-    /// From the certificate alone.
+    /// The remote peer, identified by its certificate alone.
     pub peer: LinkPeer,
     /// The dialled address, or the remote peer's source address, for display.
     pub address: Address,
@@ -387,11 +412,12 @@ pub struct LinkUp {
 /// Which side opened a link, and what for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkOrigin {
-    /// This side, for this dial.
+    /// This peer, in response to the dial with this token.
     Dialled(OpId),
-    /// This side's transport, unprompted, to replace a link on a worse transport or with older certificates.
+    /// This peer's network layer, without a request from the core, to replace a link on a worse transport or
+    /// with older certificates.
     Replacement,
-    /// The other side.
+    /// The remote peer.
     Accepted,
 }
 
@@ -403,16 +429,17 @@ pub enum DialError {
     OtherPeer {
         /// What was dialled.
         address: String,
-        /// SPIFFE URI found.
+        /// The SPIFFE URI of the peer that answered.
         found: String,
     },
     /// The certificate of either side was refused.
     #[error("{0}")]
     Untrusted(DialFailure),
-    /// No connection: name resolution, refused, timed out.
+    /// No connection was made: the name did not resolve, or the attempt was refused or timed out.
     #[error("{0}")]
     Unreachable(DialFailure),
-    /// A peer accepted the connection, but it broke or timed out during the handshake. Usually the machine is overloaded.
+    /// A peer accepted the connection, but it broke or timed out during the handshake. Usually the machine is
+    /// overloaded.
     #[error("{0}")]
     Unfinished(DialFailure),
 }
@@ -465,11 +492,12 @@ pub enum Verdict {
     Valid,
     /// The signature or the identity is wrong: evidence against its sender.
     Forged(String),
-    /// The signer is unknown, expired or revoked. The relay is not at fault; a transaction is quarantined.
+    /// The signer is unknown, expired or revoked. The peer that relayed the value is not at fault. A
+    /// transaction with this verdict is quarantined.
     Untrusted(String),
 }
 
-/// Why the store did not store.
+/// Why a request to the store has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreFault {
     /// No space left on the device.
@@ -478,7 +506,8 @@ pub enum StoreFault {
     /// The disk's write queue is full; this is transient.
     #[error("{0}")]
     Busy(String),
-    /// The store works but refuses this request, for example because the transaction is no longer stored. A retry is refused too.
+    /// The store works but refuses this request, for example because the transaction is no longer stored. A
+    /// retry is refused too.
     #[error("{0}")]
     Refused(String),
     /// Any other failure.
@@ -489,7 +518,8 @@ pub enum StoreFault {
 /// One step of retention.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RetentionStep {
-    /// Transactions published before this are removed and not accepted again. Moves back only to `RetentionLimits::floor_max`.
+    /// Transactions published before this time are removed and not accepted again. The floor only rises,
+    /// except that a floor above `RetentionLimits::floor_max` is lowered to it.
     pub floor: WallTime,
     /// Transactions removed by this step.
     pub removed: u64,
@@ -511,17 +541,17 @@ pub enum LoadWhat {
 pub enum Loaded {
     /// The envelope, and the body if it is small.
     Envelope {
-        /// Header and proof.
+        /// The signed header with its certificate.
         envelope: Arc<Envelope>,
-        /// The body, if it fits in a push.
+        /// The body, if it is small enough to be sent in one frame with the envelope.
         body: Option<Payload>,
     },
-    /// A transaction of this peer under an earlier certificate that other peers would refuse, such as the self-signed one that it had
-    /// before its first.
+    /// A transaction that this peer signed under an earlier certificate which other peers would refuse. An
+    /// example is the self-signed certificate that a peer has before it is issued one.
     Untrusted {
-        /// Header and proof.
+        /// The signed header with its certificate.
         envelope: Arc<Envelope>,
-        /// The body, if it fits in a push.
+        /// The body, if it is small enough to be sent in one frame with the envelope.
         body: Option<Payload>,
     },
     Chunk {
@@ -533,7 +563,8 @@ pub enum Loaded {
     },
 }
 
-/// A query about one range of the store.
+/// Asks the store to summarise one range of its transactions, for reconciliation (the comparison of two
+/// peers' transactions).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeQuery {
     /// Inclusive.
@@ -562,8 +593,8 @@ pub struct RangeView {
 pub enum RangeDetail {
     /// All ids, in order.
     Ids(Vec<TxId>),
-    /// Adjacent parts, each up to its (exclusive) bound; the last ends at the range's upper bound. Empty if the fingerprint matched
-    /// `unless`.
+    /// Adjacent parts, each up to its (exclusive) bound; the last ends at the range's upper bound. Empty if
+    /// the fingerprint matched `unless`.
     Parts(Vec<(SyncBound, Fingerprint)>),
     /// The first ids, in order, and the (exclusive) bound up to which the list is complete.
     First {

@@ -1,7 +1,7 @@
 //! The interface of the core, the peer's state machine: it receives [`Input`]s and returns [`Output`]s.
 //!
-//! Some outputs, called *effects*, ask the caller to do I/O. The caller reports the result as a later input. The documentation of
-//! each effect names that input.
+//! Some outputs, called *effects*, ask the caller to do I/O. The caller reports the result as a later input.
+//! The documentation of each effect names that input.
 
 mod input;
 mod notice;

@@ -1,4 +1,9 @@
-//! Events for logs and metrics. The core does not depend on them being read.
+//! Events that the core, the peer's state machine, reports for logs and metrics. The core works the same
+//! whether or not they are read.
+//!
+//! A *link* is a connection to another peer. A transaction's *origin* is the peer that published it. A
+//! *declaration* is the signed member list of a private register, and an *erasure* is an owner's signed order
+//! to remove transaction bodies. *Evidence* is a recorded fault of another peer, which can lead to a ban.
 
 use super::{DialError, StoreFault};
 use crate::data::participation::Participation;
@@ -13,14 +18,14 @@ pub enum Event {
     /// A link completed its handshake.
     LinkReady {
         link: LinkId,
-        /// The other side.
+        /// The remote peer.
         peer: LinkPeer,
-        /// This side dialled.
+        /// Whether this peer dialled the link.
         dialled: bool,
     },
     LinkEnded {
         link: LinkId,
-        /// The other side.
+        /// The remote peer.
         peer: LinkPeer,
         /// Human-readable reason.
         reason: String,
@@ -66,7 +71,8 @@ pub enum Event {
         /// Human-readable message: the URI, the addresses of both processes, and what to do.
         detail: String,
     },
-    /// The grid's row count has changed.
+    /// The number of rows has changed in the grid, the arrangement of peers through which transactions
+    /// spread.
     RowsChanged {
         /// Before.
         from: u32,
@@ -83,7 +89,8 @@ pub enum Event {
         /// Hops from the origin; 0 if it was fetched after an announcement or by reconciliation.
         hops: u32,
         body_bytes: u64,
-        /// Time from publication to durability by the two peers' wall clocks, in ms; 0 if the clocks disagree.
+        /// Time from publication to durability by the two peers' wall clocks, in ms; 0 if the clocks
+        /// disagree.
         age_ms: u64,
     },
     /// A known transaction was received again.
@@ -91,7 +98,8 @@ pub enum Event {
         /// The peer that sent it.
         from: PeerId,
     },
-    /// A transaction refers to an unknown certificate and is requested again with the certificate. The sender is not at fault.
+    /// A transaction refers to an unknown certificate and is requested again with the certificate. The sender
+    /// is not at fault.
     Unresolved {
         /// The peer that sent it.
         from: PeerId,
@@ -103,7 +111,8 @@ pub enum Event {
     },
     /// The wall clock of this peer is wrong, or is right again.
     ClockFault {
-        /// Human-readable message: the offset from linked peers' clocks, and what to do. `None`: the clock is right again.
+        /// Human-readable message: the offset from linked peers' clocks, and what to do. `None`: the clock is
+        /// right again.
         fault: Option<String>,
     },
     /// The peer's connectivity state has changed.
@@ -113,7 +122,7 @@ pub enum Event {
         /// Now.
         to: State,
     },
-    /// A drain is done: a peer that stays holds everything that is held here.
+    /// A drain is complete: every transaction of this peer is also held by a peer that stays.
     Drained,
     /// A transaction was quarantined because its signer is not trusted.
     Quarantined {
@@ -129,7 +138,7 @@ pub enum Event {
     Equivocation {
         /// The origin of both transactions.
         origin: PeerId,
-        /// The origin's incarnation.
+        /// The origin's incarnation, the number that identifies one start of that peer.
         incarnation: u64,
         /// The sequence number used twice.
         sequence: u64,
@@ -140,7 +149,7 @@ pub enum Event {
     },
     /// A round of reconciliation ended.
     SyncEnded {
-        /// The other side.
+        /// The remote peer.
         peer: PeerId,
         /// Transactions received in the round.
         received: u64,
@@ -150,12 +159,14 @@ pub enum Event {
     /// Retention has removed the oldest transactions.
     Expired {
         removed: u64,
-        /// What was published before this is gone.
+        /// Transactions published before this time are gone.
         floor: WallTime,
     },
-    /// This peer republished its own transaction: no other peer held it, and it had become too old for them to accept.
+    /// This peer republished its own transaction: no other peer held it, and it had become too old for them
+    /// to accept.
     PublishedAgain { id: TxId },
-    /// A received transaction is older than this peer retains. The sender is not at fault: its retention is longer.
+    /// A received transaction is older than this peer retains. The sender is not at fault: its retention is
+    /// longer.
     TooOld {
         /// The peer that sent it.
         from: PeerId,
@@ -164,7 +175,7 @@ pub enum Event {
     Banned(Ban),
     /// A ban has expired or was lifted.
     Unbanned(Ban),
-    /// A declaration of a private register was admitted.
+    /// This peer has accepted a declaration of a private register.
     RegisterChanged {
         /// Its full name.
         register: String,
@@ -177,12 +188,12 @@ pub enum Event {
         /// The changes of roles and retention, in words; empty: none.
         changes: String,
     },
-    /// A member has reported what it holds of a writer that was removed from a private register.
+    /// A member of a private register has reported which transactions it holds of a writer that was removed.
     RemovalReported {
         /// The register's full name.
         register: String,
     },
-    /// A declaration from another peer was not admitted.
+    /// This peer has refused a declaration from another peer.
     DeclarationRefused {
         /// The register's full name.
         register: String,
@@ -198,7 +209,7 @@ pub enum Event {
         /// How this peer takes part now.
         participation: Participation,
     },
-    /// An erasure was admitted.
+    /// This peer has accepted an erasure.
     Erased {
         /// The register's full name.
         register: String,
@@ -207,7 +218,7 @@ pub enum Event {
         /// The number of transactions that it names.
         count: usize,
     },
-    /// An erasure from another peer was not admitted.
+    /// This peer has refused an erasure from another peer.
     ErasureRefused {
         /// The register's full name.
         register: String,
@@ -236,9 +247,9 @@ pub enum EvidenceKind {
     BadBody,
     /// An envelope or hello of another network.
     OtherNetwork,
-    /// A publication time in the future: a clock fault, no malice.
+    /// A publication time in the future. This points to a wrong clock, not to an attack.
     ClockAhead,
-    /// A signer that is unknown, expired or revoked: no fault of the relay's.
+    /// A signer that is unknown, expired or revoked. The peer that relayed the value is not at fault.
     UntrustedSigner,
     /// An announced transaction was not delivered.
     Unanswered,

@@ -1,7 +1,14 @@
-//! Outputs of the core, the peer's state machine without I/O: what its driver shall do, and why the core wants to be woken.
+//! Outputs of the core, the peer's state machine without I/O. They say what the driver (the code that does
+//! the I/O) must do, and why the core wants to be woken.
 //!
-//! The driver takes them from `Peer::poll_output`. An output with a token `op` is an *effect*: the driver answers it with an input that
-//! carries the same token.
+//! The driver takes them from `Peer::poll_output`. An output with a token `op` is an *effect*: the driver
+//! answers it with an input that carries the same token.
+//!
+//! A *link* is a connection to another peer, and a *frame* is one message on it. An *envelope* is a
+//! transaction's signed header with its certificate, and a *record* is a peer's signed description of itself.
+//! A *declaration* is the signed member list of a private register, and an *erasure* is an owner's signed
+//! order to remove transaction bodies. The *floor* is the publication time before which retention removes
+//! transactions.
 
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -29,10 +36,11 @@ pub enum Output {
         link: LinkId,
         /// The queue to use.
         class: SendPriority,
-        /// To be encoded.
+        /// The frame, which the driver encodes.
         frame: Frame,
     },
-    /// Start or stop packing the transactions of a link, which saves bytes and costs processor time; not answered.
+    /// Start or stop packing the transactions of a link, which saves bytes and costs processor time; not
+    /// answered.
     SetPacking { link: LinkId, is_on: bool },
     /// Open a link.
     Dial {
@@ -52,7 +60,8 @@ pub enum Output {
         /// The peer to reach.
         peer: PeerId,
     },
-    /// Open a link to a neighbour on a LAN. Another machine may have the address, which is no cause for a warning.
+    /// Open a link to a neighbour on a LAN. The address may belong to another machine, so a failure is no
+    /// cause for a warning.
     DialLocal {
         /// Answered by `LinkUp` or `DialFailed`.
         op: OpId,
@@ -62,25 +71,26 @@ pub enum Output {
     },
     /// Open a link through NATs, at the same time as the remote peer.
     Punch(Punch),
-    /// Broadcast a beacon on this machine's LANs; not answered.
+    /// Broadcast a beacon, which announces this peer to its neighbours, on this machine's LANs; not answered.
     SendBeacon,
     /// Replace the stored neighbours, for [`Start::neighbours`](crate::Start::neighbours); not answered.
     SaveNeighbours(Vec<(PeerId, SocketAddr)>),
-    /// Send what is queued, then close.
+    /// Send the frames that are queued on a link, then close it.
     Close {
         /// The link; `LinkDown` follows.
         link: LinkId,
         /// Human-readable reason, for the log.
         reason: String,
     },
-    /// The remote peer of a link that this peer dialled may have a new certificate. If the link was opened with a different certificate,
-    /// open a new link and keep the old link meanwhile; not answered.
+    /// The remote peer of a link that this peer dialled may have a new certificate. If the link was opened
+    /// with a different certificate, open a new link and keep the old link meanwhile; not answered.
     RenewLink {
         link: LinkId,
         /// The new certificate, DER.
         certificate: Bytes,
     },
-    /// Sign the header of a transaction. One signature may cover several headers, but only if their field `private` is equal.
+    /// Sign the header of a transaction. One signature may cover several headers, but only if their field
+    /// `private` is equal.
     Sign {
         /// Answered by `Signed`.
         op: OpId,
@@ -116,24 +126,24 @@ pub enum Output {
         /// What to check.
         item: Verifiable,
     },
-    /// Store a transaction durably. A local submission is also added to the outbox, the store's list of transactions that no other
-    /// peer is known to hold, which retention skips. If the transaction is already stored, the later publication replaces the
-    /// earlier one.
+    /// Store a transaction durably. A local submission is also added to the outbox, the store's list of
+    /// transactions that no other peer is known to hold, which retention skips. If the transaction is already
+    /// stored, the later publication replaces the earlier one.
     Persist {
         /// Answered by `Persisted`.
         op: OpId,
-        /// Header and proof.
+        /// The signed header with its certificate.
         envelope: Arc<Envelope>,
         /// The whole body.
         body: Arc<Body>,
-        /// Of a transaction that was submitted here: its idempotency key, which may be empty.
+        /// `Some` if the transaction was submitted to this peer: its idempotency key, which may be empty.
         submitted: Option<String>,
     },
     /// Store a transaction whose body is erased.
     PersistHeader {
         /// Answered by `Persisted`.
         op: OpId,
-        /// Header and proof.
+        /// The signed header with its certificate.
         envelope: Arc<Envelope>,
     },
     /// Replace the earlier publication of this transaction, in the outbox too.
@@ -143,7 +153,7 @@ pub enum Output {
         /// The republished envelope.
         envelope: Arc<Envelope>,
     },
-    /// Remove these from the outbox, because other peers hold them; not answered.
+    /// Remove these transactions from the outbox, because other peers hold them; not answered.
     RemoveFromOutbox(Vec<SyncKey>),
     /// List the outbox, after all earlier requests have been applied.
     ListOutbox {
@@ -160,7 +170,7 @@ pub enum Output {
         /// The part to load.
         what: LoadWhat,
     },
-    /// Which of these does the store hold?
+    /// Look up which of these transactions the store holds.
     Lookup {
         /// Answered by `LookedUp`.
         op: OpId,
@@ -185,7 +195,8 @@ pub enum Output {
         /// Private registers, each with the time before which its transactions are removed.
         private: Vec<(RegisterId, WallTime)>,
     },
-    /// Store the declarations of a private register, and set aside or restore its transactions accordingly, after all earlier writes.
+    /// Store the declarations of a private register, after all earlier writes. Set aside (hide) the
+    /// transactions that they no longer allow, and restore those that they allow again.
     SaveRegister {
         /// Answered by `Persisted`.
         op: OpId,
@@ -198,22 +209,23 @@ pub enum Output {
         op: OpId,
         register: RegisterId,
     },
-    /// Store an erasure, and replace the transactions that it names in its register by their headers, after all earlier writes. It may be
-    /// stored already.
+    /// Store an erasure, after all earlier writes, and reduce the transactions that it names in its register
+    /// to their headers. The erasure may be stored already.
     SaveErasure {
         /// Answered by `Persisted`.
         op: OpId,
         /// The verified erasure.
         erasure: Arc<SignedErasure>,
     },
-    /// Remove the bytes of all bodies from the disk that saved erasures have replaced.
+    /// Physically remove from the disk all bodies that the saved erasures name.
     Purge {
         /// Answered by `Persisted`.
         op: OpId,
     },
     /// Replace the stored confirmations of a register's erasures; not answered.
     SaveConfirmations(Confirmations),
-    /// Lower the floor to the epoch, and store the time of that.
+    /// Lower the floor to the Unix epoch, so that expired transactions are accepted again, and store when
+    /// this was done.
     AcceptExpired {
         /// Answered by `Persisted`.
         op: OpId,
@@ -230,7 +242,8 @@ pub enum Output {
         /// The peer whose record to delete.
         peer: PeerId,
     },
-    /// Bans have changed: persist all but the configured ones, and refuse connections from banned networks; not answered.
+    /// Bans have changed: persist all but the configured ones, and refuse connections from banned networks;
+    /// not answered.
     SaveBans(Vec<Ban>),
     /// Answer to [`Input::Submit`].
     SubmitReply {
@@ -243,14 +256,14 @@ pub enum Output {
     HoldersReply {
         /// The request's token.
         token: u64,
-        /// Other peers that are known to hold it; at most 64 are counted.
+        /// How many other peers are known to hold the transaction durably; at most 64 are counted.
         holders: u32,
     },
-    /// Answer to [`Input::Declare`], and to the other inputs that name it.
+    /// Answer to [`Input::Declare`], and to the other inputs whose documentation names this output.
     DeclareReply {
         /// The request's token.
         token: u64,
-        /// The change is admitted and durable, or why not, as a sentence.
+        /// `Ok` once the change is accepted and durable; otherwise the reason, as a sentence.
         result: Result<(), String>,
     },
     /// Answer to [`Input::Restore`].
@@ -307,22 +320,26 @@ impl Output {
 pub enum SendPriority {
     /// Hello, acknowledgements, pings, goodbyes, records, requests.
     Control,
+    /// Announcements of transactions, and offers of chunks.
     Announce,
+    /// Transactions that are sent as they spread.
     Push,
-    /// Chunks and what reconciliation sends.
+    /// Chunks of large bodies, and the transactions that reconciliation sends.
     Bulk,
 }
 
-/// A signed value.
+/// A signed value that the driver verifies, with the rule for its signer's certificate.
 #[derive(Debug, Clone)]
 pub enum Verifiable {
     /// A transaction's header: the certificate must have been valid when it was published.
     Envelope(Arc<Envelope>),
-    /// As `Envelope`, but the certificate may be revoked, because the administrator vouches for the transaction.
+    /// As `Envelope`, but the certificate may be revoked, because the administrator vouches for the
+    /// transaction.
     VouchedEnvelope(Arc<Envelope>),
     /// A peer's record: the certificate must be valid now.
     Record(Arc<SignedRecord>),
-    /// A register's declaration: the certificate must have been valid when it was issued, and must pass this check now.
+    /// A register's declaration: the certificate must have been valid when it was issued, and must pass this
+    /// check now.
     Declaration(Arc<SignedDeclaration>, SignerCheck),
     /// As `Declaration`, but it may be dated in the future, because it comes from a backup.
     RestoredDeclaration(Arc<SignedDeclaration>, SignerCheck),
@@ -334,20 +351,23 @@ pub enum Verifiable {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Accepted {
     pub id: TxId,
-    /// The key was known: the id is of the transaction accepted earlier.
+    /// The idempotency key was already known, so `id` is that of the transaction accepted earlier.
     pub duplicate: bool,
     /// When it was published, milliseconds since the Unix epoch; 0 for a duplicate.
     pub published_unix_ms: u64,
-    /// Whether the register that the submission names is private. The earlier transaction of a duplicate may be of another register.
+    /// Whether the register that the submission names is private. The earlier transaction of a duplicate may
+    /// be of another register.
     pub is_private: bool,
-    /// Whether it may reach no other member of that private register, because of a name conflict or a removal from the network.
+    /// Whether the transaction may reach no other member of that private register, because of a name conflict
+    /// or a removal from the network.
     pub may_be_isolated: bool,
 }
 
-/// Why a submission was not accepted. Nothing was stored; [`Self::is_temporary`] says whether trying again helps.
+/// Why a submission was not accepted. Nothing was stored; [`Self::is_temporary`] says whether trying again
+/// helps.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitRefused {
-    /// Longer than the peer's bound.
+    /// The body is larger than this peer's limit.
     #[error(
         "the body has {bytes} bytes; this peer accepts at most {max}: split it, or raise limits.bodyBytesMax"
     )]
@@ -382,7 +402,7 @@ pub enum SubmitRefused {
     /// No signature could be made.
     #[error("the transaction could not be signed: {0}")]
     Unsigned(String),
-    /// The peer is stopping, or is drained.
+    /// The peer is shutting down or being drained.
     #[error("the peer is shutting down or being drained: submit to another, or to this one later")]
     Draining,
     /// The name is that of a private register of which this peer has no declaration.
@@ -401,7 +421,7 @@ pub enum SubmitRefused {
         /// The submitted name.
         register: String,
     },
-    /// The label is one slip away from the name of a private register.
+    /// The name looks like a mistyped name of a private register.
     #[error(
         "register '{register}' would be open to every peer, but its name resembles the private register {private}: correct the name if it is a typo. If you meant an open register, list it in registers.open"
     )]
@@ -419,7 +439,8 @@ pub enum SubmitRefused {
         /// The submitted label.
         register: String,
     },
-    /// The register is neither private nor listed, see [`ProtocolConfig::allows_only_listed`](crate::ProtocolConfig::allows_only_listed).
+    /// The register is neither private nor listed, see
+    /// [`ProtocolConfig::allows_only_listed`](crate::ProtocolConfig::allows_only_listed).
     #[error(
         "this peer knows no private register '{register}', and accepts only listed open ones (registers.onlyListed): correct the name, or list it in registers.open"
     )]
@@ -438,7 +459,7 @@ pub enum SubmitRefused {
     /// This peer has left or suspended the private register. The text says which, and what to do.
     #[error("{0}")]
     Withdrawn(String),
-    /// This peer is partial, and the open register is not among its own.
+    /// This peer holds only some of the open registers, and not this one.
     #[error(
         "this peer does not hold register '{register}': submit at another peer, or add it to registers.hold"
     )]
@@ -453,13 +474,14 @@ pub enum SubmitRefused {
         register: String,
         /// The number of other peers that the submission wanted as holders.
         wanted: u32,
-        /// Other members.
+        /// The number of members besides this peer.
         others: usize,
     },
 }
 
 impl SubmitRefused {
-    /// Whether the cause lies in the peer's condition and not in the submission, so that the caller should retry.
+    /// Whether the cause lies in the peer's condition and not in the submission, so that the caller should
+    /// retry.
     pub fn is_temporary(&self) -> bool {
         matches!(
             self,
@@ -471,7 +493,7 @@ impl SubmitRefused {
     }
 }
 
-/// Why the core wants to be woken; the earliest counts.
+/// Why the core wants to be woken. `Peer::poll_deadline` reports the reason of the earliest deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Wake {
     /// A link is to be dialled.
@@ -499,8 +521,8 @@ pub struct RetentionLimits {
     pub bytes_max: u64,
     /// Transactions published at or after this are kept, regardless of the other limits.
     pub keep_from: WallTime,
-    /// Upper bound of the floor, the publication time before which nothing is accepted and only the outbox is kept. A later floor was
-    /// caused by a clock that was ahead, and is moved back to this.
+    /// Upper bound of the floor, the publication time before which nothing is accepted and only the outbox is
+    /// kept. A floor above this bound was set by a clock that was ahead, and is lowered to it.
     pub floor_max: WallTime,
 }
 
@@ -510,7 +532,8 @@ impl RetentionLimits {
         floor.min(self.floor_max).max(self.before.min(self.keep_from))
     }
 
-    /// Whether to remove a transaction published at this time, given the floor and the stored bytes. Does not apply to the outbox.
+    /// Whether to remove a transaction published at this time, given the floor and the stored bytes. Does not
+    /// apply to the outbox.
     pub fn removes(&self, published: WallTime, floor: WallTime, bytes: u64) -> bool {
         published < self.keep_from && (published < floor || bytes > self.bytes_max)
     }

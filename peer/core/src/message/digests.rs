@@ -1,22 +1,26 @@
-//! Helpers with which two peers find the differences between their sets of entries without sending the whole sets. They are used
-//! for the member lists (declarations) and the erasures of private registers.
+//! Helpers with which two peers find the differences between their sets of entries without sending the whole
+//! sets. They are used for the member lists (declarations) and the erasures of private registers.
 //!
-//! The key space is divided into equal parts by the first byte of the key. The number of parts is a power of two, up to 256. The
-//! peers compare one checksum per part, and send only the entries of the parts that differ.
+//! The key space is divided into equal parts by the first byte of the key. The number of parts is a power of
+//! two, up to 256. The peers compare one checksum per part, and send only the entries of the parts that
+//! differ.
 
 use std::ops::RangeInclusive;
 
 use crate::types::bounds::FRAME_BYTES_MAX;
 
-/// Bytes of a frame or of an entry besides its content.
+/// The bytes to allow for the encoding of a frame (one message between peers) or of an entry, in addition to
+/// its content.
 pub(crate) const OVERHEAD_BYTES: usize = 64;
 
-/// The number of parts that gives each part about `per_part` entries, or else `parts_max`.
+/// The number of parts that gives each part at most about `per_part` entries: a power of two, limited to
+/// `parts_max`.
 pub(crate) fn count_parts(entries: usize, per_part: usize, parts_max: usize) -> usize {
     entries.div_ceil(per_part).next_power_of_two().min(parts_max)
 }
 
-/// Sums the digests in each part. An entry is the first byte of its key, and its digest.
+/// Computes the checksum of each part, the sum of its entries' digests. Each entry is given as the first byte
+/// of its key and its digest.
 pub(crate) fn sum_parts(entries: impl Iterator<Item = (u8, u64)>, parts: usize) -> Vec<u64> {
     let mut sums = vec![0_u64; parts];
     for (first_byte, digest) in entries {
@@ -26,14 +30,16 @@ pub(crate) fn sum_parts(entries: impl Iterator<Item = (u8, u64)>, parts: usize) 
     sums
 }
 
-/// The first bytes of the keys in each part whose sums differ, in ascending order.
+/// Returns the parts whose checksums differ, in ascending order, each as the range of first bytes of its
+/// keys.
 pub(crate) fn find_differing(ours: &[u64], theirs: &[u64]) -> Vec<RangeInclusive<u8>> {
     let parts = theirs.len();
     let differing = (0..parts).filter(|part| ours[*part] != theirs[*part]);
     differing.map(|part| (part * 256 / parts) as u8..=((part + 1) * 256 / parts - 1) as u8).collect()
 }
 
-/// Splits entries into the contents of frames. `bytes_of` is the size of an entry's content.
+/// Splits entries into batches that each fit into one frame. `bytes_of` returns the size of an entry's
+/// content.
 pub(crate) fn split_into_frames<T>(
     entries: impl IntoIterator<Item = T>,
     bytes_of: impl Fn(&T) -> usize,

@@ -1,4 +1,7 @@
-//! The summary of a set of transaction ids that reconciliation compares.
+//! A fixed-size summary of a set of transaction ids. In reconciliation, two peers compare the fingerprints of
+//! a range of transactions to learn whether they hold the same ones, without sending the ids.
+//!
+//! The summary is a sum, so ids can be added and removed in any order.
 
 use crate::types::TxId;
 

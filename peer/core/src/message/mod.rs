@@ -1,7 +1,13 @@
-//! Decoded messages between peers: one variant per frame of `sorcha.peer.v1` (proto/link.proto).
+//! The messages between peers, in decoded form: one variant per frame of `sorcha.peer.v1` (proto/link.proto).
+//! A *frame* is one message on a *link*, the connection between two peers.
 //!
-//! Peers are divided into *rows*. An origin pushes a transaction to one peer of each row, the *head*, which relays it to the rest of the
-//! row. A *record* is a peer's signed description of itself, and its *incarnation* a number that grows with each start.
+//! Peers are arranged in a *grid* of *rows*. A transaction's *origin*, the peer that published it, *pushes*
+//! it to one peer of each row, the *head*, which relays it to the rest of the row. A large body travels
+//! separately, in *chunks*. In *reconciliation*, two peers compare their transactions and exchange the
+//! missing ones.
+//!
+//! A *record* is a peer's signed description of itself, and its *incarnation* is a number that grows with
+//! each start. A *declaration* is the signed member list of a private register.
 
 pub(crate) mod digests;
 mod fingerprint;
@@ -22,19 +28,20 @@ use crate::network::site::SiteId;
 use crate::sha256::sha256;
 use crate::types::{Hash, PeerId, TxId, WallTime};
 
-/// A numbered message of a session.
+/// A message with its sequence number, and with the acknowledgements for the opposite direction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
     /// Counts from 1 in each direction; 0: the frame needs no acknowledgement.
     pub sequence: u64,
-    /// Highest number received from the other side.
+    /// The highest sequence number received from the remote peer.
     pub ack: u64,
-    /// Which of the 64 before `ack` were received (bit 0: `ack - 1`).
+    /// Which of the 64 frames before `ack` were received (bit 0: `ack - 1`).
     pub ack_bits: u64,
     pub message: Message,
 }
 
-/// The records that a peer has, limited to peer ids with a given prefix.
+/// Lists the records that a peer has, by a short hash (*mark*) of each. The list covers only the peers whose
+/// ids have a given prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Marks {
     /// Length of the prefix in bits, at most `PART_BITS_MAX`; 0: all peers.
@@ -56,12 +63,12 @@ impl Marks {
         let free = 32 - self.part_bits.min(32);
         let first = (u64::from(self.part) << free) as u32;
         let last = first | ((1_u64 << free) - 1) as u32;
-        let id = |start: u32, rest| {
+        let id_with_prefix = |start: u32, rest| {
             let mut bytes = [rest; 32];
             bytes[..4].copy_from_slice(&start.to_be_bytes());
             PeerId::from_bytes(bytes)
         };
-        id(first, 0)..=id(last, u8::MAX)
+        id_with_prefix(first, 0)..=id_with_prefix(last, u8::MAX)
     }
 }
 
@@ -76,7 +83,8 @@ pub enum Message {
     Ping {
         /// Comes back in the pong.
         nonce: u64,
-        /// Checksum of the sender's members, itself included: sum of the first 8 bytes of their ids (big-endian, modulo 2^64); 0: not sent.
+        /// Checksum of the sender's members, itself included: sum of the first 8 bytes of their ids
+        /// (big-endian, modulo 2^64); 0: not sent.
         members: u64,
         /// Only for a peer whose hello has [`Hello::quiet`].
         notice: Option<PingNotice>,
@@ -89,10 +97,11 @@ pub enum Message {
         members: u64,
         /// The sender's wall clock; `None`: not sent.
         clock: Option<WallTime>,
-        /// Digest of the transactions in the sender's open registers, see the proto; 0: not sent.
+        /// Digest of the transactions in the sender's open registers, as proto/link.proto defines it; 0: not
+        /// sent.
         transactions: u64,
     },
-    /// The link ends.
+    /// The sender is closing the link.
     Goodbye {
         reason: GoodbyeReason,
         /// Human-readable detail.
@@ -109,13 +118,13 @@ pub enum Message {
     },
     /// Requests transactions.
     Fetch {
-        /// By full id.
+        /// The transactions that are requested by their full ids.
         ids: Vec<TxId>,
         /// Salt of the announcement that `short_ids` come from.
         salt: u64,
-        /// By short id.
+        /// The transactions that are requested by the short ids of an announcement.
         short_ids: Vec<[u8; 8]>,
-        /// With their certificates, not by reference.
+        /// Whether the envelopes must contain their certificates, instead of referring to them by hash.
         whole: bool,
     },
     /// Requests chunks of a body.
@@ -134,7 +143,8 @@ pub enum Message {
         /// Inclusion proof, leaf side first.
         proof: Vec<Hash>,
     },
-    /// The sender has or expects these chunks of a body, and serves requests for them. From the origin: it sends them unasked.
+    /// The sender has or expects these chunks of a body, and serves requests for them. If the sender is the
+    /// origin, it sends them without a request.
     ChunkOffer {
         /// The transaction that the body belongs to.
         id: TxId,
@@ -143,7 +153,7 @@ pub enum Message {
     },
     /// The sender does not hold these transactions.
     Unavailable {
-        /// What was asked for.
+        /// The ids that the receiver has requested.
         ids: Vec<TxId>,
     },
     /// Asks which of these transactions the receiver holds durably.
@@ -160,9 +170,10 @@ pub enum Message {
     RecordsRequest {
         /// Maximum number of records; 0: the receiver decides.
         limit: u32,
-        /// Digest of what the sender knows, see the proto.
+        /// Digest of the records that the sender has, as proto/link.proto defines it.
         digest: Bytes,
-        /// The sender's records for a part of all peers. It wants only the records that it lacks in that part.
+        /// The records that the sender has of the peers with one id prefix. The sender wants only the records
+        /// that it lacks among those peers.
         known: Option<Marks>,
     },
     /// Records of peers.
@@ -181,18 +192,20 @@ pub enum Message {
     },
     /// A step of set reconciliation.
     Sync(Sync),
-    /// A step of the download of a backlog.
+    /// A step of the bulk download of transactions that a peer has missed.
     Backlog(BacklogMessage),
     /// Asks the receiver to compare the declarations of the private registers that both are members of.
     RegisterDigest {
-        /// The sum of the registers' digests in each of some equal parts of the id space: a power of two up to `REGISTER_SUMS_MAX`.
+        /// The register ids are divided into equal parts, and this has the sum of the registers' digests in
+        /// each part. The length is a power of two up to `REGISTER_SUMS_MAX`.
         sums: Vec<u64>,
     },
-    /// The answer to a digest that differs.
+    /// The response to a `RegisterDigest` whose sums differ from the receiver's.
     RegisterList {
-        /// The ids that the list covers.
+        /// The range of register ids that the list covers.
         ids: RangeInclusive<RegisterId>,
-        /// The shared registers among them with their digests; at most `REGISTERS_PER_FRAME_MAX`.
+        /// The registers in that range of which both peers are members, with their digests; at most
+        /// `REGISTERS_PER_FRAME_MAX`.
         entries: Vec<(RegisterId, u64)>,
     },
     /// Declarations of private registers, requests for them, and refusals.
@@ -204,14 +217,16 @@ pub enum Message {
         /// Registers whose declarations the sender has refused.
         refused: Vec<RegisterId>,
     },
-    /// Declarations that the sender, or a member from which it has them, stored before it learnt of any removal of their signer.
+    /// *Witnessed* declarations: they were stored before any removal of their signer was known, either by the
+    /// sender or by a member from which the sender has them.
     WitnessedDeclarations {
         /// Each signed by a present or former owner.
         declarations: Vec<Arc<SignedDeclaration>>,
     },
-    /// What members hold of removed writers: for each register its encoded `sorcha_registers::PendingRemovals`.
+    /// Reports of which transactions the members hold of removed writers: for each register, its encoded
+    /// `sorcha_registers::PendingRemovals`.
     RemovalReports(Vec<(RegisterId, Bytes)>),
-    /// A step of the exchange of erasures.
+    /// A step of the exchange of erasures, the owners' orders to remove transaction bodies.
     Erasures(ErasureMessage),
     /// A step towards a link between two peers that cannot be dialled.
     Traversal(TraversalMessage),
@@ -229,7 +244,7 @@ pub enum Message {
 }
 
 impl Message {
-    /// Bytes of a body that it carries.
+    /// The body or chunk that this message carries, if any.
     pub fn payload(&self) -> Option<&Payload> {
         match self {
             Self::Push(push) => push.body.as_ref(),
@@ -261,23 +276,24 @@ pub struct Hello {
     pub network: String,
     /// The sender's incarnation.
     pub incarnation: u64,
-    /// 16 random bytes of the dialler's; the other side repeats them.
+    /// 16 random bytes that the dialling peer chooses, and that the other peer repeats.
     pub session: [u8; 16],
     /// The sender's row count.
     pub rows: u32,
     /// The sender's own record, once it is signed.
     pub record: Option<Arc<SignedRecord>>,
-    /// The sender stores nothing that outlives its machine: it does not count as a holder.
+    /// The sender stores nothing that outlives its machine, so its copy of a transaction does not count as
+    /// durable.
     pub keeps_nothing: bool,
     /// Compressions that the sender can decode.
     pub codings: Codings,
-    /// The sender reads envelopes that refer to their certificate.
+    /// The sender supports envelopes that refer to their certificate by hash.
     pub references: bool,
-    /// The sender reads offers of chunks.
+    /// The sender supports `Message::ChunkOffer`.
     pub offers: bool,
-    /// The sender reads witnessed declarations, and follows the recovery of a register.
+    /// The sender supports `Message::WitnessedDeclarations`, and follows the recovery of a register.
     pub witnesses: bool,
-    /// The sender reports what it holds of a removed writer, and reads such reports.
+    /// The sender sends and reads `Message::RemovalReports`.
     pub removal_reports: bool,
     /// The sender reads [`Message::Backlog`].
     pub backlog_pages: bool,
@@ -285,8 +301,8 @@ pub struct Hello {
     pub traversal: bool,
     /// The sender reads erasures, and stores the headers of erased transactions.
     pub erasures: bool,
-    /// The open registers that the sender holds. `None`: an older version, which holds all of them and knows neither private
-    /// registers nor relays.
+    /// The open registers that the sender holds. `None`: an older version, which holds all of them and knows
+    /// neither private registers nor relays.
     pub holds: Option<OpenRegisters>,
     /// The sender needs no heartbeat on an idle link, and follows a [`PingNotice`].
     pub quiet: bool,
@@ -295,11 +311,13 @@ pub struct Hello {
 /// What a ping tells a peer that supports quiet links, which are pinged seldom while they are idle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PingNotice {
-    /// The receiver is to keep the heartbeat on this link, so that it notices when the sender fails.
+    /// Asks the receiver to keep the regular heartbeat on this link, so that it notices when the sender
+    /// fails.
     Watch,
     /// Ends [`PingNotice::Watch`].
     Unwatch,
-    /// Some peer has missed a pong: the receiver checks all its links, and tells their peers.
+    /// Some peer has failed to answer a ping. The receiver checks all its links, and passes the alarm on to
+    /// the peers at their other ends.
     Alarm,
 }
 
@@ -313,7 +331,7 @@ pub struct Missing {
     pub sequence: u64,
 }
 
-/// A report about the member with this last record.
+/// Builds the report about a member from its last known record.
 impl From<&SignedRecord> for Missing {
     fn from(last: &SignedRecord) -> Self {
         Self { peer: last.peer, incarnation: last.record.incarnation, sequence: last.record.sequence }
@@ -323,7 +341,7 @@ impl From<&SignedRecord> for Missing {
 /// The reason for closing a link, as sent to the remote peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GoodbyeReason {
-    /// A reason of a later version, or none.
+    /// No reason was given, or one that only a later version knows.
     Unspecified,
     /// The process stops.
     Shutdown,
@@ -331,26 +349,28 @@ pub enum GoodbyeReason {
     Duplicate,
     /// Versions or networks differ.
     Incompatible,
-    /// Too many links.
+    /// The sender has too many links.
     Full,
     /// The receiver is banned.
     Banned,
-    /// A link to oneself.
+    /// The peer has dialled itself.
     OneSelf,
-    /// Not wanted by the grid any more.
+    /// The grid no longer needs the link.
     Unused,
 }
 
-/// A transaction pushed through the grid. The envelope is complete, except on the wire, where it is [`Carried`].
+/// A transaction pushed through the grid. Inside the core, `E` is a complete envelope. On the wire it is
+/// [`Carried`], which may omit the certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Push<E = Arc<Envelope>> {
-    /// Header and proof.
+    /// The signed header with its certificate.
     pub envelope: E,
     /// The body, if it is sent inline.
     pub body: Option<Payload>,
     /// Row count of the sender.
     pub rows: u32,
-    /// The receiver passes it on to its row; if it comes from another site, to its site.
+    /// Whether the receiver is a head, and relays the transaction to its row. If the push comes from another
+    /// site (a group of nearby peers), the receiver spreads it in its whole site.
     pub head: bool,
     /// Hop count, 1 from the origin; 0 if it was requested after an announcement or by reconciliation.
     pub hops: u32,
@@ -409,29 +429,32 @@ impl From<Push> for Message {
     }
 }
 
-/// A step of range-based set reconciliation.
+/// A step of reconciliation. The peers compare summaries of ranges, split the ranges that differ, and list
+/// the ids of small ranges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sync {
-    /// Chosen by the initiator.
+    /// Identifies the round; chosen by the peer that started it.
     pub round: u64,
     /// The ranges to compare, in order; there may be gaps between them.
     pub ranges: Vec<SyncRange>,
     /// What the round compares.
     pub scope: Scope,
-    /// The sender holds nothing older. With [`Scope::Private`]: the sender's current time; each register begins its
-    /// retention age before that.
+    /// The sender holds no transaction published before this time. With [`Scope::Private`] this is the
+    /// sender's current time instead, from which each register's retention age is subtracted.
     pub floor: WallTime,
     /// Transactions that the sender requests.
     pub want: Vec<TxId>,
     /// The first message of a round.
     pub opening: bool,
-    /// Something was left out: a range that is not mentioned is not known to be equal.
+    /// The sender has left something out, so the receiver must not assume that an unmentioned range is equal.
     pub partial: bool,
-    /// In a request: how many more frames of id lists the sender accepts. In a response: how many more may follow this one.
+    /// In a request: how many more frames of id lists the sender accepts. In a response: how many more may
+    /// follow this one.
     pub lists: u32,
 }
 
-/// A step of a download: the transfer of all transactions that a peer lacks from some point on, without an exchange of their ids.
+/// A step of a download: the transfer of all transactions that a peer lacks from some point on, without an
+/// exchange of their ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BacklogMessage {
     Request(Box<BacklogRequest>),
@@ -440,7 +463,8 @@ pub enum BacklogMessage {
     Cancel(Scope),
 }
 
-/// Asks for the first transactions of a range, except those that the sender has.
+/// Requests one page of a download: the first transactions of a range, except those that the sender already
+/// has.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BacklogRequest {
     /// The number of the download, which its pages repeat.
@@ -458,7 +482,8 @@ pub struct BacklogRequest {
     pub held_later: u64,
 }
 
-/// Precedes the transactions that answer a [`BacklogRequest`], and follows all those of earlier pages.
+/// The header of one page. It precedes the transactions that answer a [`BacklogRequest`], and follows all
+/// transactions of earlier pages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BacklogPage {
     pub download: u64,

@@ -1,5 +1,5 @@
-//! The types that describe a ban: the banned peer or IP network, who imposed the ban, and when it ends. They are shared by the
-//! core, the code that does its I/O, and the user interfaces.
+//! The types that describe a ban: the banned peer or IP network, who imposed the ban, and when it ends. They
+//! are shared by the core, the code that does its I/O, and the user interfaces.
 
 pub use sorcha_text::IpNetwork as Network;
 

@@ -1,7 +1,9 @@
-//! The grid: how many rows there are, which peer is in which, and which peers to dial (docs/internals/dissemination.md).
+//! The grid: how many rows there are, which peer is in which, and which peers to dial
+//! (docs/internals/dissemination.md).
 //!
-//! A *row* is a group of peers. A peer links to all peers of its own row and to a few of every other row. A transaction thus spreads in two
-//! hops: its origin pushes it to a *head* in each row, and the head relays it to the rest of that row.
+//! A *row* is a group of peers. A peer links to all peers of its own row and to a few of every other row. A
+//! transaction thus spreads in two hops: its origin pushes it to a *head* in each row, and the head relays it
+//! to the rest of that row.
 //!
 //! Row = H(peer id) mod R, R a power of two near the square root of the number of peers, as in Kelips'
 //! affinity groups. Pure arithmetic over ids.
@@ -10,7 +12,8 @@ use crate::network::site::{Location, Sites};
 use crate::types::bounds::{GRID_PEERS_MIN, ROWS_MAX};
 use crate::types::{PeerId, TxId};
 
-/// An existing grid is dissolved below this many peers, so that a few leaving peers do not make it flap. Guess.
+/// An existing grid is dissolved below this many peers, so that a few leaving peers do not make it flap.
+/// Guess.
 const GRID_PEERS_KEEP: usize = 20;
 /// Rows change when the number of peers is this many percent beyond the middle between two counts. Guess.
 const HYSTERESIS_PERCENT: usize = 15;
@@ -37,9 +40,9 @@ pub(crate) fn rows(peers: usize, standing: u32) -> u32 {
 /// Dialable members that a row needs. With only one, its failure would cut off the other members.
 const DIALABLE_MIN: u16 = 2;
 
-/// The rows as one peer sees them. Members that cannot be dialled have no links to each other, so every row needs dialable members.
-/// Doubling the row count splits each row by the next bit of the ids, unless one half would have too few dialable members. So the
-/// rows of peers with different row counts are equal or nested.
+/// The rows as one peer sees them. Members that cannot be dialled have no links to each other, so every row
+/// needs dialable members. Doubling the row count splits each row by the next bit of the ids, unless one half
+/// would have too few dialable members. So the rows of peers with different row counts are equal or nested.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Grid {
     /// The row count before merging: a power of two; 1 while there is no grid.
@@ -54,8 +57,8 @@ impl Grid {
         Self { rows, joined: Vec::new() }
     }
 
-    /// `others`: the number of dialable members in each of `ROWS_MAX` rows, summed here for fewer rows; empty if there are none.
-    /// `me`: this peer, if it can be dialled.
+    /// `others`: the number of dialable members in each of `ROWS_MAX` rows, summed here for fewer rows; empty
+    /// if there are none. `me`: this peer, if it can be dialled.
     pub(crate) fn new(rows: u32, others: &[u16], me: Option<&PeerId>) -> Self {
         if rows <= 1 {
             return Self::of(1);
@@ -107,25 +110,29 @@ pub fn row(peer: &PeerId, rows: u32) -> u32 {
     (peer.prefix() & u64::from(rows.max(1) - 1)) as u32
 }
 
-/// Average number of links of a peer in a grid of this size: those in its row, plus outgoing and incoming links to other rows.
+/// Average number of links of a peer in a grid of this size: those in its row, plus outgoing and incoming
+/// links to other rows.
 pub(crate) fn links_expected(peers: usize, rows: u32) -> usize {
     let rows = rows.max(1) as usize;
     peers / rows + 2 * LINKS_PER_ROW * (rows - 1) * 3 / 4
 }
 
-/// The rank of a peer as head for this transaction: among equally near peers of a row, the smallest rank wins.
+/// The rank of a peer as head for this transaction: among equally near peers of a row, the smallest rank
+/// wins.
 pub fn rank(tx: &TxId, peer: &PeerId) -> u64 {
     mix(tx.prefix() ^ peer.prefix().rotate_left(32))
 }
 
-/// Number of heads for a transaction in a row, averaging `mean` over rows. Depends only on ids, so every peer can recompute it.
+/// Number of heads for a transaction in a row, averaging `mean` over rows. Depends only on ids, so every peer
+/// can recompute it.
 pub(crate) fn heads(tx: &TxId, row: u32, mean: f64) -> usize {
     // 53 bits fill a double's mantissa.
     let lot = (mix(tx.prefix() ^ u64::from(row).rotate_left(48)) >> 11) as f64 / (1_u64 << 53) as f64;
     mean.floor() as usize + usize::from(lot < mean.fract())
 }
 
-/// Sort key by which `me` prefers the peers of a row, smallest first. It differs from peer to peer, which spreads links evenly.
+/// Sort key by which `me` prefers the peers of a row, smallest first. It differs from peer to peer, which
+/// spreads links evenly.
 pub(crate) fn preference(me: &PeerId, other: &PeerId) -> u64 {
     mix(me.prefix() ^ other.prefix().rotate_left(17))
 }
@@ -161,8 +168,8 @@ impl LinkRows<'_> {
     }
 }
 
-/// Links per row, counted towards `LINKS_PER_ROW`. All links to undialable peers of a row count as one at most, because such a peer
-/// reaches only part of its row.
+/// Links per row, counted towards `LINKS_PER_ROW`. All links to undialable peers of a row count as one at
+/// most, because such a peer reaches only part of its row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Tally {
     links: Vec<usize>,
@@ -185,8 +192,8 @@ impl Tally {
     }
 }
 
-/// Picks peers to dial from a sequence of candidates: all in this peer's row, and as many as each other row lacks. Without a grid
-/// it picks all.
+/// Picks peers to dial from a sequence of candidates: all in this peer's row, and as many as each other row
+/// lacks. Without a grid it picks all.
 #[derive(Debug, Clone)]
 pub(crate) struct Picker<'a> {
     me: PeerId,

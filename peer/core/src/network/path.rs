@@ -1,14 +1,16 @@
 //! The types with which peers that cannot be dialled link to each other (docs/internals/traversal.md).
 //!
-//! Such a link is a *shortcut*. It is either *local*, between two neighbours on one LAN, or *punched*: both peers connect at the same time,
-//! so that each NAT takes the connection for an outgoing one. An *introducer*, a peer that is linked to both, arranges the punch.
+//! Such a link is a *shortcut*. It is either *local*, between two neighbours on one LAN, or *punched*: both
+//! peers connect at the same time, so that each NAT takes the connection for an outgoing one. An
+//! *introducer*, a peer that is linked to both, arranges the punch.
 
 use core::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::types::{OpId, PeerId};
 
-/// Neighbours that a peer keeps track of, and that one message names. A further one replaces a neighbour that does not answer.
+/// Neighbours that a peer keeps track of, and that one message names. A further one replaces a neighbour that
+/// does not answer.
 pub const NEIGHBOURS_MAX: usize = 32;
 /// Local addresses in one message; the sender leaves out the rest.
 pub const LOCAL_ADDRESSES_MAX: usize = 8;
@@ -22,7 +24,8 @@ pub struct TraversalConfig {
     pub punches: bool,
 }
 
-/// How a link was opened. Both ends see the same value. Of two links to one peer, the one that sorts first stays.
+/// How a link was opened. Both ends see the same value. Of two links to one peer, the one that sorts first
+/// stays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum LinkPath {
     /// By a dial to an advertised or configured address. A relayed link has this value too.
@@ -64,7 +67,8 @@ impl LocalAddress {
 /// One side of a simultaneous open of TCP (RFC 9293 § 3.5).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Punch {
-    /// At the client, answered by `LinkUp` or `DialFailed`. The server's link counts as accepted, and its failure need not be reported.
+    /// At the client, answered by `LinkUp` or `DialFailed`. The server's link counts as accepted, and its
+    /// failure need not be reported.
     pub op: OpId,
     /// The peer that is expected at the other end.
     pub peer: PeerId,
@@ -104,7 +108,8 @@ impl NatMapping {
 pub enum TraversalMessage {
     /// Asks from which address the receiver sees this link come.
     Observe {
-        /// The sender also wants to know the peers that come from the same IP address, and to be named to them.
+        /// The sender also wants to know the peers that come from the same IP address, and to be named to
+        /// them.
         finds_neighbours: bool,
     },
     /// The response to `Observe`. It is repeated when a further neighbour appears.

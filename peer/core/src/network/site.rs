@@ -1,30 +1,34 @@
-//! Assigns peers to sites (docs/internals/sites.md). A *site* is a group of peers that are close to each other, such as one
-//! cluster.
+//! Assigns peers to sites (docs/internals/sites.md). A *site* is a group of peers that are close to each
+//! other, such as one cluster.
 //!
-//! A transaction is sent to each other site only once. The peer that receives it, the *head*, spreads it within the site as if it
-//! had published the transaction itself. For that, each site has its own *grid*: the arrangement of peers in rows along which
-//! transactions are relayed.
+//! A transaction is sent to each other site only once. The peer that receives it, the *head*, spreads it
+//! within the site as if it had published the transaction itself. For that, each site has its own *grid*: the
+//! arrangement of peers in rows along which transactions are relayed.
 //!
-//! Every peer derives the sites from the signed self-descriptions (records) of the peers that it knows. Two peers with the same
-//! records therefore agree on the sites.
+//! Every peer derives the sites from the signed self-descriptions (records) of the peers that it knows. Two
+//! peers with the same records therefore agree on the sites.
 
 use std::collections::BTreeMap;
 
 use crate::sha256::sha256;
 use crate::types::{Address, PeerId};
 
-/// The most sites. Beyond it, and beyond twice the square root of the number of peers, an origin would have more links and pushes than in a grid.
+/// The most sites. Beyond it, and beyond twice the square root of the number of peers, an origin would have
+/// more links and pushes than in a grid.
 pub const SITES_MAX: usize = 256;
 /// So many sites are always allowed: the links of a small network.
 const SITES_ALLOWED_MIN: usize = 8;
-/// If more than one in so many peers is in a site whose peers cannot dial each other, one grid serves better. Guess.
+/// If more than one in so many peers is in a site whose peers cannot dial each other, one grid serves better.
+/// Guess.
 const UNLINKED_SHARE_MAX: usize = 10;
 
-/// Identifies a site. The default is the *pool*: the peers without a site, and those of the smallest sites if there are too many.
+/// Identifies a site. The default is the *pool*: the peers without a site, and those of the smallest sites if
+/// there are too many.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SiteId(pub u32);
 
-/// Whether an address is the name of a pod or Service, which as a rule resolves only in its own Kubernetes cluster.
+/// Whether an address is the name of a pod or Service, which as a rule resolves only in its own Kubernetes
+/// cluster.
 pub fn is_cluster_name(address: &Address) -> bool {
     address.as_str().contains(".svc.") || address.as_str().contains(".svc:")
 }
@@ -32,7 +36,8 @@ pub fn is_cluster_name(address: &Address) -> bool {
 /// Where a peer says that it is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Location {
-    /// Its label, together with its trust domain if it is in a cluster: two clusters may have one label, or none.
+    /// Its label, together with its trust domain if it is in a cluster: two clusters may have one label, or
+    /// none.
     pub site: SiteId,
     /// It has an address that is no cluster name, so peers of other sites can dial it.
     pub is_exposed: bool,
@@ -103,7 +108,8 @@ pub(crate) struct Sites {
     pub(crate) seniority: Seniority,
 }
 
-/// Of the peers of this site that hold all registers: how many have run longer than this one, and the one that has run longest.
+/// Of the peers of this site that hold all registers: how many have run longer than this one, and the one
+/// that has run longest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Seniority {
     pub(crate) rank: u32,
@@ -172,12 +178,14 @@ impl Sites {
         self.foreign_index(location.site).is_some()
     }
 
-    /// Whether this peer can expect to dial a peer: that has an address, and one for other sites if it is in another.
+    /// Whether this peer can expect to dial a peer: that has an address, and one for other sites if it is in
+    /// another.
     pub(crate) fn can_dial(&self, location: Location, has_address: bool) -> bool {
         location.is_exposed || has_address && !self.is_foreign(location)
     }
 
-    /// Whether every member can expect to dial a peer. If not, some of them learn only from a newer record that it is alive.
+    /// Whether every member can expect to dial a peer. If not, some of them learn only from a newer record
+    /// that it is alive.
     pub(crate) fn can_all_dial(&self, location: Location, has_address: bool) -> bool {
         location.is_exposed || has_address && !self.is_split()
     }
@@ -200,8 +208,8 @@ impl Sites {
         exposed.nth(lot.checked_rem(count)? as usize)
     }
 
-    /// A member's addresses in the order in which this peer tries them. None is left out: a site is only a claim, and clusters may share
-    /// their names.
+    /// A member's addresses in the order in which this peer tries them. None is left out: a site is only a
+    /// claim, and clusters may share their names.
     pub(crate) fn rank_addresses<'a>(
         &self,
         location: Location,

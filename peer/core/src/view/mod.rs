@@ -1,4 +1,10 @@
-//! Snapshots of the core's state for status queries. They are copies, so no caller holds a reference into the core.
+//! Snapshots of the state of the core (the peer's state machine), for status queries. They are copies, so no
+//! caller holds a reference into the core.
+//!
+//! A *link* is a connection to another peer, and a *site* is a group of nearby peers. The *outbox* lists this
+//! peer's transactions that no other peer is known to hold. A *backlog* is the set of transactions that
+//! another peer has missed and is being sent. A *declaration* is the signed member list of a private
+//! register. A *drain* hands all transactions over to other peers before this peer leaves.
 
 pub mod presence;
 
@@ -15,8 +21,8 @@ use crate::types::{Address, LinkId, PeerId, TransportKind, TxId, WallTime};
 /// How well the peer is linked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum State {
-    /// All links that the grid (the rows of peers through which transactions spread) needs and that can be dialled are up, or the peer is
-    /// alone by configuration.
+    /// All links that the grid (the rows of peers through which transactions spread) needs and that can be
+    /// dialled are up, or the peer is alone by configuration.
     Online,
     /// Fewer links than the grid wants.
     Degraded,
@@ -60,7 +66,7 @@ pub struct StatusView {
     pub submissions_pending: usize,
     /// Bodies being fetched.
     pub fetches_pending: usize,
-    /// Why the store refuses; `None` while it accepts.
+    /// Why the store refuses writes; `None` while it accepts them.
     pub store_fault: Option<String>,
     /// The size of the smallest body that is not fetched because the disk has no room for it.
     pub unfetched_body_bytes: Option<u64>,
@@ -70,9 +76,10 @@ pub struct StatusView {
     pub outbox_open: u64,
     /// The backlogs that this peer is sending.
     pub backlogs: Vec<BacklogView>,
-    /// Since this start one round of reconciliation has ended with nothing missing here, or no other peer is known.
+    /// Whether a round of reconciliation since this start has found nothing missing here, or no other peer is
+    /// known.
     pub caught_up: bool,
-    /// The drain that was asked for.
+    /// The progress of the drain, if one was requested.
     pub drain: Option<DrainView>,
     /// Transactions quarantined because their signer is not trusted.
     pub quarantined: usize,
@@ -85,9 +92,10 @@ pub struct StatusView {
     pub duplicate: Option<DuplicateView>,
     /// The wall clock compared with those of linked peers.
     pub clock: ClockView,
-    /// Transactions that wait because they are published more than `PUBLISHED_AHEAD_MS_MAX` ahead of the local clock.
+    /// Transactions that wait because they are published more than `PUBLISHED_AHEAD_MS_MAX` ahead of the
+    /// local clock.
     pub held_back: usize,
-    /// The private registers.
+    /// The number of private registers in each condition.
     pub registers: RegisterCounts,
     /// The private registers whose declarations this peer refuses.
     pub refused_registers: Vec<RefusedRegister>,
@@ -113,19 +121,19 @@ impl fmt::Display for DuplicateView {
     }
 }
 
-/// Transactions that wait for the line to one peer.
+/// The transactions that wait to be sent to one peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BacklogView {
     pub link: LinkId,
     /// SPIFFE URI of the receiver.
     pub uri: String,
-    /// About how many are left.
+    /// About how many transactions are left.
     pub transactions: u64,
-    /// At the present rate.
+    /// The estimated time until all are sent, at the present rate.
     pub time_left: Duration,
-    /// The receiver has confirmed a part of it lately.
+    /// Whether the receiver has recently confirmed a part of the backlog.
     pub is_moving: bool,
-    /// The bytes on the wire, which only the driver can fill in.
+    /// The transfer rate on the wire. The core does not know it, so the code that does the I/O fills it in.
     pub bytes_per_second: u64,
 }
 
@@ -138,12 +146,14 @@ pub struct RefusedRegister {
     pub reason: String,
 }
 
-/// What the version of a linked peer may be too old for. Its hello tells.
+/// A feature that a linked peer's version may be too old for. The first message on a link says which features
+/// the peer has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
     /// Holding private registers.
     PrivateRegisters,
-    /// Removals that outlive the owner that made them, and the recovery of a register.
+    /// Removals of members that stay in force after the owner that made them is removed, and the recovery of
+    /// a register.
     LastingRemovals,
 }
 
@@ -160,7 +170,8 @@ impl Feature {
     }
 }
 
-/// How many private registers are in which condition.
+/// How many private registers are in each condition. Each field counts the registers to which its description
+/// applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RegisterCounts {
     /// This peer is a member.
@@ -181,11 +192,12 @@ pub struct RegisterCounts {
     pub not_shared: usize,
     /// A linked member lacks a [`Feature`].
     pub outdated: usize,
-    /// It has no owner, or another peer claims it.
+    /// The register has no owner, or another peer claims its ownership.
     pub to_recover: usize,
     /// A linked member shares it, and may have transactions that this peer lacks.
     pub catching_up: usize,
-    /// The exclusive or of the ids of the held registers, except those that this peer's own operator has founded.
+    /// Not a count: the XOR of the ids of the held registers, except those that this peer's own operator has
+    /// founded.
     pub foreign_digest: u128,
 }
 
@@ -193,25 +205,28 @@ pub struct RegisterCounts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterView {
     pub id: RegisterId,
-    /// What its declarations say together.
+    /// The result of merging its declarations.
     pub declaration: Arc<Declaration>,
     /// The declarations that a new member needs, oldest first.
     pub signed: Vec<Arc<SignedDeclaration>>,
-    /// What a claim of this peer would continue. It differs from `declaration` if this peer and another owner have removed each other.
+    /// The declaration on which this peer would base a claim to the register's ownership. It differs from
+    /// `declaration` if this peer and another owner have removed each other.
     pub for_claim: Arc<Declaration>,
-    /// A role rests on the declaration of a removed owner. Peers of version 0.1.0 follow only once an owner has signed again.
+    /// Whether some role was granted by a declaration of a removed owner. Peers of version 0.1.0 accept that
+    /// role only once an owner has signed again.
     pub needs_signature: bool,
-    /// The declarations that this peer follows only if its administrator consents: claims to the register, and that of another register of
-    /// this name.
+    /// The declarations that this peer follows only if its administrator consents: claims to the register's
+    /// ownership, and the declaration of another register with the same name.
     pub offered: Vec<Arc<SignedDeclaration>>,
     /// Whether this peer is a member.
     pub is_member: bool,
-    /// Whether this peer takes part. If it has withdrawn, `is_member` is false.
+    /// Whether this peer takes part. If it has left or suspended the register, `is_member` is false.
     pub participation: Participation,
-    /// Other members that say that they have left it.
+    /// Other members that have reported leaving the register.
     pub left: Vec<PeerId>,
-    /// The transactions that all members lack which were compared since [`Input::CheckCopies`](crate::Input::CheckCopies); some may be of
-    /// other registers. `None`: no member was compared.
+    /// The transactions that none of the members compared since
+    /// [`Input::CheckCopies`](crate::Input::CheckCopies) holds. Some may belong to other registers. `None`:
+    /// no member was compared.
     pub uncovered: Option<Vec<TxId>>,
     /// Other members to which there is a link.
     pub linked: Vec<PeerId>,
@@ -219,7 +234,7 @@ pub struct RegisterView {
     pub is_caught_up: bool,
     /// The signer of another register of this name that lists this peer.
     pub conflict: Option<Arc<str>>,
-    /// Linked members of which a round of reconciliation has just shown that they hold nothing that this peer lacks.
+    /// Linked members that hold nothing that this peer lacks, according to a recent round of reconciliation.
     pub compared: Vec<PeerId>,
     /// Linked members that refuse its declarations, and get none of its transactions.
     pub refusing: Vec<PeerId>,
@@ -240,7 +255,8 @@ pub struct RegisterView {
 /// How the wall clock compares with those of linked peers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClockView {
-    /// How far it is ahead of them, in ms (median); negative: behind. `None` while no linked peer has sent its time.
+    /// How far it is ahead of them, in ms (median); negative: behind. `None` while no linked peer has sent
+    /// its time.
     pub offset_ms: Option<i64>,
     /// Linked peers that have sent their time.
     pub peers: usize,
@@ -261,7 +277,7 @@ pub struct BootstrapView {
     pub last_error: String,
     /// `last_error` without the errors of the fallback transports.
     pub first_error: String,
-    /// The SPIFFE URI in the certificate that the last dial met, if its CA is unknown.
+    /// The SPIFFE URI in the remote certificate of the last dial, if its CA is unknown.
     pub untrusted_uri: Option<String>,
 }
 
@@ -271,22 +287,25 @@ pub struct OutboxView {
     pub id: TxId,
     /// How long it has been waiting.
     pub age: Duration,
-    /// How long other peers still hold it back, because this peer's clock was ahead when it was published.
+    /// How much longer other peers will hold the transaction back, because this peer's clock was ahead when
+    /// it was published.
     pub held_back_for: Duration,
     /// How often a linked peer has answered that it does not hold the transaction.
     pub denied: u32,
-    /// The same, including the answers before it was last published again.
+    /// As `denied`, but including the answers from before the transaction was last republished.
     pub denied_in_all: u32,
     /// Why it is considered undeliverable; empty while it waits for links or is in flight.
     pub undeliverable: String,
-    /// The transaction is back in the outbox because this peer was removed as a writer. Discarding it deletes it.
+    /// The transaction is back in the outbox because this peer was removed as a writer. Discarding it deletes
+    /// it.
     pub is_returned: bool,
     pub route: OutboxRoute,
     /// The full name of its register, if that is private.
     pub private: Option<String>,
 }
 
-/// The best way that a transaction of the outbox has to another peer, from the worst to the best.
+/// The best route by which a transaction in the outbox can reach another peer. The variants are ordered from
+/// worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OutboxRoute {
     /// No linked peer may store it.
@@ -300,7 +319,7 @@ pub enum OutboxRoute {
 /// One quarantined transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuarantineView {
-    /// Header and proof.
+    /// The signed header with its certificate.
     pub envelope: Arc<Envelope>,
     /// The peer that sent it; not at fault.
     pub from: PeerId,
@@ -313,7 +332,8 @@ pub struct QuarantineView {
 /// The progress of a drain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainView {
-    /// Everything that is held here is held by a peer that stays, and with `leave` the others were told.
+    /// Whether every transaction of this peer is held by a peer that stays. If the drain was requested with
+    /// `leave`, the other peers must also have been told.
     pub drained: bool,
     /// Transactions that no staying peer is known to hold.
     pub remaining: u64,
@@ -344,13 +364,15 @@ pub struct PeerView {
     pub is_partial: bool,
     /// The link to it, if there is one.
     pub link: Option<LinkView>,
-    /// Set if neither peer can be dialled, and the link is relayed or absent. Not set if the peer is shut out, or there is no link at all.
+    /// How the peer is reached, if neither it nor this peer can be dialled and their link is relayed or
+    /// absent. `None` if the peer is shut out, or there is no link at all.
     pub detour: Option<Detour>,
     /// Last sign of life, if there was one in this run.
     pub last_seen: Option<WallTime>,
-    /// What the last dial failed with, since the last link.
+    /// The error of the last failed dial since the last link.
     pub last_error: Option<String>,
-    /// Penalty points: from 50 on it is graylisted, at 100 it is banned temporarily (docs/operating/remove-access.md).
+    /// Penalty points: from 50 on it is graylisted, at 100 it is banned temporarily
+    /// (docs/operating/remove-access.md).
     pub points: u32,
     pub is_banned: bool,
 }
@@ -359,7 +381,7 @@ pub struct PeerView {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinkView {
     pub link: LinkId,
-    /// This side dialled.
+    /// Whether this peer dialled the link.
     pub dialled: bool,
     /// Address dialled, or source address.
     pub address: Address,
@@ -369,11 +391,13 @@ pub struct LinkView {
     pub rtt: Option<Duration>,
     /// When the link was opened.
     pub since: WallTime,
-    /// A warning about the offset of the remote peer's clock; `None` while it is within `CLOCK_OFFSET_MS_MAX`.
+    /// A warning about the offset of the remote peer's clock; `None` while it is within
+    /// `CLOCK_OFFSET_MS_MAX`.
     pub clock_fault: Option<String>,
-    /// How long the remote peer has been silent. The pause before the ping of a quiet link counts as one heartbeat interval at most.
+    /// How long the remote peer has been silent. An idle link may be pinged seldom on purpose; that pause
+    /// counts as at most one heartbeat interval.
     pub silence: Duration,
-    /// What the version of the remote peer is too old for.
+    /// The features that the remote peer's version is too old for.
     pub lacks: Vec<Feature>,
 }
 
@@ -382,6 +406,6 @@ pub struct LinkView {
 pub struct Size {
     pub name: &'static str,
     pub len: usize,
-    /// Its named bound.
+    /// The collection's size limit.
     pub max: usize,
 }

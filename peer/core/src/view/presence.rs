@@ -1,5 +1,6 @@
-//! Decides which other peers to report as connected. It uses this peer's own links and dial attempts, and the links that other
-//! peers report. A peer that stops responding is reported as away even before its link times out.
+//! Decides which other peers to report as connected. It uses this peer's own links and dial attempts, and the
+//! links that other peers report. A peer that stops responding is reported as away even before its link times
+//! out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,16 +15,18 @@ const PONG_DELAY_MAX: Duration = Duration::from_secs(1);
 /// For each linked member, the names of the members that it is linked to.
 pub type LinksOfOthers = BTreeMap<String, BTreeSet<String>>;
 
-/// The other members of a network with a roster, by name.
+/// Which other members are connected and which are away, by name. Used in networks whose members are listed
+/// in a signed roster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberStates {
-    /// Since when each is connected, Unix time in milliseconds.
+    /// Since when each connected member has been connected, as Unix time in milliseconds.
     pub connected: BTreeMap<String, u64>,
-    /// The incarnation with which each went away.
+    /// For each member that is away, its incarnation (the number of its last start), by which a restart is
+    /// recognised.
     pub away: BTreeMap<String, u64>,
 }
 
-/// The rules for this peer's network at one moment.
+/// The facts about this peer's network that the decisions depend on, at one moment.
 #[derive(Debug, Clone, Copy)]
 pub struct PresenceRules {
     /// `discovery.heartbeatInterval`: a link that is silent for this long is pinged.
@@ -50,8 +53,11 @@ impl PresenceRules {
         })
     }
 
-    /// Whether other peers may learn of the link to this peer. A link that exists because both are members of a private register would
-    /// reveal that: a relayed one, possibly a shortcut, and in a large network possibly any.
+    /// Whether this peer may tell other peers about its link to `peer`. A link that exists only because both
+    /// are members of a private register would reveal that membership.
+    ///
+    /// A relayed link is therefore never revealed. If this peer has private registers, it reveals only the
+    /// direct links of a full mesh, which would exist anyway.
     pub fn may_reveal_link(&self, peer: &PeerView) -> bool {
         peer.link.as_ref().is_some_and(|link| {
             let is_expected = self.is_full_mesh && link.path == LinkPath::Direct;
@@ -59,7 +65,8 @@ impl PresenceRules {
         })
     }
 
-    /// Whether the peer answers, or has no link and nothing says that it is gone.
+    /// Whether the peer answers pings. A peer without a link counts as reachable unless a dial has failed, or
+    /// it has lost its link in a full mesh.
     pub fn is_reachable(&self, peer: &PeerView) -> bool {
         if peer.link.is_some() {
             return self.is_responsive(peer);
@@ -68,8 +75,9 @@ impl PresenceRules {
         peer.last_error.is_none() && !has_lost_link
     }
 
-    /// The URIs of the peers of which this peer cannot tell whether they run. While it has only shortcuts (local and punched links), those
-    /// are the unlinked peers without an address: they may be several hops away, where no linked member announces them.
+    /// The URIs of the peers whose state this peer cannot know. There are such peers only while all its
+    /// unrelayed links are *shortcuts*: links within a LAN or through NATs. An unlinked peer without an
+    /// address may then be several hops away, where no linked member reports it.
     pub fn list_unobservable<'a>(&self, peers: &'a [PeerView]) -> BTreeSet<&'a str> {
         let links =
             peers.iter().filter(|peer| self.is_responsive(peer)).filter_map(|peer| peer.link.as_ref());
@@ -88,7 +96,8 @@ impl PresenceRules {
         announced.map(|peer| name_of(&peer.uri).to_owned()).collect()
     }
 
-    /// Decides which members are connected: to this peer, or to one that is linked to it. `previous` is the last decision.
+    /// Decides which members are connected, either to this peer or to a peer that is linked to this peer.
+    /// `previous` is the last decision.
     pub fn decide(
         &self,
         peers: &[PeerView],
@@ -101,12 +110,12 @@ impl PresenceRules {
         let mut states = MemberStates::default();
         for peer in peers {
             let name = name_of(&peer.uri).to_owned();
-            // In a small network peers keep every possible link, so a member that none of them announces is away. In a large one it counts
-            // as connected until something says otherwise.
-            let is_presumed = !self.is_full_mesh
+            // In a small network peers keep every possible link, so a member that none of them announces is
+            // away. In a large one it counts as connected until something says otherwise.
+            let is_presumed_connected = !self.is_full_mesh
                 && self.is_reachable(peer)
                 && previous.away.get(&name) != Some(&peer.incarnation);
-            if self.is_responsive(peer) || announced.contains(&name) || is_presumed {
+            if self.is_responsive(peer) || announced.contains(&name) || is_presumed_connected {
                 let since = peer.link.as_ref().map_or(self.now, |link| link.since).as_unix_ms();
                 let since = previous.connected.get(&name).copied().unwrap_or(since);
                 states.connected.insert(name, since);

@@ -1,9 +1,9 @@
-//! Decides which addresses this peer advertises. Other peers try to dial each candidate address (a *dial-back*) and report which
-//! ones worked, as in libp2p's AutoNAT.
+//! Decides which addresses this peer advertises. Other peers try to dial each candidate address (a
+//! *dial-back*) and report which ones worked, as in libp2p's AutoNAT.
 //!
-//! Only these reports count. A STUN answer says nothing about TCP, and a network interface says nothing about the router or
-//! firewall in front of it. A false report costs other peers just one dial, which fails when they check the certificate at that
-//! address.
+//! Only these reports count. A STUN answer says nothing about TCP, and a network interface says nothing about
+//! the router or firewall in front of it. A false report costs other peers just one dial, which fails when
+//! they check the certificate at that address.
 
 use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeMap;
@@ -16,7 +16,8 @@ use crate::types::{PeerId, Time};
 const RESULT_AGE_MAX: Duration = Duration::from_secs(3600);
 /// Results kept; beyond it the oldest is dropped.
 const RESULTS_MAX: usize = 64;
-/// Peers asked in quick succession after a change, before the ordinary interval begins. Guess: one may be wrong, two may disagree.
+/// Peers asked in quick succession after a change, before the ordinary interval begins. Guess: one may be
+/// wrong, two may disagree.
 const QUICK_REQUESTS: usize = 3;
 /// Pause between the first `QUICK_REQUESTS` requests.
 const QUICK_INTERVAL: Duration = Duration::from_secs(2);
@@ -43,7 +44,8 @@ pub enum Reachability {
     Unknown,
     /// At least one address works.
     Reachable,
-    /// Every attempt failed, because of a NAT or a firewall. The peer takes part through the links that it dials itself.
+    /// Every attempt failed, because of a NAT or a firewall. The peer takes part through the links that it
+    /// dials itself.
     Unreachable,
 }
 
@@ -96,7 +98,8 @@ pub struct DialBackResults {
 }
 
 impl DialBackResults {
-    /// Sets the addresses of this machine. Returns whether they have changed; earlier results are then dropped.
+    /// Sets the addresses of this machine. Returns whether they have changed; earlier results are then
+    /// dropped.
     pub fn set_interfaces(&mut self, mut addresses: Vec<IpAddr>, now: Time) -> bool {
         addresses.sort_unstable();
         addresses.dedup();
@@ -129,7 +132,8 @@ impl DialBackResults {
     /// Records the result of one peer.
     pub fn add(&mut self, result: DialBackResult, now: Time) {
         let ip = result.address.ip();
-        // A link-local address is useless without its interface. Loopback serves several peers on one machine.
+        // A link-local address is useless without its interface. Loopback serves several peers on one
+        // machine.
         if AddressScope::of(ip).is_none() && !ip.is_loopback() {
             return;
         }
@@ -143,10 +147,10 @@ impl DialBackResults {
 
     /// The addresses to advertise: global ones first, then those that most peers connected to.
     ///
-    /// An address counts if at least as many peers connected to it as failed to; none does if most peers failed to connect anywhere.
-    /// A private address is advertised beside a global one, for neighbours whose router does not route back. It is advertised alone only
-    /// if most peers see this one at an address of its own machine: otherwise there is a NAT, and peers beyond it would dial another
-    /// machine.
+    /// An address counts if at least as many peers connected to it as failed to; none does if most peers
+    /// failed to connect anywhere. A private address is advertised beside a global one, for neighbours whose
+    /// router does not route back. It is advertised alone only if most peers see this one at an address of
+    /// its own machine: otherwise there is a NAT, and peers beyond it would dial another machine.
     pub fn advertised(&self) -> Vec<SocketAddr> {
         let mut usable: Vec<(bool, usize, SocketAddr)> = self
             .count_by_address()

@@ -1,4 +1,5 @@
-//! Classifies an IP address as reachable from the internet, only from its private network, or from no other machine.
+//! Classifies an IP address as reachable from the internet, only from its private network, or from no other
+//! machine.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
