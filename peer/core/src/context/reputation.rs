@@ -130,7 +130,10 @@ impl Reputation {
         if self.scores.len() < SCORED_MAX || self.scores.contains_key(peer) {
             return;
         }
-        let least = self.scores.iter().min_by(|(_, one), (_, other)| one.decayed_points(now).total_cmp(&other.decayed_points(now)));
+        let least = self
+            .scores
+            .iter()
+            .min_by(|(_, one), (_, other)| one.decayed_points(now).total_cmp(&other.decayed_points(now)));
         if let Some(least) = least.map(|(peer, _)| *peer) {
             self.scores.remove(&least);
         }

@@ -164,8 +164,10 @@ impl Dissemination {
     pub(crate) fn erase(&mut self, signed: &SignedErasure, ctx: &mut Context) {
         let (tables, ..) = &mut self.split();
         for id in erased_ids(signed) {
-            let awaits_body =
-                tables.intake.get(&id).is_some_and(|incoming| matches!(incoming.verified, VerifiedPart::Header));
+            let awaits_body = tables
+                .intake
+                .get(&id)
+                .is_some_and(|incoming| matches!(incoming.verified, VerifiedPart::Header));
             if awaits_body && tables.intake.private_register_of(&id) == Some(signed.erasure.register) {
                 verification::persist_header(id, tables, ctx);
                 ctx.wake_at(Timer::Bodies, ctx.now.time);

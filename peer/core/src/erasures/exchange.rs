@@ -126,8 +126,11 @@ fn list_differing(theirs: &ErasureSummary, ctx: &mut Context) -> Option<ErasureM
     // The parts are ranges of a mark's first byte.
     let mut lowest = u64::from(*differing.first()?.start()) << 56;
     let mut highest = u64::from(*differing.last()?.end()) << 56 | u64::MAX >> 8;
-    let all: Vec<u64> =
-        known.into_iter().flat_map(|erasures| erasures.by_mark.range(lowest..=highest)).map(|(mark, _)| *mark).collect();
+    let all: Vec<u64> = known
+        .into_iter()
+        .flat_map(|erasures| erasures.by_mark.range(lowest..=highest))
+        .map(|(mark, _)| *mark)
+        .collect();
     let start = ctx.rng.random_range(0..all.len().div_ceil(MARKS_PER_FRAME_MAX).max(1)) * MARKS_PER_FRAME_MAX;
     let end = all.len().min(start + MARKS_PER_FRAME_MAX);
     if start > 0 {
@@ -194,7 +197,8 @@ pub(super) fn send_erasures(
         );
     }
     let found = marks.iter().filter_map(|mark| known.by_mark.get(mark)).take(ANSWER_ERASURES_MAX);
-    let bytes_of = |signed: &Arc<SignedErasure>| signed.signed.len() + signed.signature.len() + signed.certificate.len();
+    let bytes_of =
+        |signed: &Arc<SignedErasure>| signed.signed.len() + signed.signature.len() + signed.certificate.len();
     for records in split_into_frames(found.cloned(), bytes_of).into_iter().take(ANSWER_FRAMES_MAX) {
         send(link, ErasureMessage::Records(records), links, ctx);
     }
@@ -212,10 +216,13 @@ fn find_refused_headers(
     let Some(declaration) = ctx.registers.get(&register).map(Register::declaration) else {
         return BTreeSet::new();
     };
-    let is_refused =
-        |signed: &SignedErasure| signed.erasure.signer == ctx.uri && !signed.erasure.is_of_owner(&declaration);
-    let refused: BTreeSet<&u64> =
-        lacked.iter().filter(|mark| known.by_mark.get(mark).is_some_and(|signed| is_refused(signed))).collect();
+    let is_refused = |signed: &SignedErasure| {
+        signed.erasure.signer == ctx.uri && !signed.erasure.is_of_owner(&declaration)
+    };
+    let refused: BTreeSet<&u64> = lacked
+        .iter()
+        .filter(|mark| known.by_mark.get(mark).is_some_and(|signed| is_refused(signed)))
+        .collect();
     let mut ids: BTreeSet<TxId> = refused.iter().flat_map(|mark| erased_ids(&known.by_mark[mark])).collect();
     if !ids.is_empty() {
         let others = known.by_mark.iter().filter(|(mark, _)| !refused.contains(mark));

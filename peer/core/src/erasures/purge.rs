@@ -108,7 +108,9 @@ impl Purges {
     ) {
         let Confirmations { register, entries } = received;
         let members = ctx.registers.get(&register).map(|declared| declared.members.clone());
-        let Some(members) = members.filter(|_| exchange::may_exchange(link, register, links, ctx)) else { return };
+        let Some(members) = members.filter(|_| exchange::may_exchange(link, register, links, ctx)) else {
+            return;
+        };
         for (peer, stated) in entries.into_iter().filter(|(peer, _)| members.binary_search(peer).is_ok()) {
             if ctx.erasures.get(&register).and_then(|known| known.confirmations.get(&peer)) >= Some(&stated) {
                 continue;
@@ -138,8 +140,13 @@ impl Purges {
     /// Saves the confirmations that have changed, and sends them to the linked members.
     pub(super) fn forward(&mut self, links: &mut Links, ctx: &mut Context) {
         for (register, changed) in std::mem::take(&mut self.changed) {
-            let all =
-                ctx.erasures.entry(register).confirmations.iter().map(|(peer, stated)| (*peer, *stated)).collect();
+            let all = ctx
+                .erasures
+                .entry(register)
+                .confirmations
+                .iter()
+                .map(|(peer, stated)| (*peer, *stated))
+                .collect();
             ctx.output(Output::SaveConfirmations(Confirmations { register, entries: all }));
             let mut entries = exchange::confirmations_of(register, ctx);
             entries.retain(|(peer, _)| changed.contains(peer));

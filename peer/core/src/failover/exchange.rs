@@ -331,7 +331,8 @@ impl CursorExchange {
     /// Records that the updates of a received message have become durable, so that the next message to its
     /// sender says so.
     pub fn confirm(&mut self, from: &PeerId, message: &ExchangeMessage) {
-        let Some(remote) = self.remotes.get_mut(from).filter(|remote| remote.incarnation == message.incarnation)
+        let Some(remote) =
+            self.remotes.get_mut(from).filter(|remote| remote.incarnation == message.incarnation)
         else {
             return;
         };

@@ -91,7 +91,9 @@ impl FilterHistory {
     /// The earlier filters whose transactions the cursor holds back. Empty once the cursor has begun to pass
     /// them.
     pub fn protected(&self) -> Vec<Selection> {
-        let Some(current) = self.current().filter(|current| current.passed < current.adopted) else { return Vec::new() };
+        let Some(current) = self.current().filter(|current| current.passed < current.adopted) else {
+            return Vec::new();
+        };
         let all = self.uses.values().map(|filter| &filter.selection);
         all.filter(|selection| !current.selection.covers(selection)).cloned().collect()
     }

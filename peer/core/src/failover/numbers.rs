@@ -124,7 +124,8 @@ impl AcknowledgedNumbers {
         if excess == 0 {
             return;
         }
-        let latest: BTreeMap<PeerId, u64> = self.0.keys().map(|stream| (stream.origin, stream.incarnation)).collect();
+        let latest: BTreeMap<PeerId, u64> =
+            self.0.keys().map(|stream| (stream.origin, stream.incarnation)).collect();
         let (ended, running): (Vec<Stream>, Vec<Stream>) =
             self.0.keys().partition(|stream| stream.incarnation < latest[&stream.origin]);
         for stream in ended.iter().chain(&running).take(excess) {
@@ -225,7 +226,8 @@ mod tests {
 
     #[test]
     fn a_hole_stays_open_when_later_numbers_are_acknowledged() {
-        let mut numbers: AcknowledgedNumbers = [5, 1, 2, 9].into_iter().map(|sequence| numbered(0, sequence)).collect();
+        let mut numbers: AcknowledgedNumbers =
+            [5, 1, 2, 9].into_iter().map(|sequence| numbered(0, sequence)).collect();
         numbers.add(stream(1), &[(6, 7), (4, 3), (u64::MAX, u64::MAX)]);
         assert_eq!(numbers.ranges(&stream(1)), [(1, 2), (5, 7), (9, 9), (u64::MAX, u64::MAX)]);
         // This peer has received them in another order, and has started again before position 100.

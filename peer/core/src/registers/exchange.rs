@@ -71,7 +71,11 @@ fn bytes_of(KeptDeclaration { signed, .. }: &KeptDeclaration) -> usize {
 impl Outgoing {
     /// The declarations of the registers in `ids` that are shared with the remote peer, up to the limits of
     /// one answer.
-    pub(super) fn with_declarations_of(ids: impl Iterator<Item = RegisterId>, session: &Session, ctx: &Context) -> Self {
+    pub(super) fn with_declarations_of(
+        ids: impl Iterator<Item = RegisterId>,
+        session: &Session,
+        ctx: &Context,
+    ) -> Self {
         let shared = ids
             .filter_map(|id| sendable(&id, ctx))
             .filter(|register| register.is_shared_with(&session.peer.id));

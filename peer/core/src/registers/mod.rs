@@ -310,7 +310,8 @@ impl Registers {
             } else if is_urgent {
                 // Send the declarations even if this peer has just removed itself, because no other peer may
                 // know of that yet.
-                let declarations = exchange::select_usable(&declarations, declarations.current(), reads_witnessed);
+                let declarations =
+                    exchange::select_usable(&declarations, declarations.current(), reads_witnessed);
                 Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
             }
             self.digests_due.insert(*peer);

@@ -45,7 +45,14 @@ impl Reconciliation {
                     ctx.store.held = view.fingerprint.count;
                     self.agreement.set_fingerprint(&view.fingerprint, changes);
                 }
-                self.record_and_send(link, Side::Own, ranges::open(lower, SyncBound::MAX, &view), true, links, ctx);
+                self.record_and_send(
+                    link,
+                    Side::Own,
+                    ranges::open(lower, SyncBound::MAX, &view),
+                    true,
+                    links,
+                    ctx,
+                );
             }
             Some(SyncOperation::MeasureGap(link)) => {
                 gap_messages::ask_for_lists(&mut self.schedule, link, views.pop(), links, ctx);
@@ -78,7 +85,10 @@ impl Reconciliation {
         if !scope::is_allowed(round, ctx) {
             return self.record_and_send(link, side, Step::default(), false, links, ctx);
         }
-        if links.get(link).is_some_and(|session| scope::hide_erased(&mut ranges, &mut views, round, session, ctx)) {
+        if links
+            .get(link)
+            .is_some_and(|session| scope::hide_erased(&mut ranges, &mut views, round, session, ctx))
+        {
             self.mark_awaiting_store(link, side, ctx);
             return self
                 .compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
@@ -111,7 +121,14 @@ impl Reconciliation {
         }
         let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
         if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
-            return self.record_and_send(link, side, Step { partial: true, ..Step::default() }, false, links, ctx);
+            return self.record_and_send(
+                link,
+                side,
+                Step { partial: true, ..Step::default() },
+                false,
+                links,
+                ctx,
+            );
         }
         let is_sample = self.schedule.get(link, side).zip(links.get(link)).is_some_and(|(round, session)| {
             sources::takes_sample(&self.schedule, round, step.want.len(), session)

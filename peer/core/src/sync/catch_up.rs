@@ -125,7 +125,9 @@ impl CatchUp {
 
     /// Awaits the first linked members of a register that is new here.
     pub(crate) fn register_changed(&mut self, id: RegisterId, links: &Links, ctx: &Context) {
-        let Some(register) = ctx.registers.get(&id).filter(|register| register.is_member && !register.is_caught_up) else {
+        let Some(register) =
+            ctx.registers.get(&id).filter(|register| register.is_member && !register.is_caught_up)
+        else {
             return;
         };
         for peer in register.members.iter().filter(|peer| links.is_linked(peer)).take(2 * FIRST_LINKS_MAX) {
@@ -236,8 +238,10 @@ impl CatchUp {
             self.await_peer(key, true, now);
         }
         self.forget_unlinked(links, now);
-        let awaited =
-            self.awaited.iter().filter(|((_, is_private), wait)| *is_private == key.1 && wait.is_waiting(now));
+        let awaited = self
+            .awaited
+            .iter()
+            .filter(|((_, is_private), wait)| *is_private == key.1 && wait.is_waiting(now));
         let awaited: Vec<PeerId> = awaited.map(|((peer, _), _)| *peer).collect();
         let is_enough = is_clean && !is_connecting;
         if round.is_private() {

@@ -79,7 +79,8 @@ impl PrivateCrossing {
         ctx: &Context,
     ) -> Option<PeerId> {
         let now = ctx.now.time;
-        if count <= DIRECT_FETCH_MAX || !ctx.sites.is_foreign(session.location) || now < self.exhausted_until {
+        if count <= DIRECT_FETCH_MAX || !ctx.sites.is_foreign(session.location) || now < self.exhausted_until
+        {
             return None;
         }
         let shared = |peer: &PeerId| {
@@ -152,7 +153,9 @@ impl SiteCrossing {
         let is_source = |session: &Session| {
             !ctx.sites.is_foreign(session.location) && !session.capabilities.holds.is_partial()
         };
-        ctx.sites.seniority.rank > 0 && self.deferred.is_none_or(is_within_timeout) && links.active().any(is_source)
+        ctx.sites.seniority.rank > 0
+            && self.deferred.is_none_or(is_within_timeout)
+            && links.active().any(is_source)
     }
 
     /// Handles the end of a round about open registers. `has_brought`: the round brought transactions that no

@@ -422,7 +422,8 @@ impl Reconciliation {
             return None;
         }
         // Ignore the message if the round's exchange has ended or a store query is pending.
-        let expects_message = |round: &Round| round.is_exchanging && !round.awaits_store && round.scope == scope;
+        let expects_message =
+            |round: &Round| round.is_exchanging && !round.awaits_store && round.scope == scope;
         let (side, round) = self.schedule.find(link, number).filter(|(_, round)| expects_message(round))?;
         if !round.count_message() {
             send_step(link, (number, scope), nothing, false, links, ctx);

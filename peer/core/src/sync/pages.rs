@@ -51,7 +51,8 @@ impl PageServer {
         let BacklogRequest { scope, mut lower, upper, .. } = *request;
         let is_private = scope == Scope::Private;
         let Some(session) = links.get_mut(link) else { return };
-        let Some((_, registers)) = scope::shared_with(session, is_private, ctx).filter(|(shared, _)| *shared == scope)
+        let Some((_, registers)) =
+            scope::shared_with(session, is_private, ctx).filter(|(shared, _)| *shared == scope)
         else {
             return;
         };

@@ -29,7 +29,11 @@ const LINKS_SCANNED_MAX: usize = 128;
 
 /// The scope of a round with this peer, and its registers unless it is [`Scope::Open`]. `None`: there is
 /// nothing to compare.
-pub(super) fn shared_with(session: &Session, is_private: bool, ctx: &Context) -> Option<(Scope, Vec<RegisterId>)> {
+pub(super) fn shared_with(
+    session: &Session,
+    is_private: bool,
+    ctx: &Context,
+) -> Option<(Scope, Vec<RegisterId>)> {
     let (scope, registers) = if is_private {
         (Scope::Private, session.shared_registers(ctx))
     } else if let Some(chosen) = ctx.config.holds.shared_with(&session.capabilities.holds) {

@@ -79,7 +79,13 @@ pub(super) fn is_paused(schedule: &Schedule, session: &Session, is_private: bool
 /// Handles the end of a round that could not list all differences, and sets the pause for its link. If the
 /// round's peer offers the same backlog as a slow download and may be faster, abandons that download and
 /// queues a round with this peer.
-pub(super) fn review_truncated_round(schedule: &mut Schedule, link: LinkId, round: &Round, links: &mut Links, now: Time) {
+pub(super) fn review_truncated_round(
+    schedule: &mut Schedule,
+    link: LinkId,
+    round: &Round,
+    links: &mut Links,
+    now: Time,
+) {
     let is_private = round.is_private();
     if let Some(session) = links.get_mut(link) {
         let pause = (now.since(round.began) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
@@ -90,8 +96,10 @@ pub(super) fn review_truncated_round(schedule: &mut Schedule, link: LinkId, roun
     let elapsed = now.since(download.began);
     let source_rtt = links.get(source).and_then(|source| source.line.idle_rtt());
     let is_nearer = session.line.idle_rtt().is_some_and(|rtt| Some(rtt * 2) < source_rtt);
-    let may_be_faster =
-        session.downloads.rate.map_or(is_nearer || elapsed > ROUND_MAX, |rate| rate > 2.0 * download.rate(now));
+    let may_be_faster = session
+        .downloads
+        .rate
+        .map_or(is_nearer || elapsed > ROUND_MAX, |rate| rate > 2.0 * download.rate(now));
     if source != link
         && elapsed > GAP_RATE_CHECKED_AFTER
         && download.rate(now) < GAP_RATE_MIN

@@ -280,7 +280,9 @@ impl Sweeps {
     /// last step, writes the result of the whole sweep into `round`. Returns whether the step has requested
     /// and settled transactions.
     fn end_step(&mut self, round: &mut Round, transactions: &Dissemination, ctx: &Context) -> bool {
-        let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.matches_round(round)) else { return false };
+        let Some(sweep) = self.all.back_mut().filter(|sweep| sweep.matches_round(round)) else {
+            return false;
+        };
         let Some(mut progress) = sweep.progress.take().filter(|_| !round.is_deferred) else { return false };
         let memory = &mut sweep.memory;
         let now = ctx.now.time;

@@ -50,7 +50,8 @@ impl RegisterTable {
         if self.by_id.len() < max {
             return Ok(());
         }
-        let left = in_domain(&self.participations, domain).filter(|(_, state)| **state == Participation::Left);
+        let left =
+            in_domain(&self.participations, domain).filter(|(_, state)| **state == Participation::Left);
         if in_domain(&self.by_name, domain).count() < max + left.count() {
             return Ok(());
         }
@@ -71,7 +72,10 @@ impl RegisterTable {
 
     /// The names of the suspended registers.
     pub(crate) fn suspended(&self) -> impl Iterator<Item = &str> {
-        self.participations.iter().filter(|(_, state)| **state == Participation::Suspended).map(|(name, _)| &**name)
+        self.participations
+            .iter()
+            .filter(|(_, state)| **state == Participation::Suspended)
+            .map(|(name, _)| &**name)
     }
 
     /// The registers whose erasures do not count towards the limit of their trust domain, because the

@@ -231,8 +231,11 @@ impl Announcer {
         }
         // Once this peer has disconnected, sparse announcements no longer wait for their batching delay.
         let is_disconnected = ctx.lifecycle.phase == Phase::Disconnected;
-        let sparse =
-            self.queue.take_sparse(if is_disconnected { now.time + BATCH_DELAY_SUCCESSORS } else { now.time });
+        let sparse = self.queue.take_sparse(if is_disconnected {
+            now.time + BATCH_DELAY_SUCCESSORS
+        } else {
+            now.time
+        });
         let is_silent = |session: &Session| session.is_suspect(now.time, ctx.config.heartbeat_interval);
         // A silent neighbour may have failed, so this peer stops being calm and returns to the usual
         // announcements.
@@ -259,7 +262,9 @@ impl Announcer {
             // `removed` is needed too, because the declaration (the register's signed history of members)
             // does not list a peer whose grant has become void.
             let was_member = removed.contains(&session.peer.id)
-                || declaration.as_ref().is_none_or(|declaration| declaration.peers().any(|peer| peer == session.peer.uri));
+                || declaration
+                    .as_ref()
+                    .is_none_or(|declaration| declaration.peers().any(|peer| peer == session.peer.uri));
             was_member && !session.may_know(Some(id), ctx)
         };
         self.queue.drop_where(|link| links.get(link).is_some_and(is_removed));

@@ -163,7 +163,10 @@ impl Announcements {
 
 /// Without a grid: picks from `pool` the links to announce to, those of the peers whose ids follow this
 /// peer's.
-pub(crate) fn successor_links<'a>(me: &PeerId, pool: impl Iterator<Item = (&'a PeerId, LinkId)>) -> Vec<LinkId> {
+pub(crate) fn successor_links<'a>(
+    me: &PeerId,
+    pool: impl Iterator<Item = (&'a PeerId, LinkId)>,
+) -> Vec<LinkId> {
     let mut pool: Vec<(u64, LinkId)> =
         pool.map(|(peer, link)| (peer.prefix().wrapping_sub(me.prefix()), link)).collect();
     pool.sort_unstable();

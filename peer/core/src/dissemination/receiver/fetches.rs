@@ -130,7 +130,7 @@ impl<K: Ord + Copy> Fetches<K> {
             }
             if !can_ask_in_round && missing.rounds + 1 < ROUNDS_MAX {
                 missing.asked = 0;
-                missing.rounds = missing.rounds + 1;
+                missing.rounds += 1;
             }
             let (asked, unasked) = missing.announcers.split_at_mut(missing.asked);
             unasked.sort_by_key(|link| (wait(*link).unwrap_or(Duration::MAX), *link));

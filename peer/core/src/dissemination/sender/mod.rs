@@ -337,7 +337,8 @@ fn head_targets(push: &Push, holders: &[PeerId], heads: f64, net: &Network<'_>) 
         candidates.retain(|to| !holders.contains(&to.peer));
         return grid_targets(&id, heads, &candidates, net);
     }
-    let sender_grid = if push.rows == grid.rows { grid.clone() } else { net.directory.grid_of(push.rows, net.ctx) };
+    let sender_grid =
+        if push.rows == grid.rows { grid.clone() } else { net.directory.grid_of(push.rows, net.ctx) };
     targets::from_head(&net.ctx.me, grid, &sender_grid, &id, &candidates, holders)
 }
 

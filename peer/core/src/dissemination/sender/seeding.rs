@@ -144,7 +144,7 @@ impl Seeding {
             self.seeds.iter_mut().for_each(|seed| seed.unconfirmed.clear());
             self.began = now;
             self.progress = None;
-            self.repeats = self.repeats + 1;
+            self.repeats += 1;
         }
         self.repeats <= REPEATS_MAX && self.rare.iter().next().is_some()
     }
@@ -186,8 +186,8 @@ mod tests {
             [FIRST_CHUNKS_NEAR, FIRST_CHUNKS_FAR]
         );
         seeding.add_offer(PeerId::of_uri("liar"), &(0..200).collect(), Time::ZERO);
-        let passes =
-            (0..100).take_while(|number| seeding.repeat_if_stalled(DELAY, Time::ZERO + CHUNK_WAIT_MIN * *number));
+        let passes = (0..100)
+            .take_while(|number| seeding.repeat_if_stalled(DELAY, Time::ZERO + CHUNK_WAIT_MIN * *number));
         assert_eq!(passes.count(), 1 + usize::from(REPEATS_MAX));
     }
 }

@@ -134,8 +134,10 @@ pub(crate) fn from_head(
     let own_row = grid.row(me);
     // If this peer has more rows than the sender, the assigned row consists of several of this peer's rows.
     let finer = if grid.rows > sender_grid.rows { 0..grid.rows } else { 0..0 };
-    let siblings: BTreeSet<u32> =
-        finer.filter(|row| sender_grid.joined(row % sender_grid.rows) == assigned_row).map(|row| grid.joined(row)).collect();
+    let siblings: BTreeSet<u32> = finer
+        .filter(|row| sender_grid.joined(row % sender_grid.rows) == assigned_row)
+        .map(|row| grid.joined(row))
+        .collect();
     to_rows(grid, SIBLING_HEADS, tx, &recipients, |row| {
         if row == own_row {
             Row::All

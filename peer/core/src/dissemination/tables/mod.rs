@@ -37,24 +37,12 @@ pub(crate) enum DisseminationOperation {
     /// Finds the register of a transaction whose chunks were requested although an erasure names it.
     LookUpErased(TxId),
     /// Checks which of `ids` are stored, to answer the remote peer of a link.
-    AnswerHolds {
-        link: LinkId,
-        ids: Vec<TxId>,
-    },
+    AnswerHolds { link: LinkId, ids: Vec<TxId> },
     /// Reads an item that the remote peer of a link has requested.
-    Load {
-        link: LinkId,
-        item: Item,
-    },
+    Load { link: LinkId, item: Item },
     /// Reads a stored transaction that this peer was asked to relay, usually to its row of the grid.
     /// `holders` are the peers known to have it; the other fields are the routing fields of `Push`.
-    LoadForRow {
-        rows: u32,
-        head: bool,
-        onward: Box<[SiteId]>,
-        hops: u32,
-        holders: Vec<PeerId>,
-    },
+    LoadForRow { rows: u32, head: bool, onward: Box<[SiteId]>, hops: u32, holders: Vec<PeerId> },
 }
 
 /// The tables, lent to a part of the subsystem for one input.

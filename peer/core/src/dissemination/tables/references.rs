@@ -94,7 +94,8 @@ pub(crate) fn carried_on(
     links: &Links,
     ctx: &Context,
 ) -> Carried {
-    let reads_references = links.get(link).is_some_and(|session| session.transactions.reads_references(ctx.now.time));
+    let reads_references =
+        links.get(link).is_some_and(|session| session.transactions.reads_references(ctx.now.time));
     match reference {
         Some(reference) if reads_references => Carried::Referring(reference.clone()),
         _ => Carried::Whole(envelope.clone()),

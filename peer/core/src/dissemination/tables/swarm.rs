@@ -165,8 +165,10 @@ impl Swarm {
 
     /// The neighbours that have a chunk which is not requested yet, as `(is_late, peer)`.
     pub(crate) fn sources(&self) -> impl Iterator<Item = (bool, PeerId)> {
-        let useful =
-            self.neighbours.iter().filter(|(_, neighbour)| neighbour.has.intersection(&self.unrequested).next().is_some());
+        let useful = self
+            .neighbours
+            .iter()
+            .filter(|(_, neighbour)| neighbour.has.intersection(&self.unrequested).next().is_some());
         useful.map(|(peer, neighbour)| (neighbour.is_late, *peer))
     }
 
@@ -235,7 +237,9 @@ impl Swarm {
                 self.latency = Some(self.latency.map_or(took, |latency| (latency * 7 + took) / 8));
             }
         }
-        if let Some(neighbour) = self.neighbours.get_mut(from).filter(|neighbour| neighbour.has.contains(index)) {
+        if let Some(neighbour) =
+            self.neighbours.get_mut(from).filter(|neighbour| neighbour.has.contains(index))
+        {
             neighbour.delivered_at = now;
             neighbour.is_late = false;
             self.progress = now;
@@ -257,7 +261,8 @@ impl Swarm {
         if room == 0 {
             return Vec::new();
         }
-        let mut chosen: Vec<u32> = neighbour.has.intersection(&self.unrequested).take(CANDIDATES_MAX).collect();
+        let mut chosen: Vec<u32> =
+            neighbour.has.intersection(&self.unrequested).take(CANDIDATES_MAX).collect();
         chosen.sort_unstable_by_key(|index| (self.offers[*index as usize], index ^ self.salt));
         chosen.truncate(room);
         chosen.sort_unstable();
@@ -286,7 +291,11 @@ impl Swarm {
             self.latency.map_or(CHUNK_WAIT_MIN, |latency| (latency * OVERDUE_LATENCIES).max(OVERDUE_MIN));
         self.asked.retain(|index, (peer, at)| {
             let Some(neighbour) = self.neighbours.get_mut(peer) else { return false };
-            let wait = if self.offers[*index as usize] > 1 { short_timeout } else { short_timeout.max(CHUNK_WAIT_MIN) };
+            let wait = if self.offers[*index as usize] > 1 {
+                short_timeout
+            } else {
+                short_timeout.max(CHUNK_WAIT_MIN)
+            };
             let is_overdue = now.since(neighbour.delivered_at.max(*at)) >= wait;
             if is_overdue {
                 neighbour.outstanding = neighbour.outstanding - 1;
@@ -324,7 +333,10 @@ impl Swarm {
 
 /// Returns a neighbour's state, adding the neighbour if it is new. `None` if it is new and `NEIGHBOURS_MAX`
 /// is reached.
-fn get_or_add_neighbour(neighbours: &mut BTreeMap<PeerId, Neighbour>, peer: PeerId) -> Option<&mut Neighbour> {
+fn get_or_add_neighbour(
+    neighbours: &mut BTreeMap<PeerId, Neighbour>,
+    peer: PeerId,
+) -> Option<&mut Neighbour> {
     let has_room = neighbours.len() < NEIGHBOURS_MAX || neighbours.contains_key(&peer);
     has_room.then(|| neighbours.entry(peer).or_default())
 }
