@@ -1,6 +1,7 @@
 //! Compiles the .proto files in Rust (protox), so that no protoc is needed.
 
-/// Messages that REST and command lines write as JSON, each with the name of its schema in the OpenAPI document.
+/// Messages that REST and command lines write as JSON, each with the name of its schema in the OpenAPI
+/// document.
 const JSON_MESSAGES: &[(&str, &str)] = &[
     ("AcceptedLoss", "AcceptedLoss"),
     ("AdminEvent", "AdminEvent"),

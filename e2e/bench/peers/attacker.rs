@@ -136,7 +136,7 @@ pub(crate) async fn run(
         acts += pace.done;
         at_end += pace.done - pace.before_end.unwrap_or(pace.done);
         if let Ok(Err(error)) = ended {
-            ends = ends + 1;
+            ends += 1;
             last_error = format!("{error:#}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

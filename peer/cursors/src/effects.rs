@@ -24,19 +24,12 @@ pub(crate) enum ReadPurpose {
     Transition,
     /// A read for a cursor's consumers. Its result is ignored if their subscription has another `generation`
     /// by then.
-    Group {
-        generation: u64,
-        read: GroupRead,
-    },
+    Group { generation: u64, read: GroupRead },
     /// The sequence numbers of transactions, to convert progress between positions and numbers.
     Translation,
     /// The start position of a cursor that an update from another keeper creates at this peer. `message` is
     /// the inbox's number for the message that contains the update.
-    Update {
-        message: u64,
-        update: Box<CursorReplica>,
-        start: Start,
-    },
+    Update { message: u64, update: Box<CursorReplica>, start: Start },
 }
 
 /// What a group of consumers reads.
@@ -61,9 +54,7 @@ pub(crate) enum WritePurpose {
     Translation,
     /// Stores an update from another keeper. `message` is the inbox's number for the message that contains
     /// it.
-    Update {
-        message: u64,
-    },
+    Update { message: u64 },
     /// Repeats a refused write, to find out whether the disk works again.
     Probe,
 }

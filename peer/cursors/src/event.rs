@@ -44,23 +44,12 @@ pub struct PeerHealth {
 pub enum Input {
     /// Gets exactly one [`Output::Reply`], unless it is cancelled. The caller limits how many requests are in
     /// progress.
-    Request {
-        id: RequestId,
-        cursor: Arc<str>,
-        request: Request,
-    },
+    Request { id: RequestId, cursor: Arc<str>, request: Request },
     /// The client of a request, or of the stream that it has opened, has gone.
-    Cancel {
-        id: RequestId,
-        cursor: Arc<str>,
-    },
+    Cancel { id: RequestId, cursor: Arc<str> },
     /// Reports that a stream has delivered, skipped or held back positions, or has sent a gap. The caller
     /// must report a delivery before the client can acknowledge it.
-    Streamed {
-        cursor: Arc<str>,
-        generation: u64,
-        mark: Mark,
-    },
+    Streamed { cursor: Arc<str>, generation: u64, mark: Mark },
     /// The result of an `Output::Read`.
     Read(OperationId, Result<LogData, StoreFault>),
     /// The result of an `Output::Write`. `Ok(false)`: the write had no effect, because another cursor has

@@ -379,8 +379,11 @@ impl ConsumerGroup {
         if is_filling && cx.now.time < waiter.since + GATHER_WAIT {
             return false;
         }
-        let next =
-            self.fresh.iter().take(waiter.take.max).map(|event| QueuedEvent::new(event, &self.session.filter));
+        let next = self
+            .fresh
+            .iter()
+            .take(waiter.take.max)
+            .map(|event| QueuedEvent::new(event, &self.session.filter));
         let events = self.fresh.drain(..count_fitting(next)).collect();
         self.lease_new(cx, waiter, events)
     }

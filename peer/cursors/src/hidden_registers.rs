@@ -77,6 +77,7 @@ pub(crate) fn merge_histories(history: &mut FilterHistory, other: &FilterHistory
     widened.merge(&widen_incomplete(other));
     history.merge(other);
     for (id, filter) in &mut history.uses {
-        filter.passed = filter.passed.max(widened.uses.get(id).map_or(0, |widened_filter| widened_filter.passed));
+        filter.passed =
+            filter.passed.max(widened.uses.get(id).map_or(0, |widened_filter| widened_filter.passed));
     }
 }

@@ -120,7 +120,9 @@ impl Parking {
         replica: &CursorReplica,
         id: TxId,
     ) {
-        if let Some(entry) = session.parked_entry(replica, &id).filter(|entry| entry.state != ParkedState::Gone) {
+        if let Some(entry) =
+            session.parked_entry(replica, &id).filter(|entry| entry.state != ParkedState::Gone)
+        {
             let gone = ParkedEntry {
                 changed: cx.now.wall,
                 state: ParkedState::Gone,

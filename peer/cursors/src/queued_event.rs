@@ -71,7 +71,8 @@ pub(crate) fn restore_events(
     found: LogData,
     store: &dyn StoreView,
 ) -> Option<Vec<Event>> {
-    let found: BTreeMap<u64, _> = found.into_transactions().into_iter().map(|stored| (stored.position, stored)).collect();
+    let found: BTreeMap<u64, _> =
+        found.into_transactions().into_iter().map(|stored| (stored.position, stored)).collect();
     let restore = |job: Job<QueuedEvent>| match job.item {
         QueuedEvent::Other(event) => Some(*event),
         QueuedEvent::Transaction { id, private: Some(register), .. } if store.is_erased(register, &id) => {

@@ -291,7 +291,9 @@ impl Reader {
             // Transactions that were read again. Those that the store did not return stay `None`.
             found => {
                 self.cache.extend(self.find_uncached().into_iter().map(|position| (position, None)));
-                self.cache.extend(found.into_transactions().into_iter().map(|stored| (stored.position, Some(stored))));
+                self.cache.extend(
+                    found.into_transactions().into_iter().map(|stored| (stored.position, Some(stored))),
+                );
             }
         }
     }
@@ -314,7 +316,12 @@ impl Reader {
     /// Takes a part of the log of which the store has returned only the relevant transactions. The positions
     /// between them are skipped.
     fn accept_stretch(&mut self, now: Now, FilteredLog { to, transactions, skipped }: FilteredLog) {
-        self.feed.begin_stretch(to, transactions.iter().map(|stored| stored.envelope.header()), skipped, now.time);
+        self.feed.begin_stretch(
+            to,
+            transactions.iter().map(|stored| stored.envelope.header()),
+            skipped,
+            now.time,
+        );
         let mut next = self.unread.0;
         for stored in transactions {
             self.steps.extend(skip((next, stored.position - 1)));

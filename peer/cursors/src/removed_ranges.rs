@@ -165,7 +165,8 @@ impl RemovedRanges {
     /// Forgets the ranges of a private register. Returns their highest position, or 0.
     pub fn forget_register(&mut self, register: RegisterId) -> u64 {
         let streams = self.streams.extract_if(.., |stream, _| stream.private() == Some(register));
-        let positions: Vec<u64> = streams.flat_map(|(_, ranges)| ranges).map(|range| range.positions.1).collect();
+        let positions: Vec<u64> =
+            streams.flat_map(|(_, ranges)| ranges).map(|range| range.positions.1).collect();
         self.count -= positions.len();
         positions.into_iter().max().unwrap_or(0)
     }
@@ -214,6 +215,8 @@ mod tests {
         let all = (1..=10_000).map(|index| range(2 * index));
         removed.add(&all.clone().collect::<Vec<_>>());
         assert!(removed.iter().count() <= RANGES_MAX);
-        assert!(removed.iter().cloned().eq(all.filter(|range| range.positions.0 > removed.evicted().position)));
+        assert!(
+            removed.iter().cloned().eq(all.filter(|range| range.positions.0 > removed.evicted().position))
+        );
     }
 }

@@ -187,7 +187,8 @@ impl Replication {
             );
         }
         if accepts_progress {
-            let has_store_fault = self.refuses_progress || keeper.health.is_some_and(|health| health.has_store_fault);
+            let has_store_fault =
+                self.refuses_progress || keeper.health.is_some_and(|health| health.has_store_fault);
             // If all disks are full, one keeper continues to serve, so that consumers can process the stored
             // transactions.
             let steps_back = has_store_fault && exchange.is_another_serving(now);

@@ -165,7 +165,11 @@ impl Parts {
             Input::Read(operation, result) => self.finish_read(cx, operation, result),
             Input::Written(operation, result) => self.finish_write(cx, operation, result),
             Input::LogGrew => {
-                self.sessions.groups.values_mut().filter(|group| group.has_waiters()).for_each(|group| group.advance(cx));
+                self.sessions
+                    .groups
+                    .values_mut()
+                    .filter(|group| group.has_waiters())
+                    .for_each(|group| group.advance(cx));
             }
             Input::Timeout => self.sessions.handle_timeout(cx, &self.keeper),
             Input::Keepers(keepers) => {
@@ -289,7 +293,9 @@ impl Parts {
         subscription: Subscription,
         take: Take,
     ) -> Result<(), CursorError> {
-        if let Some(group) = self.sessions.groups.get_mut(name).filter(|group| group.session.is_current(cx.store)) {
+        if let Some(group) =
+            self.sessions.groups.get_mut(name).filter(|group| group.session.is_current(cx.store))
+        {
             if group.session.filter.is_equivalent(&subscription.filter) {
                 group.take(cx, id, take, subscription.wants_erasures);
                 return Ok(());

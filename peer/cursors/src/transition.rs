@@ -154,8 +154,10 @@ impl Transition {
             (Some(known), _) if !known.identity.is_deleted() => (known, None),
             (known, Some((start, _))) => {
                 self.needs_confirmation = start != Start::Earliest;
-                let identity =
-                    CursorIdentity::created(known.map(|replica| replica.identity), self.started_unix_ms(start));
+                let identity = CursorIdentity::created(
+                    known.map(|replica| replica.identity),
+                    self.started_unix_ms(start),
+                );
                 (Arc::new(CursorReplica::empty(identity)), new)
             }
             (_, None) => return Err(CursorError::ClaimEnded(Arc::clone(&self.name))),

@@ -60,11 +60,7 @@ enum Stage {
     /// Writes the numbers. The value is what counts as exported once the write is durable.
     ExportWrite(CursorState),
     /// Reads the numbers of the unacknowledged transactions in `after + 1..=head`.
-    ImportRead {
-        replica: Arc<CursorReplica>,
-        after: u64,
-        head: u64,
-    },
+    ImportRead { replica: Arc<CursorReplica>, after: u64, head: u64 },
     /// Writes the positions that the import has acknowledged.
     ImportWrite,
 }
@@ -89,8 +85,9 @@ impl Translation {
     /// Begins a pass; the previous one must have ended. `imports` says for each cursor's name whether the
     /// pass also imports.
     pub(crate) fn begin(&mut self, replicas: &Replicas, imports: impl Fn(&str) -> bool) {
-        self.cursors
-            .retain(|name, known| replicas.get(&**name).is_some_and(|replica| replica.identity == known.identity));
+        self.cursors.retain(|name, known| {
+            replicas.get(&**name).is_some_and(|replica| replica.identity == known.identity)
+        });
         self.due = replicas.keys().map(|name| (name.as_str().into(), imports(name))).collect();
         self.pass = Some(Pass::default());
     }
@@ -102,7 +99,8 @@ impl Translation {
             && let Some((name, imports)) = self.due.pop_front()
         {
             let Some(cursor) = cx.store.replicated_cursor(&name) else { continue };
-            let conversion = self.cursors.entry(Arc::clone(&name)).or_insert_with(|| CursorConversion::new(&cursor));
+            let conversion =
+                self.cursors.entry(Arc::clone(&name)).or_insert_with(|| CursorConversion::new(&cursor));
             if conversion.identity != cursor.replica.identity {
                 *conversion = CursorConversion::new(&cursor);
             }

@@ -52,10 +52,7 @@ pub enum EventResult {
 pub enum BatchResults {
     /// The first `processed` events have succeeded. The next `failed` events have failed together, so any of
     /// them may be the cause.
-    Counts {
-        processed: usize,
-        failed: usize,
-    },
+    Counts { processed: usize, failed: usize },
     /// One result for each event. The consumer has tried each event separately.
     Each(Vec<EventResult>),
 }
@@ -285,7 +282,7 @@ impl<T> WorkQueue<T> {
             if self.is_outage() {
                 self.retries.iter_mut().for_each(|(due, _)| *due = Time::default());
             }
-            self.successes = self.successes + 1;
+            self.successes += 1;
             self.failing = 0;
             self.last_succeeded_batch = self.last_succeeded_batch.max(batch);
         }

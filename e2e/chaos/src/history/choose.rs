@@ -173,7 +173,7 @@ impl Chooser {
                 return;
             }
             self.history = history.clone();
-            self.joined = joined.clone();
+            self.joined.clone_from(&joined);
         }
     }
 

@@ -129,7 +129,7 @@ pub(crate) fn read_transactions(
             };
             batch.removed.extend(added.is_none().then_some(v1::PositionRun { first, last }));
             batch.until = last;
-            bytes = bytes + added.unwrap_or(16);
+            bytes += added.unwrap_or(16);
             if bytes >= PAGE_BYTES || batch.transactions.len() == BATCH_TRANSACTIONS_MAX {
                 return Ok(batch);
             }

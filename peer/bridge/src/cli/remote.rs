@@ -163,7 +163,7 @@ impl Target {
                 sorcha_cli::body::print(console, line.as_bytes())?;
             }
             request.next = next;
-            count = count + dockets.len();
+            count += dockets.len();
             if next.is_none() {
                 console.out.flush()?;
                 self.post::<SavedPage>("save", &SaveRequest { next: None, written: true }).await?;

@@ -157,7 +157,7 @@ impl Submissions {
         for Submission { status, .. } in self.by_id.values_mut() {
             if status.state != SubmissionState::Refused || status.reason == NOT_COPIED {
                 status.state = SubmissionState::Refused;
-                status.reason = reason.to_owned();
+                reason.clone_into(&mut status.reason);
             }
         }
     }

@@ -72,7 +72,7 @@ impl DocketWriter {
         let mut height_over_gap = None;
         if next > 1 && services.docket_hash(id, next - 2).await?.is_none() {
             height_over_gap = Some(next);
-            next = next - 2;
+            next -= 2;
             while next > 0 && services.docket_hash(id, next - 1).await?.is_none() {
                 next -= 1;
             }
@@ -216,7 +216,7 @@ impl DocketWriter {
         drop(submissions);
         register.add_docket(docket.number, docket.transaction_ids.len(), is_partly_verified);
         self.next = docket.number + 1;
-        self.previous_hash = docket.hash.clone();
+        self.previous_hash.clone_from(&docket.hash);
         // Otherwise a restore to the state before this docket would look like no change.
         if let Some(record) = &mut register.observed.lock().record {
             record.height = self.next;

@@ -72,7 +72,7 @@ fn group(frames: &[Frame]) -> Vec<v1::Frame> {
         } else {
             sent.push(frame_to_proto(frame));
             open = OpenGroup::after(frame);
-            bytes = bytes + frame_len(frame);
+            bytes += frame_len(frame);
         }
     }
     assert_eq!(bytes, sent.iter().map(v1::Frame::encoded_len).sum::<usize>());
