@@ -4,15 +4,17 @@
 //! The documentation of each effect names that input.
 
 mod input;
+mod link;
 mod notice;
 mod output;
 mod restore;
 
 pub use crate::types::TransportKind;
 pub use input::{
-    DialError, DialFailure, Input, LinkOrigin, LinkUp, LoadWhat, Loaded, OutboxItem, OutboxList, Privacy,
-    RangeDetail, RangeQuery, RangeView, RetentionStep, StoreFault, Submit, Verdict,
+    Input, LoadWhat, Loaded, OutboxItem, OutboxList, Privacy, RangeDetail, RangeQuery, RangeView,
+    RetentionStep, StoreFault, Submit, Verdict,
 };
+pub use link::{DialError, DialFailure, LinkOrigin, LinkUp};
 pub use notice::{Event, EvidenceKind};
 pub use output::{Accepted, Output, RetentionLimits, SendPriority, SubmitRefused, Verifiable, Wake};
 pub use restore::{RestoreOutcome, RestoreRefusal, RestoredTransaction};

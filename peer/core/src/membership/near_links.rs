@@ -69,7 +69,7 @@ impl NearLinks {
         }
         let mut visits = Vec::new();
         if self.rounds_left > 0 && self.next_round <= now {
-            self.rounds_left = self.rounds_left - 1;
+            self.rounds_left -= 1;
             self.next_round = now + ROUND_INTERVAL;
             let far_rows = self.evaluate_links(directory, links, ctx);
             if self.rounds_left > 0 && !far_rows.is_empty() {

@@ -298,7 +298,7 @@ impl Swarm {
             };
             let is_overdue = now.since(neighbour.delivered_at.max(*at)) >= wait;
             if is_overdue {
-                neighbour.outstanding = neighbour.outstanding - 1;
+                neighbour.outstanding -= 1;
                 neighbour.window = 0;
                 neighbour.is_late = true;
                 self.unrequested.insert(*index);

@@ -1,0 +1,178 @@
+//! Asks linked peers whether they hold transactions, if no acknowledgement has said so: those that callers
+//! wait for, and those in the *outbox*, which lists the transactions submitted here that no other peer is
+//! known to hold. The answers arrive in `Durability::receive_holds`.
+//!
+//! To *push* a transaction is to send it without a request. A *floor* is the publication time before which a
+//! peer accepts nothing. A *round* is one reconciliation, in which two peers compare their stores.
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::seq::SliceRandom;
+
+use super::partners::{choose_link, holds_all_open};
+use super::{Durability, answer_holders, floor_at, retention};
+use crate::context::Context;
+use crate::context::timers::Timer;
+use crate::data::register::StoredAs;
+use crate::event::SendPriority;
+use crate::failure_domain::FailureDomains;
+use crate::links::{LIST_IDS_MIN, Links, Session};
+use crate::message::Message;
+use crate::types::bounds::IDS_PER_FRAME_MAX;
+use crate::types::{LinkId, PeerId, TxId};
+
+/// If at least this many small transactions are accepted together, and at least as many as there are linked
+/// peers, each link is asked only about the last one pushed to it. Guess: with fewer, nothing is saved.
+const LARGE_GROUP_MIN: usize = 8;
+
+/// The transactions that are in flight on slow links, each with its link.
+fn list_queued(links: &Links) -> BTreeSet<(LinkId, TxId)> {
+    let slow = links.active().filter(|session| session.line.is_slow());
+    slow.flat_map(|session| session.ids_in_flight().map(|id| (session.link, id))).collect()
+}
+
+impl Durability {
+    /// Queries peers about the transactions that callers wait for, and answers the callers that have timed
+    /// out.
+    pub(crate) fn ask_for_holders(&mut self, links: &mut Links, ctx: &mut Context) {
+        answer_holders(self.holders.expired(ctx.now.time), ctx);
+        let mut questions: BTreeMap<LinkId, Vec<TxId>> = BTreeMap::new();
+        let round_trip = links.mean_delay() * 2;
+        if self.holders.rely_on_acknowledgements(
+            LARGE_GROUP_MIN.max(links.linked()),
+            round_trip,
+            ctx.now.time,
+        ) {
+            // Ask each link only about its last push. The answer comes when the remote peer has stored the
+            // whole group, and its frame acknowledges the earlier pushes.
+            let is_open = |id: &TxId| self.holders.presence(id) == Some(StoredAs::Open);
+            for session in links.active().filter(|session| session.capabilities.keeps) {
+                questions.extend(session.last_unacknowledged_own(is_open).map(|id| (session.link, vec![id])));
+            }
+        }
+        // The set is built at most once, because thousands of transactions may be due and in flight during an
+        // overload.
+        let queued = LazyCell::new(|| list_queued(links));
+        for (id, missing) in self.holders.due(round_trip, ctx.now.time) {
+            let is_repeat = self.holders.is_asked_again(&id);
+            let private = match self.holders.presence(&id) {
+                Some(StoredAs::Open) => None,
+                Some(StoredAs::Private(register)) => Some(register),
+                Some(StoredAs::Absent) | None => continue,
+            };
+            let can_be_asked = |session: &&Session| {
+                session.capabilities.keeps
+                    && session.may_know(private, ctx)
+                    && !self.holders.is_held_by(&id, &session.peer.id)
+                    && !(is_repeat && queued.contains(&(session.link, id)))
+            };
+            let candidates = links.active().filter(can_be_asked);
+            let mut candidates: Vec<(bool, LinkId, FailureDomains)> =
+                candidates.map(|session| (session.was_sent(&id), session.link, session.apart)).collect();
+            candidates.shuffle(&mut ctx.rng);
+            // Prefer peers that this peer pushed it to: they have it first. Among those, prefer peers that
+            // are asked anyway.
+            candidates
+                .sort_by_key(|&(was_sent, link, _)| (!was_sent, was_sent && !questions.contains_key(&link)));
+            // Ask one peer more than needed, in case one lacks the transaction.
+            let outside = self.holders.awaited_outside(&id).iter().flat_map(|domain| {
+                candidates.iter().filter(move |(.., apart)| apart.contains(domain)).take(2)
+            });
+            for &(_, link, _) in candidates.iter().take(missing + 1).chain(outside) {
+                let ids = questions.entry(link).or_default();
+                if ids.len() < IDS_PER_FRAME_MAX && ids.last() != Some(&id) {
+                    ids.push(id);
+                }
+            }
+        }
+        drop(queued);
+        for (link, ids) in questions {
+            links.send(link, SendPriority::Push, Message::HoldsRequest { ids }, ctx);
+        }
+        ctx.wake_at(Timer::Holders, self.holders.next());
+    }
+
+    /// Asks peers about the transactions in the outbox. A peer without durable storage is not asked: its
+    /// answer would not count. `members` is the checksum of the member list, in case a ping is sent (see
+    /// [`Message::Ping`]).
+    pub(crate) fn ask_about_outbox(&mut self, members: u64, links: &mut Links, ctx: &mut Context) {
+        let is_due = self.outbox.next().is_some_and(|next| next <= ctx.now.time);
+        if is_due && ctx.registers.is_empty() && !links.active().any(|session| session.capabilities.keeps) {
+            // No linked peer can be asked. Return early, because offline every submission gets here. The
+            // timer is set when the next link is established.
+            return;
+        }
+        let due = self.outbox.due(ctx.now.time);
+        let mut questions: BTreeMap<PeerId, Vec<TxId>> = BTreeMap::new();
+        let mut is_any_link_busy = false;
+        let has_full_holder =
+            links.active().any(|session| session.capabilities.keeps && holds_all_open(session, ctx));
+        for (private, ids) in due.iter().filter(|(_, ids)| !ids.is_empty()) {
+            let may_hold = |session: &Session, ctx: &Context| match private {
+                None => session.capabilities.keeps && (!has_full_holder || holds_all_open(session, ctx)),
+                Some(_) => session.capabilities.keeps && session.may_know(*private, ctx),
+            };
+            // Only idle links are asked. On a busy link the transaction may merely be queued, and its
+            // acknowledgement will take it out of the outbox.
+            let is_idle = |session: &Session, ctx: &Context| {
+                !session.is_sending_backlog(ctx.now.time) && !session.is_queueing(ctx.now.time)
+            };
+            let is_link_busy = links.active().any(|session| may_hold(session, ctx) && !is_idle(session, ctx));
+            if let Some(session) =
+                choose_link(|session, ctx| may_hold(session, ctx) && is_idle(session, ctx), links, ctx)
+            {
+                let asked = questions.entry(session.peer.id).or_default();
+                // Ask about few ids if the last answer denied all of them. A peer with a full disk denies
+                // everything for hours, and the connection may be metered.
+                let is_in_vain = self.outbox.was_all_denied && session.line.is_worth_packing();
+                let ids_max =
+                    session.line.list_ids(if is_in_vain { LIST_IDS_MIN } else { IDS_PER_FRAME_MAX });
+                asked.extend(ids.iter().take(ids_max - asked.len()));
+            }
+            is_any_link_busy |= is_link_busy;
+        }
+        for (peer, ids) in &questions {
+            if let Some(link) = links.active_link_to(peer).map(|session| session.link) {
+                links.send_list(link, Message::HoldsRequest { ids: ids.clone() }, ids.len(), ctx);
+            }
+        }
+        self.hasten_republishing(&questions, members, links, ctx);
+        if is_any_link_busy {
+            // Other peers cannot yet hold what is still queued for sending, so their answers must not count
+            // as denials.
+            self.outbox.asked(BTreeMap::new(), ctx.now.time);
+        } else if !questions.is_empty() || due.iter().any(|(private, _)| private.is_some()) {
+            self.outbox.asked(questions, ctx.now.time);
+        } else if !due.is_empty() {
+            // The timer is set when the next link is established.
+            return;
+        }
+        self.wake_for_outbox(ctx);
+    }
+
+    /// Starts a round or sends a ping if a transaction in `questions` has fallen below its floor, so that its
+    /// submitter need not wait for the periodic ones. Republishing happens after a round, and only once
+    /// another peer's pong has confirmed this peer's clock.
+    fn hasten_republishing(
+        &mut self,
+        questions: &BTreeMap<PeerId, Vec<TxId>>,
+        members: u64,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let now = ctx.now.time;
+        let wall = ctx.now.wall;
+        let open_floor = retention::coming_floor(wall, ctx);
+        let floors = |private| floor_at(private, open_floor, wall, ctx).filter(|floor| *floor <= wall);
+        let is_too_old = |id: &TxId| self.outbox.is_below(id, floors);
+        let Some((peer, _)) = questions.iter().find(|(_, ids)| ids.iter().any(is_too_old)) else { return };
+        if links.clocks(now).is_too_far_ahead(wall) == Some(false) {
+            self.compare_soon(ctx);
+        } else if let Some(session) = links.active_link_to_mut(peer) {
+            let link = session.link;
+            let ping = session.ping(members, now);
+            links.send(link, SendPriority::Control, ping, ctx);
+        }
+    }
+}
