@@ -47,12 +47,16 @@ pub(crate) fn erase(
 /// be left.
 pub(crate) fn purge(shared: &Shared) -> Result<(), StoreFault> {
     // Recover lost transactions first: the files that are deleted below may be their last copies.
-    salvage(shared, Salvager::Peer);
+    let salvaged = salvage(shared, Salvager::Peer);
     // Compact even if this step fails, because the compaction may free the disk space that the step has
     // lacked.
     let marked = mark_segments_with_reasons(shared);
     shared.compact()?;
     marked.map_err(|error| error.to_fault())?;
+    if let Some(fault) = salvaged.refusal {
+        // The core repeats the purge, and the compaction above may have made room by then.
+        return Err(fault);
+    }
     let copies = shared.folder.path().with_file_name(DAMAGED_DIRECTORY);
     match std::fs::remove_dir_all(&copies) {
         Ok(()) => tracing::info!("deleted {}, which may have held erased bodies", copies.display()),

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::delivery::position_before_start;
+use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_system::{clock, random};
 
 use crate::contents::Contents;
@@ -46,6 +47,8 @@ pub(crate) struct Salvaged {
     pub(crate) positions: RoaringTreemap,
     /// A sentence for each file that has yielded transactions, or has failed.
     pub(crate) notes: Vec<String>,
+    /// Why the store has refused a recovered transaction, for example because the disk is full.
+    pub(crate) refusal: Option<StoreFault>,
 }
 
 /// Links each sealed segment that contains missing transactions into `damaged/`, where `salvage` finds them.
@@ -91,6 +94,9 @@ pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
             salvaged
                 .notes
                 .push(format!("{} may have more of the lost transactions: {error}", path.display()));
+            if let StoreError::Refused(fault) = error {
+                salvaged.refusal = Some(fault);
+            }
         }
         if !taken.is_empty() {
             salvaged.notes.push(format!(

@@ -220,6 +220,19 @@ fn what_was_given_up_is_taken_back_by_a_start_a_repair_or_before_a_purge() {
 }
 
 #[test]
+fn a_purge_keeps_the_last_copies_until_the_disk_has_taken_them_back() {
+    let (disk, store, model) = start_with_orders(Duration::ZERO);
+    disk.set_failures([bad_page()]);
+    assert!(read_all(&store) && store.stats().transactions < 12);
+    store.compact().expect("rewritten");
+    disk.set_failures([Failure { errno: Errno::NOSPC, times: 1, ..Failure::of(Call::Write, ".log") }]);
+    wait_until("a purge succeeds", || store.purge().is_ok());
+    assert_eq!(store.stats().damaged_missing, 0);
+    assert!(model.positions.keys().all(|number| read_position(&store, &order(*number)).is_some()));
+    close_and_check(&store, disk.path());
+}
+
+#[test]
 fn what_is_taken_back_obeys_the_erasures_and_removals_since_its_loss() {
     let disk = FaultyDisk::empty(0);
     let store = disk.open(&settings(100)).expect("the store opens");

@@ -80,7 +80,7 @@ impl<'a> Reader<'a> {
                 let placement = self.placement(&transaction);
                 visit(transaction, placement, self.findings.has_damage())?;
                 after = position;
-                count = count + 1;
+                count += 1;
             }
         }
     }
