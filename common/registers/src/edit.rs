@@ -50,6 +50,10 @@ pub struct Edit {
     pub last_numbers: BTreeMap<String, TransactionNumber>,
     /// By the URI of a peer that this edit removes, or whose removal is pending.
     pub cutoffs: BTreeMap<String, Cutoff>,
+    /// The earliest that the true time can be, by the clocks of the peers; `None` if no peer reports that. A
+    /// longer retention records what had expired under the previous one, and every member deletes that. This
+    /// time limits the record, so that a signer whose clock is ahead expires nothing early.
+    pub earliest_unix_ms: Option<u64>,
 }
 
 impl Edit {
@@ -191,8 +195,8 @@ impl Declaration {
             next.retention = Retention { age_ms: edit.retention_age_ms, number };
             let is_lengthened = |age_ms: &u64| edit.retention_age_ms.is_none_or(|new| new > *age_ms);
             if let Some(age_ms) = self.retention.age_ms.filter(is_lengthened) {
-                next.expired_before_unix_ms =
-                    self.expired_before_unix_ms.max(now_unix_ms.saturating_sub(age_ms));
+                let time_ms = edit.earliest_unix_ms.map_or(now_unix_ms, |earliest| earliest.min(now_unix_ms));
+                next.expired_before_unix_ms = self.expired_before_unix_ms.max(time_ms.saturating_sub(age_ms));
             }
         }
         if has_grant && next.bytes_after_removing_all() > DECLARATION_BYTES_MAX {

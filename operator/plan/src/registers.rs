@@ -286,6 +286,8 @@ impl<'a> Planner<'a> {
                 }
             }
         }
+        let reports = self.reports.iter().filter(|(uri, _)| !self.denied.contains(*uri));
+        edit.earliest_unix_ms = reports.filter_map(|(_, report)| report.earliest_unix_ms).min();
         let trusted = holders.iter().filter(|(uri, _)| !self.denied.contains(*uri));
         for (writer, number) in trusted.flat_map(|(_, held)| &held.last_numbers) {
             let last = edit.last_numbers.entry(writer.clone()).or_default();

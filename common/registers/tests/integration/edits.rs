@@ -76,6 +76,18 @@ fn expired_transactions_stay_expired_when_the_retention_grows() {
 }
 
 #[test]
+fn a_retention_that_is_lengthened_under_a_clock_that_is_ahead_expires_nothing_early() {
+    let tomorrow_ms = 86_400_000;
+    let set = |of: &Declaration, retention_age_ms, true_ms| {
+        let edit = Edit { retention_age_ms, earliest_unix_ms: Some(true_ms), ..Edit::of(of) };
+        of.edited(&edit, &uri("alice"), tomorrow_ms).unwrap()
+    };
+    let longer = set(&set(&founded(), Some(60_000), 0), Some(120_000), 900_000);
+    assert_eq!(longer.expired_before_unix_ms, 840_000);
+    assert_eq!(set(&longer, None, 0).expired_before_unix_ms, 840_000, "it never falls");
+}
+
+#[test]
 fn an_edit_that_breaks_a_rule_is_refused() {
     let register = changed(&founded(), "alice", &[("bob", Some(WRITER))]);
     let refusal = |edit: Edit, signer| register.edited(&edit, &uri(signer), 9000).unwrap_err();

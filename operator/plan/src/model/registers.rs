@@ -39,6 +39,9 @@ pub struct PeerRegisters {
     /// For each of its registers that a peer has founded instead of the operator: the founder's URI, by the
     /// register's full name.
     pub founded_by_peers: BTreeMap<String, String>,
+    /// The earliest that the true time can be, by its clock and those of its linked peers. `None`: its
+    /// version does not report that.
+    pub earliest_unix_ms: Option<u64>,
 }
 
 /// One of the operator's registers at one peer.

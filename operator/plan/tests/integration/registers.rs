@@ -319,6 +319,31 @@ fn a_doubtful_retention_that_deletes_transactions_is_signed_after_an_hour() {
 }
 
 #[test]
+fn a_clock_that_is_ahead_expires_nothing_early_when_a_retention_is_lengthened() {
+    const DAY_MS: u64 = 86_400_000;
+    let expired_on_day = |operator_day: u64, peer_days: [Option<u64>; 3]| {
+        let mut answers = holding_with(|held| {
+            let signed = Arc::make_mut(&mut held.declarations[0].signed);
+            let retention = &mut Arc::make_mut(&mut signed.declaration).retention;
+            retention.age_ms = Some(30 * DAY_MS);
+            retention.number = 1;
+        });
+        for (answer, day) in answers.iter_mut().zip(peer_days) {
+            let RegistersAnswer::Report(report) = answer else { unreachable!() };
+            report.earliest_unix_ms = day.map(|day| day * DAY_MS);
+        }
+        let now_ms = operator_day * DAY_MS;
+        let delayed = DelayedRetentions::new();
+        let planned = plan_at(now_ms, &delayed, RestoreStage::Settled, ORDERS, PeerStage::Planned, answers);
+        planned.to_sign[0].declaration.expired_before_unix_ms / DAY_MS
+    };
+    assert_eq!(expired_on_day(100, [Some(100); 3]), 70);
+    assert_eq!(expired_on_day(465, [Some(465), Some(100), None]), 70, "a peer shares the wrong clock");
+    assert_eq!(expired_on_day(100, [Some(465); 3]), 70);
+    assert_eq!(expired_on_day(100, [None; 3]), 70, "peers of 0.3.0 report no time");
+}
+
+#[test]
 fn a_member_that_is_only_the_end_of_a_name_gets_a_warning() {
     let network =
         network("registers: [{name: a, members: [net-peers-0, peers-1, laptop]}]").expect("it is valid");

@@ -181,6 +181,7 @@ impl Pass<'_> {
                         break;
                     }
                 };
+            report.earliest_unix_ms = page.earliest_unix_ms;
             report.foreign_peers.extend(page.foreign_peers);
             for register in page.registers {
                 self.add_register(&mut report, register);

@@ -331,7 +331,9 @@ impl Operate for OperateService {
     ) -> GrpcResult<v1::RegistersReport> {
         let v1::ReportRegistersRequest { after } = self.authorize(request)?;
         let mut registers = self.own_registers(&after).await?;
-        let mut report = v1::RegistersReport::default();
+        let time = self.node.time_bounds().await.map_err(ApiError::from)?;
+        let earliest_unix_ms = Some(time.earliest.as_unix_ms());
+        let mut report = v1::RegistersReport { earliest_unix_ms, ..v1::RegistersReport::default() };
         if registers.len() > REGISTERS_MAX {
             registers.truncate(REGISTERS_MAX);
             report.next.clone_from(&registers[REGISTERS_MAX - 1].declaration.name);

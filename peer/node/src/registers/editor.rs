@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_identity::tls::Credentials;
 use sorcha_peer_identity::verify::{find_declaration_signer, sign_declaration};
@@ -321,9 +321,9 @@ impl LockedRegister<'_> {
         let removed_at = self.credentials.chains.last_removals();
         let added = edit.members.keys().filter(|peer| !now.has(peer, Role::Member));
         let earliest = added.filter_map(|peer| removed_at.get(peer)).max().map_or(0, |removed| removed + 1);
+        edit.earliest_unix_ms = Some(self.node.time_bounds().await?.earliest.as_unix_ms());
         let next = now.edited(&edit, own, wall_now().as_unix_ms().max(earliest))?;
-        let time = self.node.time_bounds().await?.earliest;
-        self.sign(limit_expiry(now, next, time)).await
+        self.sign(next).await
     }
 
     /// Signs a declaration, and waits until it is durable.
@@ -354,15 +354,6 @@ impl LockedRegister<'_> {
     }
 }
 
-/// A longer retention records what had expired under the previous one, and every member then deletes that. So
-/// it may record only what had expired at `time`, even if a clock that is ahead has dated the declaration.
-fn limit_expiry(previous: &Declaration, mut next: Declaration, time: WallTime) -> Declaration {
-    let by_age = time.as_unix_ms().saturating_sub(previous.retention.age_ms.unwrap_or(u64::MAX));
-    next.expired_before_unix_ms =
-        next.expired_before_unix_ms.min(by_age.max(previous.expired_before_unix_ms));
-    next
-}
-
 /// The last transaction of each writer in this peer's store, by URI.
 async fn last_numbers(
     node: &NodeHandle,
@@ -386,27 +377,4 @@ pub(super) fn not_found(name: &str) -> RegisterError {
     RegisterError::NotFound(format!(
         "this peer knows no private register {name}: see `sorcha-peer register list`, or ask at one of its members"
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_retention_that_is_lengthened_under_a_clock_that_is_ahead_expires_nothing_early() {
-        let own = "spiffe://example.org/net/alice";
-        let tomorrow_ms = 86_400_000;
-        let set = |previous: &Declaration, age_ms, true_ms| {
-            let mut edit = Edit::of(previous);
-            edit.members.entry(own.to_owned()).or_default().is_owner = true;
-            edit.retention_age_ms = age_ms;
-            let next = previous.edited(&edit, own, tomorrow_ms).unwrap();
-            limit_expiry(previous, next, WallTime::from_unix_ms(true_ms))
-        };
-        let founded =
-            Declaration::founded("net", "example.org/orders", own, sorcha_peer_system::random::bytes());
-        let longer = set(&set(&founded, Some(60_000), 0), Some(120_000), 900_000);
-        assert_eq!(longer.expired_before_unix_ms, 840_000);
-        assert_eq!(set(&longer, None, 0).expired_before_unix_ms, 840_000, "it never falls");
-    }
 }

@@ -162,6 +162,8 @@ async fn the_operator_gets_all_registers_in_pages() {
     for expected in [32, 32, 6] {
         let request = v1::ReportRegistersRequest { after };
         let page = operator.report_registers(request).await.expect("a page").into_inner();
+        let now_ms = sorcha_peer_system::clock::wall_now().as_unix_ms();
+        assert!(page.earliest_unix_ms.is_some_and(|earliest| earliest.abs_diff(now_ms) < 60_000));
         assert_eq!(page.registers.len(), expected);
         reported.extend(page.registers.into_iter().map(|register| register.name));
         after = page.next;
