@@ -234,7 +234,7 @@ impl Context {
     }
 
     pub(crate) fn event(&mut self, event: Event) {
-        self.refusals.observe(&event, self.now.time);
+        self.refusals.observe(&event);
         self.output(Output::Event(event));
     }
 

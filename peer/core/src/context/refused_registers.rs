@@ -24,9 +24,6 @@ const REFUSAL_TTL: Duration = Duration::from_secs(180);
 /// Refusals in a register that this peer holds are reported only once they have recurred for this long, which
 /// is two exchanges. Brief refusals of outdated declarations are normal while a change spreads.
 const FAULT_AFTER: Duration = Duration::from_secs(20);
-/// A refusal whose reason contains this text is not recorded: the register is simply not meant for this peer.
-/// The text comes from `RegisterTable::admit_first`.
-const NOT_LISTED: &str = "does not list this peer";
 
 #[derive(Debug)]
 struct Refusal {
@@ -40,17 +37,12 @@ struct Refusal {
 pub(crate) struct RefusedRegisters(BTreeMap<String, Refusal>);
 
 impl RefusedRegisters {
-    /// Records a refused declaration, and forgets the refusals of a register when one of its declarations is
-    /// admitted.
-    pub(crate) fn observe(&mut self, event: &Event, now: Time) {
-        match event {
-            Event::RegisterChanged { register, .. } | Event::ParticipationChanged { register, .. } => {
-                self.0.remove(register);
-            }
-            Event::DeclarationRefused { register, reason, .. } if !reason.contains(NOT_LISTED) => {
-                self.record(register, reason, now);
-            }
-            _ => {}
+    /// Forgets the refusals of a register when one of its declarations is admitted, or when the administrator
+    /// changes whether this peer takes part in it.
+    pub(crate) fn observe(&mut self, event: &Event) {
+        if let Event::RegisterChanged { register, .. } | Event::ParticipationChanged { register, .. } = event
+        {
+            self.0.remove(register);
         }
     }
 
@@ -102,39 +94,26 @@ impl RefusedRegisters {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::PeerId;
-
-    fn refusal(register: &str, reason: &str) -> Event {
-        Event::DeclarationRefused {
-            register: register.to_owned(),
-            from: PeerId::of_uri("bob"),
-            reason: reason.to_owned(),
-        }
-    }
 
     #[test]
     fn a_refusal_ends_with_an_admission_or_with_the_offers_and_few_are_kept() {
         let mut refused = RefusedRegisters::default();
         let table = RegisterTable::default();
         let now = Time::ZERO;
-        refused.observe(&refusal("a/other", "it does not list this peer as a member"), now);
-        refused.observe(&refusal("a/orders", "its root is retired"), now);
+        refused.record("a/orders", "its root is retired", now);
         assert_eq!(refused.views(&table, now).len(), 1);
         assert_eq!(refused.views(&table, now + REFUSAL_TTL), []);
-        refused.observe(
-            &Event::RegisterChanged {
-                register: "a/orders".to_owned(),
-                number: 2,
-                is_member: true,
-                signer: String::new(),
-                changes: String::new(),
-            },
-            now,
-        );
+        refused.observe(&Event::RegisterChanged {
+            register: "a/orders".to_owned(),
+            number: 2,
+            is_member: true,
+            signer: String::new(),
+            changes: String::new(),
+        });
         assert_eq!(refused.views(&table, now), []);
-        refused.observe(&refusal("a.org/orders", "its root is retired"), now);
+        refused.record("a.org/orders", "its root is retired", now);
         for number in 0..1000 {
-            refused.observe(&refusal(&format!("a/{number}"), "its root is retired"), now);
+            refused.record(&format!("a/{number}"), "its root is retired", now);
         }
         assert_eq!(refused.views(&table, now).len(), REGISTERS_MAX);
         assert!(

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use sorcha_registers::{Provenance, REGISTERS_MAX, Sender, trust_domain_of};
 
 use self::exchange::Outgoing;
-use crate::context::register_table::{Register, RegisterTable};
+use crate::context::register_table::{AdmitError, Register, RegisterTable};
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
 use crate::data::register::{
@@ -181,11 +181,11 @@ impl Registers {
             && !declaration.is_of_operator();
         if declaration.network != ctx.config.network {
             let reason = format!("it belongs to network '{}'", declaration.network);
-            return refuse(&signed, source, reason, links, ctx);
+            return refuse(&signed, source, &AdmitError::Refused(reason), links, ctx);
         }
         if is_reserved && ctx.registers.get(&id).is_none() {
             let reason = "only the operator declares registers of this trust domain (registers.declaredBy)";
-            return refuse(&signed, source, reason.to_owned(), links, ctx);
+            return refuse(&signed, source, &AdmitError::Refused(reason.to_owned()), links, ctx);
         }
         let known = ctx.registers.get(&id).map(Register::declarations);
         let (provenance, check) =
@@ -244,11 +244,11 @@ impl Registers {
         let (provenance, _) = source.admission_rules(&signed, known.as_deref(), links, ctx);
         let admitted = match verdict {
             Verdict::Valid => ctx.registers.admit(signed.clone(), provenance, &ctx.uri),
-            Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(reason),
+            Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(AdmitError::Refused(reason)),
         };
         let token = source.token();
         let admitted = match admitted {
-            Err(reason) => return refuse(&signed, source, reason, links, ctx),
+            Err(error) => return refuse(&signed, source, &error, links, ctx),
             // The declaration is known, but an earlier write may have failed. Save again: the caller is
             // answered only once it is durable.
             Ok(None) if token.is_some() => return self.save(id, token, ctx),
@@ -468,7 +468,7 @@ fn plan_follow_up(ctx: &mut Context) {
 fn refuse(
     signed: &SignedDeclaration,
     source: DeclarationSource,
-    reason: String,
+    error: &AdmitError,
     links: &mut Links,
     ctx: &mut Context,
 ) {
@@ -476,7 +476,7 @@ fn refuse(
     let id = signed.declaration.id();
     match source {
         DeclarationSource::Caller(token) | DeclarationSource::Backup { token, .. } => {
-            let result = Err(format!("the change to register {register} is refused: {reason}"));
+            let result = Err(format!("the change to register {register} is refused: {error}"));
             ctx.output(Output::DeclareReply { token, result });
         }
         DeclarationSource::Link { link, peer: from, .. } => {
@@ -487,7 +487,43 @@ fn refuse(
                 exchange::notify_if_removed(link, [id], links, ctx);
                 exchange::correct_membership(link, &signed.declaration, links, ctx);
             }
-            ctx.event(Event::DeclarationRefused { register, from, reason });
+            if let AdmitError::Refused(reason) = error {
+                ctx.refusals.record(&register, reason, ctx.now.time);
+            }
+            ctx.event(Event::DeclarationRefused { register, from, reason: error.to_string() });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::config::{Identity, ProtocolConfig};
+    use crate::context::StoreStatus;
+    use crate::types::{Now, WallTime};
+
+    #[test]
+    fn the_status_names_a_refused_register_unless_it_is_not_meant_for_this_peer() {
+        let sender = "spiffe://example.org/net/alice";
+        let signed = SignedDeclaration {
+            declaration: Declaration::founded("net", "example.org/orders", sender, [7; 16]).into(),
+            signed: Bytes::new(),
+            signature: Bytes::new(),
+            certificate: Bytes::new(),
+        };
+        let source =
+            DeclarationSource::Link { link: LinkId(1), peer: PeerId::of_uri(sender), is_witness: false };
+        for (error, is_named) in
+            [(AdmitError::NotListed, false), (AdmitError::Refused("no room".into()), true)]
+        {
+            let store = StoreStatus::new(0, WallTime::default());
+            let mut ctx =
+                Context::new(ProtocolConfig::default(), Identity::default(), 1, 1, store, Now::default());
+            refuse(&signed, source, &error, &mut Links::default(), &mut ctx);
+            let named = ctx.refusals.views(&ctx.registers, ctx.now.time);
+            assert_eq!(named.len(), usize::from(is_named), "{error}");
         }
     }
 }

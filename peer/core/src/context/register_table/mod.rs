@@ -68,6 +68,17 @@ pub(crate) struct Admitted {
     pub(crate) replaced: Option<RegisterId>,
 }
 
+/// Why a declaration is not admitted.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum AdmitError {
+    /// The register is not meant for this peer, which needs nobody's attention.
+    #[error("it does not list this peer as a member")]
+    NotListed,
+    /// Any other cause, as text for the administrator.
+    #[error("{0}")]
+    Refused(String),
+}
+
 /// All private registers of this peer.
 #[derive(Debug, Default)]
 pub(crate) struct RegisterTable {
@@ -252,15 +263,14 @@ impl RegisterTable {
         RegisterUpdate { id, participation, declarations, bases, reports, last_valid, ignored_expiry }
     }
 
-    /// Merges a verified declaration into the table. Returns `Ok(None)` if it was already known. The error
-    /// says why it is refused.
+    /// Merges a verified declaration into the table. Returns `Ok(None)` if it was already known.
     pub(crate) fn admit(
         &mut self,
         signed: Arc<SignedDeclaration>,
         provenance: Provenance,
         me: &str,
-    ) -> Result<Option<Admitted>, String> {
-        self.check_takes_part(&signed.declaration.name)?;
+    ) -> Result<Option<Admitted>, AdmitError> {
+        self.check_takes_part(&signed.declaration.name).map_err(AdmitError::Refused)?;
         let id = signed.declaration.id();
         let Some(known) = self.by_id.get_mut(&id) else {
             return self.admit_first(signed, provenance, me).map(Some);
@@ -272,8 +282,8 @@ impl RegisterTable {
         };
         match admission {
             Admission::Known => return Ok(None),
-            Admission::NeedsConsent => return Err(known.note_claim(signed)),
-            Admission::Refused(reason) => return Err(reason),
+            Admission::NeedsConsent => return Err(AdmitError::Refused(known.note_claim(signed))),
+            Admission::Refused(reason) => return Err(AdmitError::Refused(reason)),
             Admission::Kept => {}
         }
         let old = self.remove(&id).expect("it was found above");
@@ -298,7 +308,7 @@ impl RegisterTable {
         signed: Arc<SignedDeclaration>,
         provenance: Provenance,
         me: &str,
-    ) -> Result<Admitted, String> {
+    ) -> Result<Admitted, AdmitError> {
         let declaration = &signed.declaration;
         if !declaration.has(me, Role::Member) {
             // If this peer was removed from a register that conflicts by name, the conflict is over.
@@ -309,7 +319,7 @@ impl RegisterTable {
                     .conflict
                     .take_if(|conflict| is_removal && conflict.offered.declaration.id() == declaration.id());
             }
-            return Err("it does not list this peer as a member".to_owned());
+            return Err(AdmitError::NotListed);
         }
         let mut admitted = Admitted::default();
         if let Some(other) = self.by_name.get(declaration.name.as_str()).copied() {
@@ -323,16 +333,15 @@ impl RegisterTable {
                 let conflict =
                     NameConflict { offered: signed.clone(), signer: declaration.signer.clone(), ends: None };
                 known.conflict = (!is_outranked).then(|| Box::new(conflict));
-                return Err(format!(
-                    "{} has created another register of this name",
-                    known.declaration().founder
-                ));
+                let founder = &known.declaration().founder;
+                let reason = format!("{founder} has created another register of this name");
+                return Err(AdmitError::Refused(reason));
             }
             self.remove(&other);
             admitted.replaced = Some(other);
         }
         if admitted.replaced.is_none() {
-            self.check_room(&declaration.name, me)?;
+            self.check_room(&declaration.name, me).map_err(AdmitError::Refused)?;
         }
         let ignored_expiry = find_expiry_before_joining(declaration, me);
         self.insert(&Declarations::new(signed, provenance), me).ignored_expiry = ignored_expiry;

@@ -69,7 +69,8 @@ fn a_name_conflict_ends_when_the_other_register_removes_this_peer() {
         table.admit(unrelated, Provenance::Peer, ME).unwrap_err();
         assert!(has_conflict(&table));
     }
-    table.admit(next(&rival.declaration, &[]), Provenance::Peer, ME).unwrap_err();
+    let error = table.admit(next(&rival.declaration, &[]), Provenance::Peer, ME).unwrap_err();
+    assert_eq!(error, AdmitError::NotListed);
     assert!(!has_conflict(&table));
 }
 
