@@ -38,7 +38,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     // For every second late joiner, two of its three bootstrap addresses are dead.
     let bootstrap = |peer: usize| match peer {
         peer if peer < crowd_end => (0..crowd_end).step_by(each).take(3).collect(),
-        peer if (peer - crowd_end) % 2 == 0 => vec![0, 1, 2],
+        peer if (peer - crowd_end).is_multiple_of(2) => vec![0, 1, 2],
         _ => vec![refuses, mute, 0],
     };
     let crowd = Crowd::prepare_with(place, mute + 1, bootstrap, &json!({}))?;

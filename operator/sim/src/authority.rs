@@ -79,7 +79,7 @@ fn rotate_root(world: &mut World, step: &RotationStep) {
         RotationStep::Announce { request, stale_skips } => {
             authority.stale_skips.clone_from(stale_skips);
             authority.change = RootChange::NextTrusted;
-            authority.answered_request = request.clone();
+            authority.answered_request.clone_from(request);
             authority.bundle = format!("{} {next}", authority.root);
             authority.next_root = next.to_string();
         }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use super::Output;
-use super::link::{DialError, LinkUp};
+use super::link::{DialError, LinkOrigin, LinkUp};
 use super::restore::RestoredTransaction;
 use crate::data::envelope::{Envelope, SignedRecord, SyncKey};
 use crate::data::erasure::SignedErasure;

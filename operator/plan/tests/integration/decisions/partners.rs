@@ -73,7 +73,7 @@ fn announce(cluster: &mut Cluster) {
     let federated = validate(&cluster.manifest).expect("the manifest is right").federated_roots();
     let RootSecret::Usable(root) = &mut cluster.observed.authority.root else { panic!("there is a root") };
     root.change = RootChange::NextTrusted;
-    root.next_root = "2".to_owned();
+    root.next_root = "2".into();
     let digest = hex::encode(Sha256::digest(root.trusted_with(&federated)));
     (0..3).for_each(|ordinal| report(cluster, ordinal).bundle_digest.clone_from(&digest));
 }

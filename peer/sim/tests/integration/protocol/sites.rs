@@ -16,8 +16,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// reconciles once an hour.
 fn labelled(labels: &[(&str, &str)]) -> Network {
     let mut network = Network::with(labels.len(), |at, config| {
-        config.site = labels[at].0.to_owned();
-        config.zone = labels[at].1.to_owned();
+        config.site = labels[at].0.into();
+        config.zone = labels[at].1.into();
         config.sync_interval = 3600 * SECOND;
     });
     network.run_for(60 * SECOND);
