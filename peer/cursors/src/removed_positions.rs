@@ -11,7 +11,7 @@
 
 use std::slice;
 
-use sorcha_peer_core::delivery::{CursorState, Run};
+use sorcha_peer_core::delivery::{CursorState, Run, RunSet};
 use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica, Numbered, Selection};
 
 use crate::hidden_registers::list_selections;
@@ -79,15 +79,14 @@ pub(crate) fn find_passable(
     replica: &CursorReplica,
     (mut after, end): (u64, u64),
     held: &[Numbered],
-) -> Vec<Run> {
+) -> RunSet {
     let removed = store.removed_ranges();
     let last_unnumbered = store.last_unnumbered();
     if removed.last_position() <= after {
         return replica.acknowledged.find_positions(after, held);
     }
     let selections = list_selections(replica);
-    let owed = join_runs(find_owed(&removed, replica, &selections, (after + 1, end)).collect());
-    let owed = CursorState { position: 0, ahead: owed };
+    let owed: RunSet = find_owed(&removed, replica, &selections, (after + 1, end)).collect();
     // Cuts a run down to the positions for which the store knows the numbers of all removed transactions.
     let numbered_part = |(from, to): Run| (from.max(last_unnumbered + 1), to.min(removed.last_position()));
     let mut runs = Vec::new();
@@ -103,20 +102,7 @@ pub(crate) fn find_passable(
         after = position;
     }
     runs.extend(owed.lacks(numbered_part((after + 1, end))));
-    join_runs(runs)
-}
-
-/// Sorts runs, and joins those that touch or overlap.
-fn join_runs(mut runs: Vec<Run>) -> Vec<Run> {
-    runs.sort_unstable();
-    runs.dedup_by(|(from, to), (_, last)| {
-        let touches = *from <= *last + 1;
-        if touches {
-            *last = (*last).max(*to);
-        }
-        touches
-    });
-    runs
+    runs.into_iter().collect()
 }
 
 /// The numbers of removed transactions that the cursor has now passed, for the replica's `missed` set. `runs`

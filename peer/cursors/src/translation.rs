@@ -157,7 +157,7 @@ impl Translation {
 
 impl CursorConversion {
     fn new(cursor: &ReplicatedCursor) -> Self {
-        let exported = CursorState { position: cursor.exported_to, ahead: Vec::new() };
+        let exported = CursorState::at(cursor.exported_to);
         Self { identity: cursor.replica.identity, exported, imported: None, import_after: 0, imports: false }
     }
 
@@ -229,7 +229,7 @@ impl CursorConversion {
         let step_end = numbers.get(IMPORT_STEP - 1).map(|last| last.position);
         let mut runs = find_passable(cx.store, &replica, (after, step_end.unwrap_or(head)), numbers);
         if let Some(cursor) = cx.store.replicated_cursor(name) {
-            runs.retain(|run| !cursor.state.lacks(*run).is_empty());
+            runs = runs.iter().copied().filter(|run| !cursor.state.lacks(*run).is_empty()).collect();
         }
         let stopped_at = step_end.filter(|_| !runs.is_empty());
         // A full step has not reached the end of the log, so new transactions cannot change its result.

@@ -295,7 +295,7 @@ impl Store {
         filter: CursorFilter,
     ) -> Result<(), StoreFault> {
         let name = name.to_owned();
-        let state = CursorState { position, ahead: Vec::new() };
+        let state = CursorState::at(position);
         self.shared
             .push_and_wait(WriteOperation::Acknowledge { name, state, filter: Some(filter) })
             .await

@@ -149,9 +149,7 @@ fn count(folder: &Folder, Contents { state, view, .. }: &Contents) -> Result<Sta
 /// out of order.
 pub(crate) fn list_cursors(state: &State) -> Vec<CursorStats> {
     let describe = |(name, position): (&String, u64)| {
-        let behind = state
-            .positions
-            .count_unacknowledged(&CursorState { position, ahead: Vec::new() }, state.positions.head);
+        let behind = state.positions.count_unacknowledged(&CursorState::at(position), state.positions.head);
         CursorStats { name: name.clone(), position, behind }
     };
     state.cursors.iter().map(|(name, cursor)| (name, cursor.state.position)).map(describe).collect()

@@ -45,7 +45,7 @@ impl NumbersCache {
                 known.map(|(position, numbers)| (*position, numbers.clone())).unwrap_or_default();
             add_numbers(node, (after + 1, state.position), &mut numbers)?;
             self.0.insert(state.position, numbers.clone());
-            for run in &state.ahead {
+            for run in state.ahead.iter() {
                 add_numbers(node, *run, &mut numbers)?;
             }
             // Without the claim, which says where the cursor is served now.

@@ -224,7 +224,7 @@ pub(crate) fn resume_at(store: &Store, state: CursorState) -> Result<StartPositi
 }
 
 fn after(position: u64) -> CursorState {
-    CursorState { position, ahead: Vec::new() }
+    CursorState::at(position)
 }
 
 impl StoreView for CursorStorage {

@@ -34,7 +34,7 @@ async fn removed_positions_are_reported_as_gaps_anywhere_in_the_log() {
     let peer = TestPeer::start().await;
     arrive(&peer, &[OLD, YOUNG, OLD, OLD, YOUNG, OLD]).await;
     // The cursor stands at the beginning, with nothing but the third acknowledged.
-    let state = sorcha_peer_store::CursorState { position: 0, ahead: vec![(3, 3)] };
+    let state = sorcha_peer_store::CursorState { position: 0, ahead: [(3, 3)].into() };
     peer.store.advance_cursor("app", state).await.expect("durable");
     peer.expire(BETWEEN).await;
     let mut reader = Reader::open(&peer, cursor()).await;
@@ -191,7 +191,7 @@ async fn a_cursor_that_fails_over_gets_a_restored_transaction_after_it_has_passe
     peer.arrive_in("orders", ("a", 3, 1), OLD, "expires").await;
     peer.arrive_in("orders", ("b", 3, 1), YOUNG, "stays").await;
     peer.expire(BETWEEN).await;
-    let positions = sorcha_peer_store::CursorState { position: 2, ahead: Vec::new() };
+    let positions = sorcha_peer_store::CursorState::at(2);
     let passed = CursorChange { positions, ..CursorReplica::default().into() };
     peer.store.change_cursor("shop/app", passed).await.expect("durable");
     until("the export", async || peer.store.replica("shop/app").is_some_and(|it| !it.missed.is_empty()))

@@ -98,7 +98,7 @@ async fn a_delivery_acknowledged_out_of_arrival_order_is_not_repeated() {
     assert_eq!(reader.next().await, "acknowledged");
     drop(reader);
     let state = peer.store.cursor_state("app").expect("readable").expect("a cursor");
-    assert_eq!((state.position, state.ahead), (0, vec![(2, 2)]));
+    assert_eq!((state.position, state.ahead), (0, [(2, 2)].into()));
     let mut reader = Reader::open(&peer, cursor()).await;
     assert_eq!(reader.some(3).await, ["2", "3", "end of what was held"]);
     reader.ack(1).await;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
+use sorcha_peer_core::delivery::RunSet;
 use sorcha_proto::v1::{BatchedTransaction, PositionRun, TransactionBatch};
 
 use crate::pack::Pack;
@@ -13,14 +14,14 @@ use crate::pack::Pack;
 pub(super) struct PackUnion {
     /// By position, signed header and signature, each with its certificate.
     transactions: BTreeMap<(u64, Bytes, Bytes), (BatchedTransaction, Bytes)>,
-    removed: Vec<PositionRun>,
+    removed: RunSet,
     bytes: u64,
 }
 
 impl PackUnion {
     /// Adds a pack. A private body that any copy of a transaction lacks was erased, and is left out.
     pub(super) fn add(&mut self, pack: &Pack) {
-        self.removed.extend_from_slice(&pack.batch.removed);
+        self.removed.extend(pack.batch.removed.iter().map(|run| (run.first, run.last)));
         for (envelope, new) in pack.transactions() {
             let key = (new.position, new.header.clone(), new.signature.clone());
             let (known, _) = self.transactions.entry(key).or_insert_with(|| {
@@ -38,8 +39,8 @@ impl PackUnion {
 
     /// The batch for the positions after `after` and up to `until`.
     pub(super) fn into_batch(self, after: u64, until: u64) -> TransactionBatch {
-        let positions: Vec<u64> = self.transactions.keys().map(|key| key.0).collect();
-        let removed = subtract_positions(join_runs(self.removed), &positions);
+        let positions: RunSet = self.transactions.keys().map(|key| key.0).collect();
+        let removed = subtract_positions(&self.removed, &positions);
         let mut batch = TransactionBatch { after, until, removed, ..TransactionBatch::default() };
         for (transaction, certificate) in self.transactions.into_values() {
             let index =
@@ -53,33 +54,10 @@ impl PackUnion {
     }
 }
 
-/// Sorts runs, and joins those that touch or overlap.
-fn join_runs(mut runs: Vec<PositionRun>) -> Vec<PositionRun> {
-    runs.sort_by_key(|run| run.first);
-    runs.dedup_by(|next, joined| {
-        let touches = next.first <= joined.last.saturating_add(1);
-        if touches {
-            joined.last = joined.last.max(next.last);
-        }
-        touches
-    });
-    runs
-}
-
-/// The parts of the runs that remain without these sorted positions.
-fn subtract_positions(runs: Vec<PositionRun>, positions: &[u64]) -> Vec<PositionRun> {
-    let mut rest = Vec::new();
-    for PositionRun { mut first, last } in runs {
-        let start = positions.partition_point(|position| *position < first);
-        for &position in positions[start..].iter().take_while(|position| **position <= last) {
-            if first < position {
-                rest.push(PositionRun { first, last: position - 1 });
-            }
-            first = position.saturating_add(1);
-        }
-        rest.extend((first <= last).then_some(PositionRun { first, last }));
-    }
-    rest
+/// The parts of the removed runs that remain without the positions that are held.
+fn subtract_positions(removed: &RunSet, held: &RunSet) -> Vec<PositionRun> {
+    let rest = removed.iter().flat_map(|run| held.lacks(*run));
+    rest.map(|(first, last)| PositionRun { first, last }).collect()
 }
 
 #[cfg(test)]
@@ -91,7 +69,8 @@ mod tests {
         let runs = |all: &[(u64, u64)]| {
             all.iter().map(|&(first, last)| PositionRun { first, last }).collect::<Vec<_>>()
         };
-        let joined = join_runs(runs(&[(9, 9), (1, 4), (2, 3), (5, 6)]));
-        assert_eq!(subtract_positions(joined, &[1, 4, 8, 9]), runs(&[(2, 3), (5, 6)]));
+        let removed = RunSet::from([(9, 9), (1, 4), (2, 3), (5, 6)]);
+        let held: RunSet = [1_u64, 4, 8, 9].into_iter().collect();
+        assert_eq!(subtract_positions(&removed, &held), runs(&[(2, 3), (5, 6)]));
     }
 }

@@ -5,37 +5,33 @@
 //! Transactions may be delivered out of that order, so the state is everything up to one position, plus runs
 //! of positions beyond it.
 
-/// A range of consecutive positions: the first and the last, both included.
-pub type Run = (u64, u64);
+use super::{Run, RunSet};
 
 /// The acknowledged positions of a cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorState {
     /// Everything up to here is acknowledged.
     pub position: u64,
-    /// Acknowledged runs beyond `position`: ascending, neither touching nor overlapping.
-    pub ahead: Vec<Run>,
+    /// The acknowledged positions beyond `position`.
+    pub ahead: RunSet,
 }
 
 impl CursorState {
+    /// A cursor that has acknowledged everything up to `position`, and nothing beyond it.
+    pub fn at(position: u64) -> Self {
+        Self { position, ahead: RunSet::default() }
+    }
+
     /// Acknowledges one more run.
     pub fn add(&mut self, (from, to): Run) {
-        if to <= self.position || from > to {
+        if to <= self.position {
             return;
         }
-        let mut merged = (from.max(self.position + 1), to);
-        self.ahead.retain(|(start, end)| {
-            let apart = *start > merged.1.saturating_add(1) || end.saturating_add(1) < merged.0;
-            if !apart {
-                merged = (merged.0.min(*start), merged.1.max(*end));
-            }
-            apart
-        });
-        if merged.0 == self.position + 1 {
-            self.position = merged.1;
-        } else {
-            let at = self.ahead.partition_point(|(start, _)| *start < merged.0);
-            self.ahead.insert(at, merged);
+        let next = self.position + 1;
+        self.ahead.add((from.max(next), to));
+        if let Some((_, last)) = self.ahead.find_run(next) {
+            self.position = last;
+            self.ahead.remove_runs(..1);
         }
     }
 
@@ -47,19 +43,14 @@ impl CursorState {
     /// Adds what another state of the same cursor has acknowledged. No acknowledgement is undone.
     pub fn merge(&mut self, other: &Self) {
         self.add_up_to(other.position);
-        for run in &other.ahead {
+        for run in other.ahead.iter() {
             self.add(*run);
         }
     }
 
     /// Whether this position is acknowledged.
     pub fn has(&self, position: u64) -> bool {
-        position <= self.position || self.ahead.iter().any(|(from, to)| (*from..=*to).contains(&position))
-    }
-
-    /// Number of acknowledged positions beyond the first unacknowledged one.
-    pub fn ahead_len(&self) -> u64 {
-        self.ahead.iter().map(|(from, to)| to - from + 1).sum()
+        position <= self.position || self.ahead.find_run(position).is_some()
     }
 
     /// Checks a state that a subscriber has kept itself against a store whose last position is `head`. The
@@ -72,18 +63,7 @@ impl CursorState {
 
     /// The parts of this run that are not acknowledged.
     pub fn lacks(&self, (from, to): Run) -> Vec<Run> {
-        let mut unacknowledged = Vec::new();
-        let mut next = from.max(self.position + 1);
-        for (start, end) in self.ahead.iter().filter(|(start, end)| *end >= from && *start <= to) {
-            if *start > next {
-                unacknowledged.push((next, start - 1));
-            }
-            next = end.saturating_add(1);
-        }
-        if next <= to {
-            unacknowledged.push((next, to));
-        }
-        unacknowledged
+        if to <= self.position { Vec::new() } else { self.ahead.lacks((from.max(self.position + 1), to)) }
     }
 }
 
@@ -94,11 +74,11 @@ mod tests {
     #[test]
     fn runs_grow_together_and_into_the_position() {
         let check = |runs: &[Run], position: u64, ahead: &[Run]| {
-            let mut state = CursorState { position: 10, ahead: Vec::new() };
+            let mut state = CursorState::at(10);
             for run in runs {
                 state.add(*run);
             }
-            assert_eq!((state.position, state.ahead.as_slice()), (position, ahead), "{runs:?}");
+            assert_eq!((state.position, &*state.ahead), (position, ahead), "{runs:?}");
         };
         check(&[(1, 10)], 10, &[]);
         check(&[(11, 12)], 12, &[]);
@@ -111,16 +91,17 @@ mod tests {
         check(&[(13, 14), (20, 21), (11, 30)], 30, &[]);
         check(&[(13, 12), (13, u64::MAX), (20, 21)], 10, &[(13, u64::MAX)]);
         check(&[(11, u64::MAX), (12, 13)], u64::MAX, &[]);
-        let mut state = CursorState { position: 3, ahead: vec![(5, 6)] };
+        let mut state = CursorState { position: 3, ahead: [(5, 6)].into() };
         assert_eq!([3, 4, 5, 6, 7].map(|position| state.has(position)), [true, false, true, true, false]);
-        assert_eq!(state.ahead_len(), 2);
+        assert_eq!(state.ahead.count_numbers(), 2);
         state.add_up_to(4);
-        assert_eq!(state, CursorState { position: 6, ahead: Vec::new() });
+        assert_eq!(state, CursorState::at(6));
     }
 
     #[test]
     fn positions_that_the_store_never_assigned_are_a_gap() {
-        let state = |position, ahead: &[Run]| CursorState { position, ahead: ahead.to_vec() };
+        let state =
+            |position, ahead: &[Run]| CursorState { position, ahead: ahead.iter().copied().collect() };
         for known in [state(0, &[]), state(9, &[]), state(3, &[(5, 9)])] {
             assert_eq!(known.clone().resume(9), Ok(known));
         }
@@ -131,7 +112,7 @@ mod tests {
 
     #[test]
     fn unacknowledged_positions_lie_between_the_runs() {
-        let state = CursorState { position: 4, ahead: vec![(7, 8), (10, 10), (20, 30)] };
+        let state = CursorState { position: 4, ahead: [(7, 8), (10, 10), (20, 30)].into() };
         let check = |run: Run, expected: &[Run]| assert_eq!(state.lacks(run), expected, "{run:?}");
         check((5, 5), &[(5, 5)]);
         check((5, 12), &[(5, 6), (9, 9), (11, 12)]);

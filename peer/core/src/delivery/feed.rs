@@ -15,10 +15,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::cursor::{CursorState, Run};
 use super::look_back::{LookBack, WindowSummary};
 use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, Series, StreamOrder};
 use super::skipped::{SequenceRun, SkippedNumbers};
+use super::{CursorState, Run};
 use crate::config::INCARNATION_SPREAD_MS;
 use crate::data::envelope::Header;
 use crate::types::{Now, PeerId, Time, WallTime};
@@ -374,7 +374,7 @@ mod tests {
     #[test]
     fn a_feed_returns_its_next_step() {
         let begin = Time::from_micros(5);
-        let mut feed = Feed::new(CursorState { position: 1, ahead: vec![(4, 4)] }, 4);
+        let mut feed = Feed::new(CursorState { position: 1, ahead: [(4, 4)].into() }, 4);
         assert_eq!(
             feed.start_window(),
             StartWindow { position: 1, before: START_WINDOW_BEFORE as usize, after: START_WINDOW_AFTER }

@@ -15,7 +15,8 @@ mod positions;
 mod progress;
 mod skipped;
 
-pub use cursor::{CursorState, Run};
+pub use crate::collections::run_set::{Run, RunSet};
+pub use cursor::CursorState;
 pub use feed::{Arrival, Feed, FeedStep, START_WINDOW_BEFORE, StartWindow, is_reconciled};
 pub use log::{FilteredLog, LogItem, StoredErasure, StoredTransaction};
 pub use order::{BACKLOG_PAUSE_MAX, FeedItem, PREDECESSOR_WAIT, Series};

@@ -30,7 +30,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::cursor::Run;
+use super::Run;
 use super::skipped::SequenceRun;
 use crate::data::envelope::Header;
 use crate::data::register::RegisterId;

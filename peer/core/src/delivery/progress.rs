@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
-use super::cursor::{CursorState, Run};
+use super::{CursorState, Run};
 
 /// The limit on runs of unacknowledged deliveries, 256 KiB. Deliveries in the order of arrival form a single
 /// run.
@@ -152,7 +152,7 @@ impl Progress {
 pub fn parse_resume_token(text: &str) -> Option<CursorState> {
     let (position, rest) =
         text.split_once('+').map_or((text, None), |(position, rest)| (position, Some(rest)));
-    let mut state = CursorState { position: position.parse().ok()?, ahead: Vec::new() };
+    let mut state = CursorState::at(position.parse().ok()?);
     for run in rest.into_iter().flat_map(|rest| rest.split(',')) {
         let (from, to) = run.split_once('-')?;
         let from: u64 = from.parse().ok()?;
@@ -178,16 +178,16 @@ mod tests {
         progress.add_skipped((5, 9)).expect("few");
         progress.add_delivered(2).expect("few");
         assert_eq!((progress.last_delivered(), progress.resume_token().as_str()), (2, "9"));
-        assert_eq!(progress.acknowledge(4), Some(&CursorState { position: 1, ahead: vec![(3, 4)] }));
+        assert_eq!(progress.acknowledge(4), Some(&CursorState { position: 1, ahead: [(3, 4)].into() }));
         assert_eq!(progress.acknowledge(4).map(|state| state.position), Some(1), "once more");
         assert_eq!(progress.acknowledge(10), None);
-        assert_eq!(progress.acknowledge(2), Some(&CursorState { position: 9, ahead: Vec::new() }));
+        assert_eq!(progress.acknowledge(2), Some(&CursorState::at(9)));
         assert!(progress.delivered.is_empty());
     }
 
     #[test]
     fn a_resume_token_restores_the_progress() {
-        let mut progress = Progress::new(CursorState { position: 7, ahead: Vec::new() }, AckMode::Automatic);
+        let mut progress = Progress::new(CursorState::at(7), AckMode::Automatic);
         for position in [8, 10, 11, 14] {
             progress.add_delivered(position).expect("few");
         }
@@ -211,20 +211,19 @@ mod tests {
 
     #[test]
     fn consumers_acknowledge_each_delivery_by_itself() {
-        let mut progress =
-            Progress::new(CursorState { position: 10, ahead: Vec::new() }, AckMode::Individual);
+        let mut progress = Progress::new(CursorState::at(10), AckMode::Individual);
         progress.add_skipped((11, 12)).expect("few");
         for position in 13..=17 {
             progress.add_delivered(position).expect("few");
         }
         progress.add_gap((18, 20)).expect("few");
-        assert_eq!(progress.acknowledge_each(&[(15, 15), (30, 30)]).ahead, [(15, 15)]);
+        assert_eq!(*progress.acknowledge_each(&[(15, 15), (30, 30)]).ahead, [(15, 15)]);
         assert_eq!(
             progress.acknowledge_each(&[]).position,
             12,
             "what a filter skipped needs no acknowledgement"
         );
-        assert_eq!(progress.acknowledge_each(&[(18, 20), (13, 13)]).ahead, [(15, 15), (18, 20)]);
+        assert_eq!(*progress.acknowledge_each(&[(18, 20), (13, 13)]).ahead, [(15, 15), (18, 20)]);
         assert_eq!(progress.acknowledge_each(&[(14, 14), (16, 16), (17, 17)]).position, 20);
     }
 }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::cursor::Run;
+use super::{Run, RunSet};
 use crate::types::PeerId;
 
 /// Consecutive sequence numbers of one origin in open registers.
@@ -40,16 +40,10 @@ impl SequenceSet {
 
     /// The longest possible runs, by origin and number.
     pub fn into_runs(self) -> Vec<SequenceRun> {
-        let mut joined: Vec<SequenceRun> = Vec::new();
-        for ((origin, incarnation), mut runs) in self.0 {
-            runs.sort_unstable();
-            let first = joined.len();
-            for (from, to) in runs {
-                match joined[first..].last_mut() {
-                    Some(last) if from <= last.to.saturating_add(1) => last.to = last.to.max(to),
-                    _ => joined.push(SequenceRun { origin, incarnation, from, to }),
-                }
-            }
+        let mut joined = Vec::new();
+        for ((origin, incarnation), runs) in self.0 {
+            let numbers: RunSet = runs.into_iter().collect();
+            joined.extend(numbers.iter().map(|&(from, to)| SequenceRun { origin, incarnation, from, to }));
         }
         joined
     }

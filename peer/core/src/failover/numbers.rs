@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::data::envelope::Header;
 use crate::data::register::RegisterId;
-use crate::delivery::{Run, Series};
+use crate::delivery::{Run, RunSet, Series};
 use crate::types::PeerId;
 
 /// The limit on streams of one cursor, about 1 MB. Beyond it, the streams of the earliest incarnations are
@@ -70,12 +70,12 @@ impl Numbered {
 /// The acknowledged sequence numbers of each stream. At its size limits the set forgets numbers, whose
 /// transactions may then be delivered again.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AcknowledgedNumbers(BTreeMap<Stream, Vec<Run>>);
+pub struct AcknowledgedNumbers(BTreeMap<Stream, RunSet>);
 
 impl AcknowledgedNumbers {
     /// Each stream with its ranges: ascending, neither touching nor overlapping.
     pub fn iter(&self) -> impl Iterator<Item = (&Stream, &[Run])> {
-        self.0.iter().map(|(stream, ranges)| (stream, ranges.as_slice()))
+        self.0.iter().map(|(stream, ranges)| (stream, &**ranges))
     }
 
     /// Whether no number is acknowledged.
@@ -84,7 +84,7 @@ impl AcknowledgedNumbers {
     }
 
     pub(super) fn ranges(&self, stream: &Stream) -> &[Run] {
-        self.0.get(stream).map_or(&[], Vec::as_slice)
+        self.0.get(stream).map_or(&[], |ranges| ranges)
     }
 
     /// Adds ranges, in any order.
@@ -94,23 +94,16 @@ impl AcknowledgedNumbers {
     }
 
     fn add_ranges(&mut self, stream: Stream, new: &[Run]) {
-        let mut ranges = [self.ranges(&stream), new].concat();
-        ranges.retain(|(from, to)| from <= to);
-        ranges.sort_unstable();
-        ranges.dedup_by(|(from, to), (_, last)| {
-            let touches = *from <= last.saturating_add(1);
-            *last = if touches { (*last).max(*to) } else { *last };
-            touches
-        });
+        let mut ranges = self.0.remove(&stream).unwrap_or_default();
+        ranges.extend(new.iter().copied());
         if let Some(excess) = ranges.len().checked_sub(RANGES_MAX) {
-            ranges.drain(1..=excess);
+            ranges.remove_runs(1..=excess);
         }
         self.replace(stream, ranges);
     }
 
-    /// Replaces the ranges of a stream, unless `ranges` is empty. They must be ascending, and neither touch
-    /// nor overlap.
-    pub(super) fn replace(&mut self, stream: Stream, ranges: Vec<Run>) {
+    /// Replaces the ranges of a stream, unless `ranges` is empty.
+    pub(super) fn replace(&mut self, stream: Stream, ranges: RunSet) {
         if !ranges.is_empty() {
             self.0.insert(stream, ranges);
         }
@@ -143,9 +136,7 @@ impl AcknowledgedNumbers {
 
     /// The last number of the range that contains `sequence`.
     pub(super) fn find_range_end(&self, stream: &Stream, sequence: u64) -> Option<u64> {
-        let ranges = self.ranges(stream);
-        let (from, to) = *ranges.get(ranges.partition_point(|(_, to)| *to < sequence))?;
-        (from <= sequence).then_some(to)
+        self.0.get(stream)?.find_run(sequence).map(|(_, last)| last)
     }
 
     fn contains(&self, numbered: &Numbered) -> bool {
@@ -161,16 +152,14 @@ impl AcknowledgedNumbers {
     }
 
     /// Whether all of these numbers are acknowledged in a stream.
-    pub fn covers_range(&self, stream: &Stream, (from, to): Run) -> bool {
-        self.ranges(stream).iter().any(|(first, last)| *first <= from && to <= *last)
+    pub fn covers_range(&self, stream: &Stream, run: Run) -> bool {
+        self.0.get(stream).is_some_and(|ranges| ranges.covers(run))
     }
 
     /// The highest acknowledged number below that of a transaction, in one of its series.
     pub fn last_before(&self, header: &Header, series: Series) -> Option<u64> {
         let Numbered { stream, sequence, .. } = Numbered::new(0, header, matches!(series, Series::Open(_)));
-        let ranges = self.ranges(&stream);
-        let (_, to) = ranges[..ranges.partition_point(|(from, _)| *from < sequence)].last()?;
-        Some((*to).min(sequence - 1))
+        self.0.get(&stream)?.last_before(sequence)
     }
 
     /// Converts these numbers to the positions that this peer can acknowledge. `unacknowledged` must list the
@@ -179,13 +168,11 @@ impl AcknowledgedNumbers {
     ///
     /// Empty positions before an acknowledged transaction are included: the peer that served the cursor has
     /// reported what was missing.
-    pub fn find_positions(&self, mut after: u64, unacknowledged: &[Numbered]) -> Vec<Run> {
-        let mut runs: Vec<Run> = Vec::new();
+    pub fn find_positions(&self, mut after: u64, unacknowledged: &[Numbered]) -> RunSet {
+        let mut runs = RunSet::default();
         for numbered in unacknowledged {
-            match runs.last_mut() {
-                _ if !self.contains(numbered) => {}
-                Some((_, to)) if *to == after => *to = numbered.position,
-                _ => runs.push((after + 1, numbered.position)),
+            if self.contains(numbered) {
+                runs.add((after + 1, numbered.position));
             }
             after = numbered.position;
         }
@@ -195,13 +182,9 @@ impl AcknowledgedNumbers {
 
 impl FromIterator<Numbered> for AcknowledgedNumbers {
     fn from_iter<I: IntoIterator<Item = Numbered>>(all: I) -> Self {
-        let mut streams: BTreeMap<Stream, Vec<Run>> = BTreeMap::new();
+        let mut streams: BTreeMap<Stream, RunSet> = BTreeMap::new();
         for Numbered { stream, sequence, .. } in all {
-            let ranges = streams.entry(stream).or_default();
-            match ranges.last_mut() {
-                Some((_, to)) if to.checked_add(1) == Some(sequence) => *to = sequence,
-                _ => ranges.push((sequence, sequence)),
-            }
+            streams.entry(stream).or_default().add((sequence, sequence));
         }
         let mut numbers = Self::default();
         for (stream, ranges) in streams {
@@ -233,7 +216,7 @@ mod tests {
         // This peer has received them in another order, and has started again before position 100.
         let log = [(11, 2), (12, 1), (13, 3), (100, 5), (101, 6), (102, 8)]
             .map(|(at, sequence)| numbered(at, sequence));
-        assert_eq!(numbers.find_positions(10, &log), [(11, 12), (14, 101)]);
+        assert_eq!(*numbers.find_positions(10, &log), [(11, 12), (14, 101)]);
     }
 
     #[test]

@@ -140,7 +140,7 @@ impl CursorReplica {
         }
         if (other.claim, &other.filter) > (self.claim, &self.filter) {
             self.claim = other.claim;
-            self.filter = other.filter.clone();
+            self.filter.clone_from(&other.filter);
         }
         self.history.merge(&other.history);
         self.parked.merge(&other.parked);
@@ -234,7 +234,7 @@ impl CursorReplica {
                     has_changes = true;
                     is_complete = fits(ENTRY_BYTES + RANGE_BYTES * ranges.len());
                     if is_complete {
-                        new.replace(*stream, ranges.to_vec());
+                        new.replace(*stream, ranges.iter().copied().collect());
                     }
                 }
             }
@@ -254,17 +254,17 @@ impl CursorReplica {
         }
         if update.filter.is_some() || self.claim != update.claim {
             self.claim = update.claim;
-            self.filter = update.filter.clone();
+            self.filter.clone_from(&update.filter);
         }
         if !update.history.uses.is_empty() {
             self.history.clone_from(&update.history);
         }
         self.parked.extend(update.parked.iter().map(|(id, entry)| (*id, entry.clone())));
         for (stream, ranges) in update.acknowledged.iter() {
-            self.acknowledged.replace(*stream, ranges.to_vec());
+            self.acknowledged.replace(*stream, ranges.iter().copied().collect());
         }
         for (stream, ranges) in update.missed.iter() {
-            self.missed.replace(*stream, ranges.to_vec());
+            self.missed.replace(*stream, ranges.iter().copied().collect());
         }
     }
 }

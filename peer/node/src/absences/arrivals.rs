@@ -39,7 +39,7 @@ struct Series {
 
 impl Series {
     fn after(number: DatedNumber) -> Self {
-        let seen = CursorState { position: number.sequence, ahead: Vec::new() };
+        let seen = CursorState::at(number.sequence);
         Self { seen, settled: number, awaited: number, samples: 0, highest: number }
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sorcha_peer_core::delivery::{Run, Series};
+use sorcha_peer_core::delivery::{Run, RunSet, Series};
 use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::PeerId;
@@ -30,17 +30,8 @@ impl MissedNumbers {
             let series = private.map_or(Series::AllOpen, Series::Private);
             all.entry(Stream { incarnation, origin, series }).or_default().extend(runs);
         }
-        let mut count = 0_u64;
-        for mut runs in all.into_values() {
-            runs.sort_unstable();
-            let mut next = 0;
-            for (from, to) in runs {
-                let end = to.saturating_add(1).max(next);
-                count = count.saturating_add(end - from.max(next));
-                next = end;
-            }
-        }
-        count
+        let counts = all.into_values().map(|runs| runs.into_iter().collect::<RunSet>().count_numbers());
+        counts.fold(0, u64::saturating_add)
     }
 }
 

@@ -305,7 +305,7 @@ fn holds_any(part: &Part, (from, to): Run) -> bool {
 fn unacknowledged(positions: &RoaringTreemap, cursor: &CursorState) -> RoaringTreemap {
     let mut rest = positions.clone();
     rest.remove_range(..=cursor.position);
-    for (from, to) in &cursor.ahead {
+    for (from, to) in cursor.ahead.iter() {
         rest.remove_range(*from..=*to);
     }
     rest

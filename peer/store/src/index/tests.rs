@@ -152,7 +152,7 @@ fn a_filter_finds_and_counts_the_held_transactions_that_match_it() {
                     assert_eq!(found, inside[..inside.len().min(4)], "{from} to {to} of {filter:?}");
                     inside.reverse();
                 }
-                let cursor = CursorState { position: 0, ahead: vec![(from, to)] };
+                let cursor = CursorState { position: 0, ahead: [(from, to)].into() };
                 let count = matcher.count_unacknowledged(&view, &cursor).expect("readable");
                 assert_eq!(count, outside.len() as u64, "{from} to {to} of {filter:?}");
             }

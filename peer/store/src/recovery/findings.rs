@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use roaring::RoaringTreemap;
+use sorcha_peer_core::delivery::RunSet;
 use sorcha_peer_core::types::TxId;
 
 use super::segment_scan::ScannedSegment;
@@ -21,7 +22,6 @@ use crate::log::change::{LossRecord, LostId};
 use crate::log::name::{FileName, SEGMENT};
 use crate::report::{Fault, FaultKind, LISTED_MAX, LostTransaction, describe_lost};
 use crate::state::losses::LOST_IDS_MAX;
-use crate::state::positions::to_runs;
 
 /// The most faults, ranges of positions and single transactions that are logged, each.
 const LOGGED_MAX: usize = 20;
@@ -221,7 +221,7 @@ impl Findings {
         if self.lost_count() == 0 {
             return;
         }
-        let runs = to_runs(self.lost.iter());
+        let runs: RunSet = self.lost.iter().collect();
         let describe =
             |(from, to): &(u64, u64)| if from == to { from.to_string() } else { format!("{from} to {to}") };
         let mut positions: Vec<String> = runs.iter().take(LOGGED_MAX).map(describe).collect();

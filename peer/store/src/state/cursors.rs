@@ -49,7 +49,7 @@ impl Cursor {
 /// The acknowledged positions in a record.
 pub(crate) fn read_state(record: &CursorRecord) -> CursorState {
     let ahead = record.ahead.as_chunks().0.iter().map(|[from, to]| (*from, *to));
-    let mut state = CursorState { position: record.position, ahead: Vec::new() };
+    let mut state = CursorState::at(record.position);
     ahead.filter(|(from, to)| from <= to).for_each(|run| state.add(run));
     state
 }

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{CursorState, Run};
+use sorcha_peer_core::delivery::{CursorState, Run, RunSet};
 
 use crate::log::change::Summary;
 use crate::types::LogItem;
@@ -53,18 +53,6 @@ pub(crate) fn up_to(set: &RoaringTreemap, position: u64) -> impl Iterator<Item =
     let mut positions = set.iter();
     positions.advance_back_to(position);
     positions.rev()
-}
-
-/// Groups ascending positions into runs of consecutive ones.
-pub(crate) fn to_runs(positions: impl Iterator<Item = u64>) -> Vec<Run> {
-    let mut runs: Vec<Run> = Vec::new();
-    for position in positions {
-        match runs.last_mut() {
-            Some((_, last)) if *last + 1 == position => *last = position,
-            _ => runs.push((position, position)),
-        }
-    }
-    runs
 }
 
 impl Positions {
@@ -183,7 +171,8 @@ impl Positions {
         // held.
         let mut harmless: Vec<Run> =
             self.unassigned((from, to)).filter(|(first, _)| *first >= from).collect();
-        harmless.extend(to_runs(after(&self.vacated, from - 1).take_while(|position| *position <= to)));
+        let vacated: RunSet = after(&self.vacated, from - 1).take_while(|position| *position <= to).collect();
+        harmless.extend(vacated.iter());
         harmless.sort_unstable();
         let mut items = Vec::new();
         let mut next = from;

@@ -121,7 +121,7 @@ impl Fixture {
             transactions.insert(number, one);
             if number == CURSOR {
                 let name = "billing".to_owned();
-                let state = CursorState { position: CURSOR, ahead: Vec::new() };
+                let state = CursorState::at(CURSOR);
                 store
                     .shared
                     .write(WriteOperation::Acknowledge { name, state, filter: None })

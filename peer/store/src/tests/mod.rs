@@ -84,7 +84,7 @@ impl Store {
 
     /// Acknowledges everything up to `position` for a cursor.
     pub(crate) async fn acknowledge(&self, name: &str, position: u64) -> Result<(), StoreFault> {
-        self.advance_cursor(name, CursorState { position, ahead: Vec::new() }).await
+        self.advance_cursor(name, CursorState::at(position)).await
     }
 }
 

@@ -43,9 +43,10 @@ fn a_restart_is_no_gap_and_does_not_count_as_lag() {
     assert_eq!(read(&store, all[1]), (all[2..].to_vec(), vec![]));
     assert_eq!(read(&store, *store.head().borrow()), (vec![], vec![]));
     assert_eq!(store.position_before_oldest(), Ok(all[0] - 1));
-    let unread = |position, ahead| count_unacknowledged(&store, CursorState { position, ahead });
-    assert_eq!((unread(0, vec![]), unread(all[1], vec![]), unread(all[4], vec![])), (5, 3, 0));
-    assert_eq!(unread(all[0], vec![(all[2], all[3])]), 2);
+    let unread = |position| count_unacknowledged(&store, CursorState::at(position));
+    assert_eq!((unread(0), unread(all[1]), unread(all[4])), (5, 3, 0));
+    let with_run = CursorState { position: all[0], ahead: [(all[2], all[3])].into() };
+    assert_eq!(count_unacknowledged(&store, with_run), 2);
     let around = store.transactions_around(all[3], 3, 9).expect("readable");
     assert_eq!(around.iter().map(|stored| stored.position).collect::<Vec<_>>(), all[1..]);
     store.close();

@@ -96,7 +96,7 @@ fn run_step(store: &Store, step: &Step) {
         }
         Step::Acknowledge => {
             let head = *store.head().borrow();
-            let state = CursorState { position: head - 3, ahead: vec![(head, head)] };
+            let state = CursorState { position: head - 3, ahead: [(head, head)].into() };
             let operation = WriteOperation::Acknowledge { name: "billing".to_owned(), state, filter: None };
             store.shared.write(operation).expect("durable");
         }

@@ -91,7 +91,7 @@ fn a_backup_learns_the_remaining_positions_the_cursors_and_the_erasures() {
 
     let held = RoaringTreemap::deserialize_from(&store.held_positions().expect("readable")[..]);
     assert_eq!(Vec::from_iter(held.expect("a treemap")), [3, 4, 5]);
-    let cursor = CursorState { position: 3, ahead: Vec::new() };
+    let cursor = CursorState::at(3);
     assert_eq!(store.cursor_states(), Ok(vec![("billing".to_owned(), cursor)]));
     let second: Vec<_> = store.erasures_after(1, 1).iter().map(|it| it.signed.erasure.ids[0]).collect();
     assert_eq!(second, [*erased[1].id().as_bytes()]);
@@ -106,6 +106,6 @@ fn a_cursor_refuses_acknowledgements_that_add_up_to_too_many_runs() {
     persist_in_groups(&store, &(1..=2 * runs + 2).map(small).collect::<Vec<_>>());
     let acknowledge = |ahead| block_on(store.advance_cursor("billing", CursorState { position: 0, ahead }));
     assert_eq!(acknowledge((1..=runs).map(|run| (2 * run, 2 * run)).collect()), Ok(()));
-    assert!(matches!(acknowledge(vec![(2 * runs + 2, 2 * runs + 2)]), Err(StoreFault::Refused(_))));
+    assert!(matches!(acknowledge([(2 * runs + 2, 2 * runs + 2)].into()), Err(StoreFault::Refused(_))));
     store.close();
 }

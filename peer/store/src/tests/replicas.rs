@@ -19,7 +19,7 @@ fn progress(identity: CursorIdentity, number: u64) -> CursorChange {
     let reason = "no such article".to_owned();
     let entry = ParkedEntry { changed: clock(), state, attempts: 5, reason, private: None };
     update.parked.extend((number == 3).then(|| (small(number).0.id(), entry)));
-    let positions = CursorState { position: number, ahead: Vec::new() };
+    let positions = CursorState::at(number);
     CursorChange { update, start: 0, positions, exported_to: number }
 }
 

@@ -105,7 +105,7 @@ impl CursorPlanner<'_> {
         if update.identity.is_deleted() {
             return Ok(true);
         }
-        let new = || Cursor { state: CursorState { position: *start, ahead: Vec::new() }, filter: None };
+        let new = || Cursor { state: CursorState::at(*start), filter: None };
         let mut cursor = before.clone().unwrap_or_else(new);
         self.add_positions(&mut cursor, positions);
         // Surplus runs are dropped. Their transactions are delivered again, unless the caller adds their

@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use sorcha_peer_core::delivery::{CursorState, Run, Series};
+use sorcha_peer_core::delivery::{Run, RunSet, Series};
 use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_store::Store;
@@ -126,8 +126,10 @@ impl OwnRanges {
         if range.is_of_open_register() {
             return if self.may_cover_time(range) { Vec::new() } else { vec![range.numbers] };
         }
-        CursorState { position: 0, ahead: self.of_stream(range.stream).map(|own| own.numbers).collect() }
-            .lacks(range.numbers)
+        let removed: RunSet = self.of_stream(range.stream).map(|own| own.numbers).collect();
+        let (from, to) = range.numbers;
+        // Sequence numbers begin at 1.
+        removed.lacks((from.max(1), to))
     }
 
     /// False if the time of a range without numbers lies after the own ranges of its register, or at a gap

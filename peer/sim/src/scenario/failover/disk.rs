@@ -94,7 +94,7 @@ impl Disk {
     }
 
     fn open(&mut self, name: &str, position: u64, now: Micros) -> &mut StoredCursor {
-        let state = CursorState { position, ahead: Vec::new() };
+        let state = CursorState::at(position);
         self.cursors.entry(name.to_owned()).or_insert(StoredCursor {
             state,
             created_at: now,

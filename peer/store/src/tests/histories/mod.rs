@@ -321,7 +321,7 @@ impl History {
                 if from <= head {
                     state.add((from, ahead.1.min(head)));
                 }
-                block_on(self.store.advance_cursor(&name, CursorState { position, ahead: vec![ahead] }))
+                block_on(self.store.advance_cursor(&name, CursorState { position, ahead: [ahead].into() }))
                     .expect("durable");
             }
             _ => {

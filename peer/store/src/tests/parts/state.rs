@@ -4,7 +4,7 @@ use super::*;
 use crate::log::change::{Change, CursorRecord, LossRecord};
 use crate::log::record::Placement;
 use crate::state::State;
-use crate::state::positions::{Positions, to_runs};
+use crate::state::positions::Positions;
 use crate::{CursorFilter, LogItem};
 
 #[test]
@@ -29,7 +29,7 @@ fn a_gap_tells_removed_positions_from_skipped_and_vacated_ones() {
         let items: Vec<String> = positions.describe_gap(gap).into_iter().map(describe).collect();
         assert_eq!(items.join(", "), expected);
     }
-    let cursor = CursorState { position: 2, ahead: vec![(7, 8)] };
+    let cursor = CursorState { position: 2, ahead: [(7, 8)].into() };
     assert_eq!([2, 3, 22].map(|to| positions.count_unacknowledged(&cursor, to)), [0, 1, 5]);
 }
 
@@ -37,7 +37,7 @@ fn a_gap_tells_removed_positions_from_skipped_and_vacated_ones() {
 fn consecutive_transactions_end_at_the_first_empty_position() {
     let mut positions = Positions::default();
     positions.held.extend((3..=9).chain([11]));
-    assert_eq!(to_runs(positions.held.iter()), [(3, 9), (11, 11)]);
+    assert_eq!(Vec::from_iter(&positions.held), [3, 4, 5, 6, 7, 8, 9, 11]);
     for (after, limit, end) in [(1, 20, 1), (2, 20, 9), (2, 5, 5), (8, 9, 9), (9, 20, 9), (10, 20, 11)] {
         assert_eq!(positions.held_until(after, limit), end);
     }
@@ -112,6 +112,6 @@ fn an_uncounted_loss_outlasts_the_return_of_all_known_transactions() {
     state.apply(&Change::from(LossRecord { settled: (&set_of([3])).into(), ..LossRecord::default() }));
     assert_eq!([2, 3].map(|number| state.losses.position_of(&id(number))), [Some(2), None]);
     state.add_transaction(6, Placement { moved_from: Some(2), ..Placement::default() });
-    assert_eq!(state.cursors.get("billing").expect("a cursor").state.ahead, [(6, 6)]);
+    assert_eq!(*state.cursors.get("billing").expect("a cursor").state.ahead, [(6, 6)]);
     assert!(state.losses.missing.is_empty() && state.losses.is_uncounted);
 }

@@ -136,7 +136,7 @@ fn an_operation_weighs_its_content_and_an_overhead() {
     let peer_bytes = peer.signed.len();
     let declaration_bytes = register.declarations[0].signed.len();
     let name = "billing".to_owned();
-    let state = CursorState { position: 0, ahead: vec![(2, 2), (4, 4)] };
+    let state = CursorState { position: 0, ahead: [(2, 2), (4, 4)].into() };
     let change = Box::new(CursorChange { positions: state.clone(), ..CursorChange::default() });
     let private = vec![(register.id, clock()); 10];
     for (operation, bytes) in [
