@@ -30,11 +30,15 @@ pub(super) struct DevArgs {
     port: Option<u16>,
     /// IP address and port of the peer's API, such as 0.0.0.0:7451 in a container. Every machine that reaches
     /// this address can use the peer without a token
-    #[arg(long, value_name = "ADDRESS:PORT", conflicts_with = "port")]
+    #[arg(long, value_name = "ADDRESS:PORT", conflicts_with = "port", value_parser = parse_listen)]
     listen: Option<SocketAddr>,
     /// Trust domain of the peer. The full names of its private registers begin with it
     #[arg(long, value_name = "DOMAIN", default_value = "sorcha.local")]
     trust_domain: String,
+}
+
+fn parse_listen(text: &str) -> Result<SocketAddr, &'static str> {
+    text.parse().map_err(|_| "write an IP address and a port, such as 127.0.0.1:7451 or 0.0.0.0:7451")
 }
 
 /// Runs the peer until SIGTERM or SIGINT. Its address is the only line on standard output.
@@ -105,6 +109,13 @@ fn handle_signals(runtime: &Runtime) -> Result<StopSignals, RunError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_name_in_listen_is_refused_with_an_example() {
+        let command = DevArgs::augment_args(clap::Command::new("dev"));
+        let error = command.try_get_matches_from(["dev", "--listen", "localhost:7451"]).unwrap_err();
+        assert!(error.to_string().contains("an IP address and a port, such as"), "{error}");
+    }
 
     #[test]
     fn a_running_peer_fails_when_an_essential_task_panics() {
