@@ -13,7 +13,12 @@ fn main() -> std::io::Result<()> {
     let own_folder =
         own_folder.ok_or_else(|| std::io::Error::other("start this program with `cargo xtask`"))?;
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["run", "--quiet", "--profile", "light", "--bin", "xtask", "--manifest-path"]);
+    cargo.arg("run");
+    // The first build takes minutes, and would look like a hang without cargo's progress.
+    if std::env::current_exe()?.with_file_name("xtask").exists() {
+        cargo.arg("--quiet");
+    }
+    cargo.args(["--profile", "light", "--bin", "xtask", "--manifest-path"]);
     cargo.arg(Path::new(&own_folder).join("../../Cargo.toml"));
     cargo.arg("--").args(std::env::args_os().skip(1));
     // These variables describe the launcher. Cargo would build ring again, because ring's build script

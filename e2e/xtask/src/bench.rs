@@ -366,7 +366,7 @@ const BENCHES: [Bench; 26] = [
 /// Builds `targets` (`--bin NAME`, `--example NAME`) in release mode and returns the output directory.
 /// Selects them from the whole workspace, so that all benchmarks share the compiled dependencies.
 fn build_release(workspace: &Workspace, targets: &[&str]) -> Result<PathBuf> {
-    crate::build_tools::require_make()?;
+    crate::build_tools::check()?;
     run_command(workspace.cargo(["build", "--release", "--workspace"]).args(targets))?;
     Ok(workspace.target_directory()?.join("release"))
 }

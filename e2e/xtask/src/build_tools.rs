@@ -1,13 +1,26 @@
-//! Names a missing build tool before a long build starts. Rust and gcc are there already, because they have
+//! Names what would stop a long build before it starts. Rust and gcc are there already, because they have
 //! built xtask.
 
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
-/// Fails without `make`, which the build script of jemalloc, the peer's allocator, runs.
-pub(crate) fn require_make() -> Result<()> {
-    check_make(&mut Command::new("make"))
+/// Fails if the build script of jemalloc, the peer's allocator, would fail.
+pub(crate) fn check() -> Result<()> {
+    check_make(&mut Command::new("make"))?;
+    // xtask itself is in cargo's target directory.
+    check_no_space(std::env::current_exe()?.parent().context("xtask is in no folder")?)
+}
+
+fn check_no_space(build_folder: &Path) -> Result<()> {
+    ensure!(
+        !build_folder.to_string_lossy().contains(' '),
+        "jemalloc cannot be built in '{}', because that path has a space: move the clone, or set \
+         CARGO_TARGET_DIR to a path without one",
+        build_folder.display()
+    );
+    Ok(())
 }
 
 fn check_make(make: &mut Command) -> Result<()> {
@@ -24,5 +37,12 @@ mod tests {
         let empty = tempfile::tempdir().unwrap();
         let error = check_make(Command::new("make").env("PATH", empty.path())).unwrap_err();
         assert!(error.to_string().contains("apt-get install make"), "{error}");
+    }
+
+    #[test]
+    fn a_space_in_the_path_of_the_build_is_named() {
+        check_no_space(Path::new("/src/sorcha/target/light")).unwrap();
+        let error = check_no_space(Path::new("/src/my projects/target/light")).unwrap_err();
+        assert!(error.to_string().contains("set CARGO_TARGET_DIR"), "{error}");
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct Args {
 
 /// Becomes `sorcha-chaos`, so that Ctrl-C reaches it and its exit code is ours.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
-    crate::build_tools::require_make()?;
+    crate::build_tools::check()?;
     // With an example, cargo resolves the same features as for the tests, and reuses their build.
     run_command(&mut workspace.cargo(["build", "--workspace", "--bins", "--example", BASIC_EXAMPLE]))?;
     let mut chaos = Command::new(workspace.target_directory()?.join("debug/sorcha-chaos"));

@@ -54,7 +54,7 @@ const AS_PRINTED: MakeText = |text| Ok(text.to_owned());
 
 /// Builds the programs, writes or checks the files, then the test vectors.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
-    crate::build_tools::require_make()?;
+    crate::build_tools::check()?;
     run_command(&mut workspace.cargo(["build", "--quiet", "--workspace", "--bins"]))?;
     let programs = workspace.target_directory()?.join("debug");
     let print = |command: &&str| {

@@ -9,7 +9,7 @@ use crate::{assets, docs, generate, tidy};
 
 /// Runs all checks; stops at the first that fails.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
-    crate::build_tools::require_make()?;
+    crate::build_tools::check()?;
     let cargo = |args: &[&str]| run_command(&mut workspace.cargo(args));
     step("formatting (cargo fmt --check)", || {
         cargo(&["fmt", "--all", "--check"])?;

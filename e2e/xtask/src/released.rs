@@ -72,7 +72,7 @@ impl Release<'_> {
         let sources = scratch.path().join("sources");
         let target = scratch.path().join("target");
         self.extract(repository, &sources)?;
-        crate::build_tools::require_make()?;
+        crate::build_tools::check()?;
         let mut cargo = workspace.cargo(["build", "--locked", "--profile", PROFILE, "--target-dir"]);
         cargo.arg(&target).current_dir(&sources).env_remove("CARGO_BUILD_TARGET");
         for name in self.programs {
@@ -91,7 +91,10 @@ impl Release<'_> {
         let mut git = Command::new("git");
         run_command(git.current_dir(repository).args(["archive", "--output"]).arg(&archive).arg(self.commit))
             .with_context(|| {
-                format!("git does not have commit {}: run `git fetch --unshallow`", self.commit)
+                format!(
+                    "git does not have commit {}: install git, or run `git fetch --unshallow`",
+                    self.commit
+                )
             })?;
         Ok(tar::Archive::new(std::fs::File::open(archive)?).unpack(sources)?)
     }

@@ -76,7 +76,7 @@ pub(crate) fn build_with(
     more_flags: &str,
 ) -> Result<PathBuf> {
     if programs.iter().any(|(package, _)| *package == "sorcha-peer") {
-        crate::build_tools::require_make()?;
+        crate::build_tools::check()?;
     }
     let started = Instant::now();
     print_line("Building static programs. Optimising them can take half an hour on two cores.");

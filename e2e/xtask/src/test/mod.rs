@@ -64,11 +64,11 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.no_run {
         return Ok(());
     }
-    crate::build_tools::require_make()?;
+    crate::build_tools::check()?;
     let selection = args.selection();
     let started = Instant::now();
     print_line(
-        "Building the programs and their tests in debug (some minutes the first time, seconds later).",
+        "Building the programs and their tests in debug (the first time, up to half an hour on two cores).",
     );
     let suites = suites::build(workspace, selection)?;
     ensure!(!suites.is_empty(), "no test has '{}' in its name", selection.filter.unwrap_or_default());

@@ -103,7 +103,7 @@ fn build(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
         // Leaves out the C allocator, and the operator's code for clusters.
         build.arg("--no-default-features");
     } else {
-        crate::build_tools::require_make()?;
+        crate::build_tools::check()?;
         build.args(["--package", PEER, "--package", OPERATOR]);
     }
     run_command(&mut build)?;
