@@ -225,10 +225,18 @@ fn a_purge_keeps_the_last_copies_until_the_disk_has_taken_them_back() {
     disk.set_failures([bad_page()]);
     assert!(read_all(&store) && store.stats().transactions < 12);
     store.compact().expect("rewritten");
-    disk.set_failures([Failure { errno: Errno::NOSPC, times: 1, ..Failure::of(Call::Write, ".log") }]);
+    disk.set_failures([]);
+    // There is room for a compaction, but not for transactions.
+    disk.control(|controls| {
+        controls.capacity_bytes = Some(4 * 1024 * 1024);
+        controls.reports_capacity = true;
+    });
+    let refused = store.purge();
+    disk.control(|controls| controls.capacity_bytes = None);
     wait_until("a purge succeeds", || store.purge().is_ok());
     assert_eq!(store.stats().damaged_missing, 0);
     assert!(model.positions.keys().all(|number| read_position(&store, &order(*number)).is_some()));
+    assert!(matches!(refused, Err(StoreFault::Full(_))), "{refused:?}");
     close_and_check(&store, disk.path());
 }
 
