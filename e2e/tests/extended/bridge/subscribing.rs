@@ -285,7 +285,7 @@ fn the_user_chooses_between_two_homes_and_the_choice_stays() -> anyhow::Result<(
 }
 
 #[test]
-fn a_submission_that_crosses_a_change_of_the_home_is_sealed_once_or_shown_as_refused() -> anyhow::Result<()> {
+fn a_submission_that_crosses_a_change_of_the_home_is_refused_by_the_new_home() -> anyhow::Result<()> {
     skip_without_redis!();
     let [first, second, copy] = &mut site::start(["first", "second", "copy"])?;
     // The second continues the register, as after a move to another machine.
@@ -303,10 +303,10 @@ fn a_submission_that_crosses_a_change_of_the_home_is_sealed_once_or_shown_as_ref
     copy.submit_and_await(REGISTER)?;
     copy.await_copy_of(second, REGISTER)?;
     let times_sealed = |site: &Site| site.installation.registers.times_sealed(REGISTER, &id);
-    if times_sealed(copy) == 0 {
-        copy.bridge.await_submission(REGISTER, &id, "refused")?;
-    }
+    // The first home seals it if the news of the change arrives later, so the second never may.
+    ensure!(times_sealed(second) == 0, "the second home has sealed what was submitted to the first");
+    copy.bridge.await_submission(REGISTER, &id, "refused")?;
     std::thread::sleep(A_WHILE / 2);
-    ensure!(times_sealed(first) + times_sealed(second) <= 1, "both homes have sealed it");
+    ensure!(times_sealed(first) <= 1 && times_sealed(second) == 0, "it is sealed twice");
     Ok(())
 }

@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 use crate::installation::docket::Docket;
 use crate::installation::services::Register;
 
+/// The header in which a submission to a public register names the home that may seal it, by its SPIFFE URI.
+/// Bridges up to 0.3.0 do not set it, and peers up to 0.2.0 do not pass it to or from their bridge.
+pub(crate) const HOME_HEADER: &str = "sorcha-home";
+
 /// A docket, and the record of its register, from which a replica creates its own.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DocketMessage {

@@ -23,6 +23,7 @@ use tonic::transport::Endpoint;
 
 use super::channel::{Channel, Topic};
 use super::error::PeerError;
+use super::messages::HOME_HEADER;
 use super::subscription::Subscription;
 use crate::installation::docket::sha256;
 
@@ -96,8 +97,7 @@ impl PeerApi {
         Ok(answer.published_unix_ms)
     }
 
-    /// Publishes a body, retrying while the peer is busy. With `is_private` the peer refuses a label that is
-    /// no private register.
+    /// Publishes a body. With `is_private` the peer refuses a label that is no private register.
     ///
     /// The answer says whether the idempotency key was used before, in which case the peer drops the body. An
     /// empty key turns that off.
@@ -111,10 +111,40 @@ impl PeerApi {
         let start = SubmitStart {
             register: label.to_owned(),
             idempotency_key: key.to_owned(),
-            body_bytes: body.len() as u64,
             ..SubmitStart::default()
         };
-        let mut parts = vec![Part::Start(start)];
+        self.submit(start, is_private, body).await
+    }
+
+    /// Publishes a replica's submission, addressed to the home with this SPIFFE URI. `key` is as in
+    /// [`Self::publish`].
+    pub(crate) async fn send_submission(
+        &self,
+        channel: &Channel,
+        home: &str,
+        key: &str,
+        body: Bytes,
+    ) -> Result<SubmitResponse, PeerError> {
+        let mut start = SubmitStart {
+            register: channel.label(Topic::Submissions),
+            idempotency_key: key.to_owned(),
+            ..SubmitStart::default()
+        };
+        // The label of a private channel already belongs to one home.
+        if !channel.is_private() {
+            start.headers.insert(HOME_HEADER.to_owned(), home.to_owned());
+        }
+        self.submit(start, channel.is_private(), body).await
+    }
+
+    /// Retries while the peer is busy.
+    async fn submit(
+        &self,
+        start: SubmitStart,
+        is_private: bool,
+        body: Bytes,
+    ) -> Result<SubmitResponse, PeerError> {
+        let mut parts = vec![Part::Start(SubmitStart { body_bytes: body.len() as u64, ..start })];
         parts.extend(body.chunks(PART_BYTES).map(|chunk| Part::Body(body.slice_ref(chunk))));
         parts.push(Part::End(SubmitEnd {}));
         let parts: Vec<SubmitPart> = parts.into_iter().map(|part| SubmitPart { part: Some(part) }).collect();

@@ -26,7 +26,7 @@ use crate::commands::refusal::Refusal;
 use crate::installation::callers::Right;
 use crate::installation::services::VALIDATE_PATH;
 use crate::installation::submitted::{AMBIGUOUS, Submitted};
-use crate::network::channel::{Channel, Topic, is_register_id, peer_name};
+use crate::network::channel::{Channel, is_register_id, peer_name};
 use crate::network::error::PeerError;
 use crate::network::messages::{NoteContent, Progress};
 use crate::network::peer_api::key_of;
@@ -213,19 +213,18 @@ async fn send_home(
     // Sorcha uses the hash of the payload as the id of an action, so a refused transaction has the same id
     // when it is submitted again. The time of the refused attempt makes the idempotency key differ.
     let attempt = refused_attempt.map(|unix_ms| unix_ms.to_string()).unwrap_or_default();
-    let label = channel.label(Topic::Submissions);
+    let home = &register.assignment.home;
     let key = key_of(&["submission", register.id(), id, &attempt]);
     let publish = async {
         report_new_home(bridge, register, channel).await?;
-        let is_duplicate =
-            bridge.peer.publish(&label, channel.is_private(), &key, body.clone()).await?.duplicate;
+        let is_duplicate = bridge.peer.send_submission(channel, home, &key, body.clone()).await?.duplicate;
         // The first one has left the list: it is sealed, or its docket was given up after a fork. The home
         // sends neither twice.
         if is_duplicate && is_new {
             if bridge.services.sealed_in(register.id(), id).await.is_ok_and(|number| number.is_some()) {
                 register.submissions.lock().remove(id);
             } else {
-                bridge.peer.publish(&label, channel.is_private(), "", body).await?;
+                bridge.peer.send_submission(channel, home, "", body).await?;
             }
         }
         Ok::<_, PeerError>(())

@@ -23,7 +23,7 @@ use super::gate::await_open;
 use crate::installation::http_client::{Answer, HttpError, ServiceError};
 use crate::installation::submitted::{AGE_MAX_MS, AMBIGUOUS, Submitted};
 use crate::network::channel::Topic;
-use crate::network::messages::{Outcome, Stage};
+use crate::network::messages::{HOME_HEADER, Outcome, Stage};
 use crate::network::peer_api::{key_of, to_json};
 use crate::network::subscription::Message;
 use crate::network::work_queue::{JobResult, WorkQueue};
@@ -116,7 +116,7 @@ impl Submitter {
             read_notes_before(bridge, message).await?;
         }
         // Such a message says nothing about another with the same id, so the attempts of that one stay.
-        if let Some(reason) = self.objection(&submitted, &message.header.origin) {
+        if let Some(reason) = self.objection(&submitted, message) {
             self.publish_stage(message, id, Stage::Refused, reason, "Refused").await?;
             return Ok(Step::Finish(JobResult::Done));
         }
@@ -221,11 +221,17 @@ impl Submitter {
     }
 
     /// Why a submission is not given to the validator at all.
-    fn objection(&self, submitted: &Submitted, replica: &str) -> Option<&'static str> {
+    fn objection(&self, submitted: &Submitted, message: &Message) -> Option<&'static str> {
         let RegisterContext { bridge, channel, .. } = &self.context;
-        // Two peers may claim one public register, and then read the same submissions. A replica heeds only
-        // the outcomes of its home.
-        if bridge.notes.borrow().home_of(channel, replica).is_some_and(|home| home != self.context.home()) {
+        let replica = &message.header.origin;
+        // Two peers may claim one public register, and then read the same submissions. The replica's latest
+        // note alone cannot decide between them: each home may have received a different one so far.
+        let is_other_home = |home: &str| home != self.context.home();
+        let is_addressed_elsewhere =
+            message.header.headers.get(HOME_HEADER).is_some_and(|home| is_other_home(home));
+        if is_addressed_elsewhere
+            || bridge.notes.borrow().home_of(channel, replica).is_some_and(is_other_home)
+        {
             return Some("it was submitted while this copy followed another home: submit it again");
         }
         // A home that returns after it was replaced would otherwise fork the register with what has waited
