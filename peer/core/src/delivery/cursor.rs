@@ -28,6 +28,11 @@ impl CursorState {
             return;
         }
         let next = self.position + 1;
+        // The usual case: the subscriber acknowledges in order.
+        if from <= next && self.ahead.is_empty() {
+            self.position = to;
+            return;
+        }
         self.ahead.add((from.max(next), to));
         if let Some((_, last)) = self.ahead.find_run(next) {
             self.position = last;

@@ -182,13 +182,13 @@ impl AcknowledgedNumbers {
 
 impl FromIterator<Numbered> for AcknowledgedNumbers {
     fn from_iter<I: IntoIterator<Item = Numbered>>(all: I) -> Self {
-        let mut streams: BTreeMap<Stream, RunSet> = BTreeMap::new();
+        let mut streams: BTreeMap<Stream, Vec<u64>> = BTreeMap::new();
         for Numbered { stream, sequence, .. } in all {
-            streams.entry(stream).or_default().add((sequence, sequence));
+            streams.entry(stream).or_default().push(sequence);
         }
         let mut numbers = Self::default();
-        for (stream, ranges) in streams {
-            numbers.add(stream, &ranges);
+        for (stream, sequences) in streams {
+            numbers.add(stream, &RunSet::from_iter(sequences));
         }
         numbers
     }
