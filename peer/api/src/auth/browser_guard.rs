@@ -43,7 +43,7 @@ impl BrowserGuard {
         if !any && !is_this_machine(&host, listen.ip()) {
             let shown = excerpt(&host);
             let message = format!(
-                "host '{shown}' is not this machine: use 127.0.0.1, localhost or the listening address"
+                "host '{shown}' is not this machine: use 127.0.0.1, localhost or the listening IP address"
             );
             return Err(ApiError::forbidden("Host", message));
         }

@@ -71,7 +71,7 @@ pub(crate) struct Admitted {
 /// Why a declaration is not admitted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AdmitError {
-    /// The register is not meant for this peer, which needs nobody's attention.
+    /// The register is not meant for this peer, so the status does not report it to the administrator.
     #[error("it does not list this peer as a member")]
     NotListed,
     /// Any other cause, as text for the administrator.
