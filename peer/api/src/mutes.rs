@@ -1,13 +1,13 @@
 //! Keeps the mutes, with which an administrator marks problems as expected, in `mutes.json` in the state
 //! directory.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use sorcha_pki::files;
 use sorcha_problems::Problem;
 use sorcha_proto::v1;
+use sorcha_state_file::{FileError, Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 use crate::error::{ApiError, ErrorKind};
 
@@ -24,6 +24,15 @@ const SHARED_SUBJECT_BYTES_MAX: usize = 256;
 /// A mute of such a code may reveal a private register.
 const UNSHARED_CODE_PREFIXES: [&str; 3] = ["Register", "Cursor", "Transactions"];
 const MUTES_FILE: &str = "mutes.json";
+const POLICY: Policy<Vec<Mute>> = Policy {
+    format: Format::JSON,
+    mode: 0o600,
+    on_damage: OnDamage::Log(|damage| {
+        let path = damage.path.display();
+        tracing::warn!("no problem is muted, because {path} cannot be read: {}", damage.cause);
+    }),
+    on_failed_write: OnFailedWrite::ReturnError,
+};
 
 /// Marks the problems of a code as expected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,29 +66,22 @@ impl From<v1::Mute> for Mute {
 #[derive(Debug, Default)]
 pub(crate) struct Mutes {
     mutes: Mutex<Vec<Mute>>,
-    /// Locked during a write, so that an older list never replaces a newer one.
-    file: Option<Mutex<PathBuf>>,
+    file: Option<StateFile<Vec<Mute>>>,
 }
 
 impl Mutes {
     /// A file that cannot be read counts as empty, which at worst shows an expected problem.
     pub(crate) fn load(state_directory: Option<&Path>) -> Self {
-        let Some(path) = state_directory.map(|directory| directory.join(MUTES_FILE)) else {
-            return Self::default();
-        };
-        let mut mutes = read_mutes(&path).unwrap_or_else(|error| {
-            tracing::warn!("no problem is muted, because {} cannot be read: {error}", path.display());
-            Vec::new()
-        });
+        let file = state_directory.map(|directory| StateFile::new(directory.join(MUTES_FILE), POLICY));
+        let mut mutes = file.as_ref().and_then(StateFile::load).unwrap_or_default();
         mutes.truncate(MUTES_MAX);
-        Self { mutes: Mutex::new(mutes), file: Some(Mutex::new(path)) }
+        Self { mutes: Mutex::new(mutes), file }
     }
 
     /// Blocks until the mutes are on disk.
-    pub(crate) fn save(&self) -> Result<(), files::FileError> {
-        let Some(path) = self.file.as_ref().map(Mutex::lock) else { return Ok(()) };
-        let content = serde_json::to_vec(&*self.mutes.lock()).expect("texts and numbers are JSON");
-        files::write(&path, &content, 0o600)
+    pub(crate) fn save(&self) -> Result<(), FileError> {
+        let Some(file) = &self.file else { return Ok(()) };
+        file.save_latest(|| self.mutes.lock().clone())
     }
 
     pub(crate) fn list_in_force(&self, now_unix_ms: u64) -> Vec<Mute> {
@@ -128,11 +130,6 @@ pub(crate) fn mark_muted(problems: &mut [Problem], mutes: &[Mute]) {
             problem.muted_until_unix_ms = problem.muted_until_unix_ms.max(mute.until_unix_ms);
         }
     }
-}
-
-fn read_mutes(path: &Path) -> Result<Vec<Mute>, Box<dyn std::error::Error>> {
-    let content = files::read_optional(path)?;
-    Ok(if content.is_empty() { Vec::new() } else { serde_json::from_slice(&content)? })
 }
 
 #[cfg(test)]

@@ -15,11 +15,12 @@
 //! | `handle/` | [`handle::NodeHandle`]: commands to the driver, and the state that the APIs read |
 //! | `bans/` | parses, loads and saves bans |
 //! | `admin_log/` | keeps the log of administrative actions |
-//! | `neighbours` | loads and saves the addresses of the peers on this LAN |
+//! | `address_book/` | remembers the addresses of other peers across restarts |
 //!
 //! A folder imports only those listed after it.
 
 pub mod absences;
+pub mod address_book;
 pub mod admin_log;
 pub mod assembly;
 pub mod awaited_origins;
@@ -29,7 +30,6 @@ pub mod driver;
 pub mod handle;
 pub mod lag;
 pub mod members;
-mod neighbours;
 pub mod partners;
 pub mod presence;
 pub mod registers;

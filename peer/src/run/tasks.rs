@@ -109,6 +109,7 @@ fn spawn_membership(config: &Config, parts: &Parts, reports: &Arc<Reports>) -> O
         reports: Arc::clone(reports),
         readiness: parts.readiness.clone(),
         bootstrap: config.bootstrap.clone(),
+        address_book: parts.address_book.clone(),
         proxy: config.proxy.clone(),
     };
     Some(spawn_essential("membership", maintain_membership(exchange, context)))

@@ -4,17 +4,28 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use sorcha_state_file::{FileError, Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 use super::plan::{Assignment, Role};
 use crate::config::{Config, Sharing};
 use crate::installation::docket::sha256;
 use crate::installation::services::Register;
 use crate::network::channel::peer_uri;
+
+/// After a failed write, no file is better than one that takes a new copy for an own register.
+const POLICY: Policy<KnownRoles> = Policy {
+    format: Format::JSON,
+    mode: 0o600,
+    on_damage: OnDamage::Log(|damage| {
+        tracing::warn!("{} is ignored: {}", damage.path.display(), damage.cause);
+    }),
+    on_failed_write: OnFailedWrite::Delete,
+};
 
 /// The content of the file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,28 +49,18 @@ impl KnownRoles {
 
     /// A file that is missing or damaged is written again as soon as the peer answers.
     pub(crate) fn load(path: &Path) -> Self {
-        let read = fs::read(path).and_then(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from));
-        read.unwrap_or_else(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!("{} is ignored: {error}", path.display());
-            }
-            Self::default()
-        })
+        StateFile::new(path.to_owned(), POLICY).load().unwrap_or_default()
     }
 
     /// Replaces the file atomically. It blocks.
     pub(crate) fn store(&self, path: &Path) -> io::Result<()> {
         let directory = path.parent().unwrap_or(path);
-        let temporary = path.with_extension("new");
         fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        let written = fs::File::create(&temporary).and_then(|mut file| {
-            file.write_all(&serde_json::to_vec(self)?)?;
-            file.sync_all()
-        });
-        // On a full disk, no file is better than one that takes a new copy for an own register.
-        written.inspect_err(|_| drop(fs::remove_file(path)))?;
-        fs::rename(&temporary, path)?;
-        fs::File::open(directory)?.sync_all()
+        StateFile::new(path.to_owned(), POLICY).save(self).map_err(|error| match error {
+            // The caller's message names the directory.
+            FileError::Io { source, .. } => source,
+            FileError::Unsuitable(message) => io::Error::other(message),
+        })
     }
 
     /// Takes the roles of a plan. A register that has left the plan keeps its role for as long as the

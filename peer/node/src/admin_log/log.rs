@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use sorcha_pki::files;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -16,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::entry::Entry;
 use super::eviction::evict;
 use super::file;
+use super::snapshot::{Snapshot, open_snapshot};
 
 /// In the state directory.
 const LOG_FILE: &str = "admin-log.jsonl";
@@ -40,7 +40,7 @@ struct Shared {
     /// Never locked during I/O, because the main loop adds entries.
     unsaved: Mutex<UnsavedEntries>,
     /// The new contents of the snapshots of tracked files.
-    snapshots: Mutex<BTreeMap<PathBuf, Vec<u8>>>,
+    snapshots: Mutex<BTreeMap<PathBuf, Snapshot>>,
     /// Why the last save failed. Locked during I/O, so that a reader sees each entry once.
     fault: Mutex<Option<String>>,
     /// The last entry of [`AdminLog::record_once`].
@@ -148,14 +148,14 @@ impl AdminLog {
     fn save_snapshots(&self) -> io::Result<()> {
         let snapshots = self.0.snapshots.lock().clone();
         for (path, content) in &snapshots {
-            files::write(path, content, file::MODE).map_err(io::Error::other)?;
+            open_snapshot(path.clone()).save(content).map_err(io::Error::other)?;
         }
         self.0.snapshots.lock().retain(|path, content| snapshots.get(path) != Some(&*content));
         Ok(())
     }
 
     /// Has a file written after the entries that were added before it.
-    pub(super) fn set_snapshot(&self, path: PathBuf, content: Vec<u8>) {
+    pub(super) fn set_snapshot(&self, path: PathBuf, content: Snapshot) {
         self.0.snapshots.lock().insert(path, content);
         self.0.added.notify_one();
     }

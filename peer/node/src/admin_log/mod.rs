@@ -8,8 +8,10 @@ mod entry;
 mod eviction;
 mod file;
 mod log;
+mod snapshot;
 mod tracked_file;
 
 pub use self::entry::{Actor, Entry, Source};
 pub use self::log::AdminLog;
-pub use self::tracked_file::{FileItem, TrackedFile};
+pub use self::snapshot::FileItem;
+pub use self::tracked_file::TrackedFile;

@@ -4,24 +4,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
-
 use super::entry::{Actor, Entry, Source};
 use super::log::AdminLog;
-
-/// One thing that a file says, such as a ban or a right of an application.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct FileItem {
-    pub text: String,
-    /// Tells items with the same text apart, such as two tokens. The log does not show it.
-    pub variant: u32,
-}
-
-impl From<String> for FileItem {
-    fn from(text: String) -> Self {
-        Self { text, variant: 0 }
-    }
-}
+use super::snapshot::{FileItem, open_snapshot};
 
 /// The content of a file as it was last recorded.
 #[derive(Debug)]
@@ -38,14 +23,8 @@ impl TrackedFile {
     /// as added.
     pub fn open(log: &AdminLog, name: &'static str, kind: &'static str) -> Self {
         let snapshot = log.path_of(&format!("admin-log.{name}.json"));
-        let content = snapshot.as_ref().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
-        Self {
-            log: log.clone(),
-            name,
-            kind,
-            snapshot,
-            items: serde_json::from_slice(&content).unwrap_or_default(),
-        }
+        let items = snapshot.clone().and_then(|path| open_snapshot(path).load()).unwrap_or_default();
+        Self { log: log.clone(), name, kind, snapshot, items }
     }
 
     /// Records the differences from the last content.
@@ -63,7 +42,7 @@ impl TrackedFile {
             ));
         }
         if let Some(path) = &self.snapshot {
-            self.log.set_snapshot(path.clone(), serde_json::to_vec(&items).unwrap_or_default());
+            self.log.set_snapshot(path.clone(), items.clone());
         }
         self.items = items;
     }

@@ -24,13 +24,13 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 pub use self::settings::{TEST_REGISTER, count_processors};
+use crate::address_book::{AddressBook, SavedAddresses};
 use crate::awaited_origins::AwaitedOrigins;
 use crate::bans::{self, BanFile};
 use crate::driver::{Batch, Completions, Driver, Effects, InputChannels, Stop};
 use crate::handle::history::EventHistory;
 use crate::handle::{Command, NodeHandle, OwnLabels, RetentionWaits};
-use crate::members::RosterExchange;
-use crate::neighbours::{self, Neighbours};
+use crate::members::{MEMBERS_DIRECTORY, RosterExchange};
 use crate::partners::Partners;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::readiness::Readiness;
@@ -67,7 +67,8 @@ pub struct SavedState {
     own_labels: OwnLabels,
     retention_waits: RetentionWaits,
     bans: Vec<Ban>,
-    neighbours: Neighbours,
+    address_book: AddressBook,
+    addresses: SavedAddresses,
 }
 
 impl SavedState {
@@ -77,19 +78,18 @@ impl SavedState {
         let own = own.clone();
         let retention_age = config.retention_age;
         let open = move || {
-            let (store, recovered) = open_store(&options)?;
+            let (store, mut recovered) = open_store(&options)?;
             let own_labels = OwnLabels::load(&options.directory, &store);
             let retention_waits =
                 RetentionWaits::load(&options.directory, &store, retention_age, recovered.floor);
             let bans = bans::load_saved(&options.directory, &own);
-            Ok(Self {
-                store,
-                recovered,
-                own_labels,
-                retention_waits,
-                bans,
-                neighbours: neighbours::load_saved(&options.directory),
-            })
+            let (address_book, addresses) = AddressBook::open(
+                &options.directory,
+                &options.directory.join(MEMBERS_DIRECTORY),
+                store.clone(),
+                std::mem::take(&mut recovered.records),
+            );
+            Ok(Self { store, recovered, own_labels, retention_waits, bans, address_book, addresses })
         };
         tokio::task::spawn_blocking(open).await.map_err(std::io::Error::from)?
     }
@@ -116,6 +116,8 @@ pub struct Parts {
     pub peer_address: SocketAddr,
     /// Finds the peers on this LAN, once it runs.
     pub lan: Arc<LanDiscovery>,
+    /// Remembers the addresses of other peers.
+    pub address_book: AddressBook,
     /// Sends inputs to the core.
     pub completions: Completions,
     /// Saves the bans that are in force.
@@ -179,7 +181,7 @@ pub fn connect_parts(
     state: SavedState,
     services: impl FnOnce(PeerPortParts) -> Router,
 ) -> Result<(Parts, MainLoop), AssemblyError> {
-    let SavedState { store, recovered, own_labels, retention_waits, bans, neighbours } = state;
+    let SavedState { store, recovered, own_labels, retention_waits, bans, address_book, addresses } = state;
     let readiness = Readiness::new(Arc::clone(&tls));
 
     let current_bans = watch::Sender::new(bans.clone());
@@ -212,6 +214,7 @@ pub fn connect_parts(
         transport,
         peer_address,
         lan,
+        address_book,
         completions: Completions::default(),
         ban_file,
         partners,
@@ -220,7 +223,7 @@ pub fn connect_parts(
 
     let bans = parts.enforce_bans(config, bans);
     let clock = Clock::start();
-    let core = parts.create_core(config, recovered, bans, neighbours, clock);
+    let core = parts.create_core(config, recovered, bans, addresses, clock);
     let effects = parts.create_effects(config, current_bans)?;
     let history = parts.node.history().clone();
     let awaited_origins = parts.node.awaited_origins.clone();
@@ -256,7 +259,7 @@ impl Parts {
         config: &Config,
         recovered: RecoveredState,
         bans: Vec<Ban>,
-        neighbours: Neighbours,
+        addresses: SavedAddresses,
         clock: Clock,
     ) -> Peer {
         Peer::new(
@@ -265,12 +268,12 @@ impl Parts {
             Start {
                 incarnation: recovered.incarnation,
                 seed: sorcha_peer_system::random::number(),
-                known: recovered.records.into(),
+                known: addresses.records.into(),
                 held: recovered.transactions,
                 outbox: recovered.outbox,
                 floor: recovered.floor,
                 bans,
-                neighbours,
+                neighbours: addresses.neighbours,
                 registers: recovered.registers,
                 erasures: recovered.erasures,
                 accepts_expired_before: recovered.accepts_expired_before,
@@ -279,19 +282,18 @@ impl Parts {
         )
     }
 
-    /// Starts the threads that verify signatures and the task that saves the neighbours, and has the store
+    /// Starts the threads that verify signatures and the task that saves the address book, and has the store
     /// report damaged transactions to the core.
     fn create_effects(&self, config: &Config, bans: watch::Sender<Vec<Ban>>) -> std::io::Result<Effects> {
         let store = self.node.store().clone();
         let completions = self.completions.clone();
         store.on_damaged_transaction(move |id| completions.send(Input::Damaged { ids: vec![id] }));
-        let (neighbours, changes) = watch::channel(Vec::new());
-        spawn_essential("neighbours", neighbours::save_changes(config.state_directory.clone(), changes));
+        spawn_essential("address book", self.address_book.save_changes());
         Ok(Effects {
             store,
             transport: self.transport.clone(),
             lan: Arc::clone(&self.lan),
-            neighbours,
+            address_book: self.address_book.clone(),
             metrics: self.metrics.clone(),
             signatures: SignaturePool::start(Arc::clone(&self.tls), count_processors())?,
             compresses: self.node.submit_settings().compresses,

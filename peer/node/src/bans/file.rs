@@ -1,15 +1,14 @@
 //! Loads and saves `bans.json` in the state directory: the bans that a person has set, or the core on
 //! evidence of misbehaviour.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sorcha_peer_core::ban::{Ban, BannedBy};
 use sorcha_peer_core::types::WallTime;
-use sorcha_pki::{SpiffeId, files};
+use sorcha_pki::SpiffeId;
+use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 use sorcha_text::file::decode_text_leniently;
 use tokio::sync::watch;
 
@@ -19,6 +18,24 @@ use super::subject::parse_subject;
 const BANS_FILE: &str = "bans.json";
 /// Delay before the bans are saved again after an error (guess: a full disk is freed meanwhile).
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+const POLICY: Policy<Vec<SavedBan>> = Policy {
+    format: Format {
+        // An administrator may have repaired the file in an editor that adds a byte order mark.
+        decode: |bytes| Ok(serde_json::from_str(&decode_text_leniently(bytes))?),
+        ..Format::PRETTY_JSON
+    },
+    mode: 0o600,
+    on_damage: OnDamage::SetAside(|damage| {
+        tracing::warn!("bans of earlier runs are not in force, because they cannot be read: {damage}");
+        if let Some(aside) = &damage.kept_as {
+            tracing::warn!("the file is kept as {}", aside.display());
+        }
+    }),
+    on_failed_write: OnFailedWrite::Retry {
+        delay: RETRY_DELAY,
+        log: |error| tracing::warn!("bans are in force, but could not be saved for the next start: {error}"),
+    },
+};
 
 /// A ban in [`BANS_FILE`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -34,24 +51,7 @@ struct SavedBan {
 
 /// Loads the saved bans. A file that cannot be read is logged and kept under another name.
 pub fn load_saved(state: &Path, own: &SpiffeId) -> Vec<Ban> {
-    let path = state.join(BANS_FILE);
-    if !path.exists() {
-        return Vec::new();
-    }
-    let saved: Result<Vec<SavedBan>, String> =
-        files::read(&path).map_err(|error| error.to_string()).and_then(|text| {
-            let text = decode_text_leniently(&text);
-            serde_json::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))
-        });
-    let saved = saved.unwrap_or_else(|error| {
-        tracing::warn!("bans of earlier runs are not in force, because they cannot be read: {error}");
-        // The next ban writes a new file.
-        let aside = path.with_extension("json.unreadable");
-        if std::fs::rename(&path, &aside).is_ok() {
-            tracing::warn!("the file is kept as {}", aside.display());
-        }
-        Vec::new()
-    });
+    let saved = StateFile::new(state.join(BANS_FILE), POLICY).load().unwrap_or_default();
     saved.into_iter().filter_map(|ban| ban.into_ban(own)).collect()
 }
 
@@ -84,45 +84,34 @@ impl From<&Ban> for SavedBan {
     }
 }
 
+/// Leaves out the configured bans, because the peer reads those from its configuration at each start.
+fn to_saved(bans: &[Ban]) -> Vec<SavedBan> {
+    bans.iter().filter(|ban| ban.by != BannedBy::Configuration).map(SavedBan::from).collect()
+}
+
 /// Writes the file of bans. Clones share the file.
 #[derive(Debug, Clone)]
 pub struct BanFile {
-    /// Locked during a write, so that earlier bans never replace later ones.
-    path: Arc<Mutex<PathBuf>>,
+    file: StateFile<Vec<SavedBan>>,
     latest: watch::Receiver<Vec<Ban>>,
 }
 
 impl BanFile {
     /// `latest`: the bans in force.
     pub fn new(state: &Path, latest: watch::Receiver<Vec<Ban>>) -> Self {
-        Self { path: Arc::new(Mutex::new(state.join(BANS_FILE))), latest }
+        Self { file: StateFile::new(state.join(BANS_FILE), POLICY), latest }
     }
 
     /// Waits until the bans in force are on disk.
     pub(crate) async fn save(&self) -> Result<(), String> {
-        let Self { path, latest } = self.clone();
-        let written = tokio::task::spawn_blocking(move || {
-            let path = path.lock();
-            let saved: Vec<SavedBan> = latest
-                .borrow()
-                .iter()
-                .filter(|ban| ban.by != BannedBy::Configuration)
-                .map(SavedBan::from)
-                .collect();
-            files::write(&path, &serde_json::to_vec_pretty(&saved).unwrap_or_default(), 0o600)
-        });
+        let Self { file, latest } = self.clone();
+        let written = tokio::task::spawn_blocking(move || file.save_latest(|| to_saved(&latest.borrow())));
         written.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 
     /// Saves the bans after each change, until their sender is dropped.
-    pub async fn save_changes(mut self) {
-        while self.latest.changed().await.is_ok() {
-            if let Err(error) = self.save().await {
-                tracing::warn!("bans are in force, but could not be saved for the next start: {error}");
-                tokio::time::sleep(RETRY_DELAY).await;
-                self.latest.mark_changed();
-            }
-        }
+    pub async fn save_changes(self) {
+        self.file.save_changes(self.latest, |bans| to_saved(bans)).await;
     }
 }
 

@@ -15,6 +15,7 @@ use sorcha_peer_store::Store;
 use sorcha_pki::authority::certificate_to_pem;
 use sorcha_pki::files::{self, FileError, RETIRED_FILE, TRUST_FILE};
 use sorcha_pki::{TrustBundle, certificates_from_pem};
+use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 use crate::handle::ConfigWarning;
 
@@ -25,6 +26,20 @@ const HISTORY_FILE: &str = "history.json";
 const ENROLLED_FOLDER: &str = "tls";
 /// How soon a failed write is repeated (a guess).
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The policies of the history and of each root. [`keep_roots`] reports and repeats a failed write of the
+/// whole folder.
+const HISTORY_POLICY: Policy<RootHistory> = Policy {
+    format: Format::JSON,
+    mode: 0o644,
+    on_damage: OnDamage::Ignore,
+    on_failed_write: OnFailedWrite::ReturnError,
+};
+const ROOT_POLICY: Policy<Vec<u8>> = Policy {
+    format: Format::BYTES,
+    mode: 0o644,
+    on_damage: OnDamage::Ignore,
+    on_failed_write: OnFailedWrite::ReturnError,
+};
 
 /// What became of the roots of the peer's own trust domain. Roots are named by their fingerprints.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -45,15 +60,16 @@ struct RootFolder {
     /// DER, by fingerprint.
     roots: BTreeMap<String, Vec<u8>>,
     history: RootHistory,
+    history_file: StateFile<RootHistory>,
 }
 
 impl RootFolder {
     /// Skips damaged files, because the peer runs without them.
     fn read(state_directory: &Path) -> Self {
         let path = state_directory.join(FOLDER);
-        let history = files::read(&path.join(HISTORY_FILE)).ok();
-        let history = history.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
-        let mut folder = Self { path, roots: BTreeMap::new(), history };
+        let history_file = StateFile::new(path.join(HISTORY_FILE), HISTORY_POLICY);
+        let history = history_file.load().unwrap_or_default();
+        let mut folder = Self { path, roots: BTreeMap::new(), history, history_file };
         for entry in std::fs::read_dir(&folder.path).into_iter().flatten().flatten() {
             folder.add(&read_bundle(&[entry.path()]));
         }
@@ -91,17 +107,10 @@ impl RootFolder {
     fn save(&self) -> Result<(), FileError> {
         files::make_directory(&self.path)?;
         for (fingerprint, der) in &self.roots {
-            self.write_if_changed(&format!("{fingerprint}.crt"), certificate_to_pem(der).as_bytes())?;
+            let file = StateFile::new(self.path.join(format!("{fingerprint}.crt")), ROOT_POLICY);
+            file.save_if_changed(&certificate_to_pem(der).into_bytes())?;
         }
-        self.write_if_changed(HISTORY_FILE, &serde_json::to_vec(&self.history).expect("text and numbers"))
-    }
-
-    fn write_if_changed(&self, name: &str, content: &[u8]) -> Result<(), FileError> {
-        let path = self.path.join(name);
-        if files::read(&path).is_ok_and(|saved| saved == content) {
-            return Ok(());
-        }
-        files::write(&path, content, 0o644)
+        self.history_file.save_if_changed(&self.history)
     }
 
     fn list_untrusted(&self, trusted: &TrustBundle) -> Vec<KeptRoot> {

@@ -27,8 +27,8 @@ use sorcha_peer_store::{Reply, Source, Store, StoredTransaction};
 use tokio::sync::watch;
 
 use super::completions::Completions;
+use crate::address_book::AddressBook;
 use crate::handle::Failover;
-use crate::neighbours::Neighbours;
 use crate::telemetry::metrics::Metrics;
 
 /// Transactions that one thread reads from the store (guess: with many transactions, parallel reads matter
@@ -46,14 +46,14 @@ pub struct Batch {
 
 /// The parts of the peer that carry out effects.
 pub struct Effects {
-    /// Transactions, cursors and records.
+    /// Transactions and cursors.
     pub store: Store,
     /// Links to other peers.
     pub transport: Transport,
     /// Sends beacons.
     pub lan: Arc<LanDiscovery>,
-    /// The peers on this LAN, for the task that saves them.
-    pub neighbours: watch::Sender<Neighbours>,
+    /// Remembers the records of other peers, and the peers on this LAN.
+    pub address_book: AddressBook,
     /// Counts frames, events and refused submissions.
     pub metrics: Metrics,
     /// Verifies signatures, and signs this peer's record (the description of itself that it sends to other
@@ -90,7 +90,7 @@ impl Effects {
             Output::Punch(punch) => self.transport.punch(punch),
             Output::SetPacking { link, is_on } => self.transport.set_packing(link, is_on),
             Output::SendBeacon => self.lan.send_beacon(),
-            Output::SaveNeighbours(neighbours) => drop(self.neighbours.send_replace(neighbours)),
+            Output::SaveNeighbours(neighbours) => self.address_book.set_neighbours(neighbours),
             Output::Close { link, reason } => self.transport.close(link, reason),
             Output::RenewLink { link, certificate } => self.transport.certificate_seen(link, &certificate),
             Output::Sign { op, header } => self.signer.add(op, header),
@@ -150,8 +150,8 @@ impl Effects {
                 let reply = self.complete_or_log(op, move |result| Input::Expired { op, result });
                 self.store.apply_retention(limits, private, reply);
             }
-            Output::SaveRecord { record } => self.store.save_record(record),
-            Output::DeleteRecord { peer } => self.store.delete_record(peer),
+            Output::SaveRecord { record } => self.address_book.save_record(record),
+            Output::DeleteRecord { peer } => self.address_book.delete_record(peer),
             Output::SaveBans(bans) => {
                 self.transport.set_bans(&bans);
                 self.bans.send_replace(bans);

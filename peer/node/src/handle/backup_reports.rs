@@ -5,22 +5,29 @@
 //! location stays until an administrator retires it.
 
 use std::cmp::Reverse;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use prost::Message as _;
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_system::clock::wall_now;
-use sorcha_pki::files::{self, FileError};
 use sorcha_proto::v1::{BackupReport, RememberedBackup, RememberedBackups};
+use sorcha_state_file::{FileError, Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 use super::backup_schedule::ObservedSchedule;
 
 /// An encoded [`RememberedBackups`], in the state directory.
 const LOCATIONS_FILE: &str = "backup-locations";
+const POLICY: Policy<RememberedBackups> = Policy {
+    format: Format::PROTOBUF,
+    mode: 0o600,
+    on_damage: OnDamage::Log(|damage| {
+        let path = damage.path.display();
+        tracing::warn!("the backup locations are forgotten, because {path} cannot be read: {}", damage.cause);
+    }),
+    on_failed_write: OnFailedWrite::ReturnError,
+};
 /// Beyond so many locations, the oldest single copy is forgotten, or else the location that has been silent
 /// longest. Guess: few peers have more than two.
 const LOCATIONS_MAX: usize = 16;
@@ -160,29 +167,18 @@ struct Locations {
 #[derive(Debug, Clone, Default)]
 pub struct BackupReports {
     locations: Arc<Mutex<Locations>>,
-    /// Locked during a write, so that an older list never replaces a newer one.
-    file: Option<Arc<Mutex<PathBuf>>>,
+    file: Option<StateFile<RememberedBackups>>,
 }
 
 impl BackupReports {
     /// Reads the locations of earlier runs. A file that cannot be read counts as empty, and a writer that
     /// still runs reports again.
     pub(super) fn load(state_directory: &Path) -> Self {
-        let path = state_directory.join(LOCATIONS_FILE);
-        let read = std::fs::read(&path)
-            .and_then(|content| RememberedBackups::decode(content.as_slice()).map_err(std::io::Error::other));
-        let saved = read.unwrap_or_else(|error| {
-            if error.kind() != ErrorKind::NotFound {
-                tracing::warn!(
-                    "the backup locations are forgotten, because {} cannot be read: {error}",
-                    path.display()
-                );
-            }
-            RememberedBackups::default()
-        });
+        let file = StateFile::new(state_directory.join(LOCATIONS_FILE), POLICY);
+        let saved = file.load().unwrap_or_default();
         let entries = saved.locations.into_iter().filter_map(Entry::from_saved).take(LOCATIONS_MAX).collect();
         let locations = Locations { entries, ..Locations::default() };
-        Self { locations: Arc::new(Mutex::new(locations)), file: Some(Arc::new(Mutex::new(path))) }
+        Self { locations: Arc::new(Mutex::new(locations)), file: Some(file) }
     }
 
     /// Whether a report since the last [`Self::save`] is worth a write.
@@ -192,14 +188,17 @@ impl BackupReports {
 
     /// Blocks until the locations are on disk.
     pub fn save(&self) -> Result<(), FileError> {
-        let path = self.file.as_deref().map(Mutex::lock);
-        let saved = {
+        let take_latest = || {
             let mut locations = self.locations.lock();
             locations.needs_saving = false;
             let lasting = locations.entries.iter().filter(|entry| entry.outlasts_restart());
             RememberedBackups { locations: lasting.map(Entry::to_saved).collect() }
         };
-        path.map_or(Ok(()), |path| files::write(&path, &saved.encode_to_vec(), 0o600))
+        let Some(file) = &self.file else {
+            self.locations.lock().needs_saving = false;
+            return Ok(());
+        };
+        file.save_latest(take_latest)
     }
 
     /// Replaces the report for a location. Returns the report with what was carried over from the previous

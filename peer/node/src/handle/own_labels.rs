@@ -6,17 +6,28 @@
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use sorcha_peer_core::label::has_private_form;
 use sorcha_peer_store::Store;
-use sorcha_pki::files;
+use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 /// The saved labels, in the state directory.
 const LABELS_FILE: &str = "open-labels.json";
+const POLICY: Policy<SavedLabels> = Policy {
+    format: Format::PRETTY_JSON,
+    mode: 0o600,
+    on_damage: OnDamage::Log(|damage| {
+        let file = damage.path.display();
+        tracing::warn!(%file, error = %damage.cause, "the file is damaged, and is rebuilt from the store");
+    }),
+    on_failed_write: OnFailedWrite::Log(|error| {
+        tracing::warn!("cannot save the list of open registers that this peer has published to: {error}");
+    }),
+};
 /// Labels of each kind; further ones must be listed in `registers.open`. Guess: far more than people name,
 /// and 2 MB at most.
 const LABELS_MAX: usize = 16_384;
@@ -38,19 +49,18 @@ pub struct SavedLabels {
 #[derive(Debug, Default)]
 pub struct OwnLabels {
     labels: RwLock<SavedLabels>,
-    /// Locked while the file is written.
-    file: Mutex<Option<PathBuf>>,
+    file: Option<StateFile<SavedLabels>>,
 }
 
 impl OwnLabels {
     /// Reads the file, or creates it from the store. Blocks the thread.
     pub fn load(state: &Path, store: &Store) -> Self {
-        let path = state.join(LABELS_FILE);
-        let saved = read(&path);
+        let file = StateFile::new(state.join(LABELS_FILE), POLICY);
+        let saved = file.load();
         let is_new = saved.is_none();
         let labels =
             saved.unwrap_or_else(|| SavedLabels { before_upgrade: search(store), ..SavedLabels::default() });
-        let own = Self { labels: RwLock::new(labels), file: Mutex::new(Some(path)) };
+        let own = Self { labels: RwLock::new(labels), file: Some(file) };
         if is_new {
             own.save();
         }
@@ -80,22 +90,10 @@ impl OwnLabels {
 
     /// Writes the file. Blocks the thread.
     pub fn save(&self) {
-        let file = self.file.lock();
-        let Some(path) = file.as_ref() else { return };
-        let text = serde_json::to_vec_pretty(&self.list()).expect("labels are text");
-        if let Err(error) = files::write(path, &text, 0o600) {
-            tracing::warn!("cannot save the list of open registers that this peer has published to: {error}");
+        if let Some(file) = &self.file {
+            let _logged = file.save_latest(|| self.list());
         }
     }
-}
-
-/// `None`: the file is missing or damaged.
-fn read(path: &Path) -> Option<SavedLabels> {
-    let parsed = serde_json::from_slice(&std::fs::read(path).ok()?);
-    let warn = |error: &serde_json::Error| {
-        tracing::warn!(file = %path.display(), %error, "the file is damaged, and is rebuilt from the store");
-    };
-    parsed.inspect_err(warn).ok()
 }
 
 /// The labels of this peer's open transactions in the store. Of too many, those are dropped that look least

@@ -4,7 +4,7 @@
 //! in force.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,10 +15,17 @@ use sorcha_peer_core::register::{RegisterId, Selection};
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_store::Store;
 use sorcha_peer_system::clock::wall_now;
-use sorcha_pki::files;
+use sorcha_state_file::{FileError, Format, OnDamage, OnFailedWrite, Policy, StateFile};
 use sorcha_text::{DOUBTFUL_RETENTION_DELAY, format_duration, format_time, is_doubtful_shortening};
 
 const RETENTION_FILE: &str = "retention.json";
+/// A command must fail if the wait that it begins cannot be saved.
+const POLICY: Policy<SavedRetentions> = Policy {
+    format: Format::PRETTY_JSON,
+    mode: 0o600,
+    on_damage: OnDamage::Ignore,
+    on_failed_write: OnFailedWrite::ReturnError,
+};
 
 /// A shorter retention that is not in force yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,17 +115,15 @@ struct SavedRetentions {
 #[derive(Debug, Default)]
 pub struct RetentionWaits {
     saved: Mutex<SavedRetentions>,
-    /// Locked while the file is written.
-    file: Mutex<Option<PathBuf>>,
+    file: Option<StateFile<SavedRetentions>>,
 }
 
 impl RetentionWaits {
     /// Reads the file, and decides whether the `configured` age of open registers waits. `floor` is the
     /// store's. Blocks the thread.
     pub(crate) fn load(state: &Path, store: &Store, configured: Option<Duration>, floor: WallTime) -> Self {
-        let path = state.join(RETENTION_FILE);
-        let read: Option<SavedRetentions> =
-            std::fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let file = StateFile::new(state.join(RETENTION_FILE), POLICY);
+        let read = file.load();
         let configured_ms = configured.map(|age| age.as_millis() as u64);
         // Earlier versions wrote no file. If their retention has run, it is not interrupted, because the disk
         // might fill up.
@@ -142,7 +147,7 @@ impl RetentionWaits {
             None => saved.open_age_ms = configured_ms,
         }
         let is_changed = read.as_ref() != Some(&saved);
-        let waits = Self { saved: Mutex::new(saved), file: Mutex::new(Some(path)) };
+        let waits = Self { saved: Mutex::new(saved), file: Some(file) };
         if is_changed && let Err(error) = waits.save() {
             tracing::warn!("cannot save the retention that is in force: {error}");
         }
@@ -175,16 +180,14 @@ impl RetentionWaits {
         if previous.as_ref() == waiting {
             return Ok(());
         }
-        self.save().inspect_err(|_| {
+        self.save().map_err(|error| error.to_string()).inspect_err(|_| {
             // The caller reports a failure, so no wait may have begun.
             self.saved.lock().private.remove(name);
         })
     }
 
-    fn save(&self) -> Result<(), String> {
-        let file = self.file.lock();
-        let Some(path) = file.as_ref() else { return Ok(()) };
-        let text = serde_json::to_vec_pretty(&*self.saved.lock()).expect("the keys are text");
-        files::write(path, &text, 0o600).map_err(|error| error.to_string())
+    fn save(&self) -> Result<(), FileError> {
+        let Some(file) = &self.file else { return Ok(()) };
+        file.save_latest(|| self.saved.lock().clone())
     }
 }

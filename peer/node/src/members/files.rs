@@ -28,7 +28,7 @@ use super::roster_changes::describe_changes;
 use crate::admin_log::AdminLog;
 
 /// In the state directory.
-const DIRECTORY: &str = "members";
+pub(crate) const MEMBERS_DIRECTORY: &str = "members";
 /// The member's key, which stays the same when its certificate is renewed.
 const MEMBER_KEY_FILE: &str = "member.key";
 /// Its lock lets one process at a time change the files.
@@ -102,7 +102,12 @@ impl From<MembersError> for sorcha_cli::Failure {
 impl MemberFiles {
     /// The files of a peer with these directories. They may not exist yet.
     pub fn new(state: &Path, tls: &Path, uri: SpiffeId) -> Self {
-        Self { directory: state.join(DIRECTORY), tls: tls.to_owned(), admin_log: AdminLog::new(state), uri }
+        Self {
+            directory: state.join(MEMBERS_DIRECTORY),
+            tls: tls.to_owned(),
+            admin_log: AdminLog::new(state),
+            uri,
+        }
     }
 
     /// The files of a configured peer; `None` if it belongs to no network with a roster.

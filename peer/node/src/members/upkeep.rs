@@ -22,10 +22,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::caller::{self, UpdateError};
 use super::certificate_fault::{LocalKeys, certificate_fault, membership_fault};
 use super::exchange::RosterExchange;
-use super::fallback::{FallbackAddresses, KnownMember};
 use super::files::{MemberFiles, MembersError, WRITE_RETRY_DELAY};
 use super::member_list::{list_members, list_removed_issuers};
 use super::shared_roster::SharedRoster;
+use crate::address_book::AddressBook;
 use crate::handle::NodeHandle;
 use crate::presence::reports::Reports;
 use crate::presence::{LastSeen, track_members};
@@ -64,6 +64,8 @@ pub struct MembershipContext {
     pub readiness: Readiness,
     /// `bootstrap.addresses`.
     pub bootstrap: Vec<String>,
+    /// Has the fallback addresses.
+    pub address_book: AddressBook,
     /// For calls.
     pub proxy: Option<Proxy>,
 }
@@ -108,7 +110,6 @@ async fn watch_addresses(
     // `connect` reports a file that cannot be read.
     let mut watcher = FileWatcher::new(CHECK_INTERVAL, move || files.addresses().unwrap_or_default());
     let mut added = watcher.next_change().await;
-    let mut fallback = exchange.roster.with_files(FallbackAddresses::load).await.unwrap_or_default();
     loop {
         let mut all = added.clone();
         all.retain(|address| !context.bootstrap.contains(address));
@@ -116,7 +117,11 @@ async fn watch_addresses(
         // The other members dial a peer without bootstrap addresses, and that peer is online even when it is
         // alone.
         if !all.is_empty() {
-            let needed = refresh_fallback(&mut fallback, &exchange.roster, &context.node, &all).await;
+            let peers = context.node.peers().await.unwrap_or_default();
+            let roster = exchange.roster.current();
+            let is_member = |name: &str| roster.member(name).is_some_and(|member| member.key.is_some());
+            let needed =
+                context.address_book.refresh_fallback(peers.iter().map(|known| &known.peer), &all, is_member);
             all.extend(needed);
         }
         if *bootstrap.borrow() != all {
@@ -128,29 +133,6 @@ async fn watch_addresses(
             added = changed;
         }
     }
-}
-
-/// Updates the fallback addresses and their file. Returns the addresses to dial now.
-async fn refresh_fallback(
-    saved: &mut FallbackAddresses,
-    roster: &SharedRoster,
-    node: &NodeHandle,
-    configured: &[String],
-) -> Vec<String> {
-    let peers = node.peers().await.unwrap_or_default();
-    let known: Vec<_> = peers.iter().map(|known| KnownMember::from(&known.peer)).collect();
-    let members = roster.current();
-    let mut fallback = saved.clone();
-    fallback.update(&known, configured, |name| members.member(name).is_some_and(|it| it.key.is_some()));
-    let needed = fallback.list_needed(&known);
-    if fallback != *saved {
-        match roster.with_files(move |files| fallback.save(files).map(|()| fallback)).await {
-            Ok(written) => *saved = written,
-            // The next call tries again.
-            Err(error) => tracing::debug!("cannot save the fallback addresses: {error}"),
-        }
-    }
-    needed
 }
 
 async fn share_with_dialled_peers(exchange: &RosterExchange, transport: &Transport) {

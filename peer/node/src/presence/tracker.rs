@@ -48,9 +48,7 @@ pub(crate) async fn track_members<Roster>(
         }
         if has_changed || saved_at.elapsed() > SAVE_INTERVAL {
             saved_at = Instant::now();
-            if let Err(error) = last_seen.save() {
-                tracing::warn!("cannot save when members were last connected: {error}");
-            }
+            let _logged = last_seen.save();
         }
         tokio::select! {
             () = sleep(CHECK_INTERVAL) => {}

@@ -3,23 +3,30 @@
 
 use std::path::Path;
 
-use sorcha_pki::files;
+use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 use super::pcp::Nonce;
 
 /// In the state directory, in hexadecimal digits.
 const FILE: &str = "port-mapping";
+const POLICY: Policy<Nonce> = Policy {
+    format: Format {
+        encode: |nonce| hex::encode(nonce).into_bytes(),
+        decode: |bytes| Ok(hex::FromHex::from_hex(bytes.trim_ascii())?),
+    },
+    mode: 0o600,
+    on_damage: OnDamage::Ignore,
+    on_failed_write: OnFailedWrite::Log(|error| {
+        tracing::warn!("after a crash the router may refuse this peer's port for some minutes: {error}");
+    }),
+};
 
 /// Reads the nonce from the state directory, or creates it.
 pub fn load_or_create(state_directory: &Path) -> Nonce {
-    let path = state_directory.join(FILE);
-    let stored = std::fs::read_to_string(&path).ok();
-    let stored = stored.and_then(|text| hex::decode(text.trim()).ok()?.try_into().ok());
-    stored.unwrap_or_else(|| {
+    let file = StateFile::new(state_directory.join(FILE), POLICY);
+    file.load().unwrap_or_else(|| {
         let nonce = new();
-        if let Err(error) = files::write(&path, hex::encode(nonce).as_bytes(), 0o600) {
-            tracing::warn!("after a crash the router may refuse this peer's port for some minutes: {error}");
-        }
+        let _logged = file.save(&nonce);
         nonce
     })
 }

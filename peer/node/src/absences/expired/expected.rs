@@ -3,15 +3,23 @@
 //! before it joined, nor again after the restart that ends a warning.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::types::WallTime;
-use sorcha_pki::files;
+use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 use tokio::task::spawn_blocking;
 
 const EXPECTED_FILE: &str = "expected.json";
+const POLICY: Policy<SavedTimes> = Policy {
+    format: Format::PRETTY_JSON,
+    mode: 0o600,
+    on_damage: OnDamage::Ignore,
+    on_failed_write: OnFailedWrite::Log(|error| {
+        tracing::debug!(%error, "cannot save since when transactions are expected");
+    }),
+};
 /// Beyond this, the series that the peer no longer follows are forgotten.
 const SERIES_MAX: usize = 16_384;
 /// Marks a series that the peer no longer follows. If it follows the series again, it expects transactions
@@ -31,7 +39,7 @@ pub(super) struct Period {
 pub(super) type Periods = BTreeMap<Series, Period>;
 
 /// The content of [`EXPECTED_FILE`].
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SavedTimes {
     /// Since then the store has kept the numbers of all transactions that have arrived.
@@ -52,24 +60,22 @@ impl SavedTimes {
     }
 }
 
-/// See the module.
+/// Since when this peer expects the transactions of each series, and the file that remembers it.
 pub(super) struct ExpectedTimes {
-    path: Option<PathBuf>,
+    file: Option<StateFile<SavedTimes>>,
     times: SavedTimes,
     /// What the latest warning covers. It applies from the next start.
     warned: Periods,
-    saved: Option<SavedTimes>,
 }
 
 impl ExpectedTimes {
     /// Begins anew if the file is missing or damaged, or the store has been replaced. `head`: the store's
     /// last position at the start.
     pub(super) fn load(directory: Option<&Path>, head: u64) -> Self {
-        let path = directory.map(|directory| directory.join(EXPECTED_FILE));
-        let text = path.as_deref().and_then(|path| files::read_optional(path).ok()).unwrap_or_default();
-        let saved: Option<SavedTimes> = serde_json::from_slice(&text).ok();
-        let times = saved.clone().filter(|it| head > 0 || !it.has_transactions);
-        Self { path, times: times.unwrap_or_else(|| SavedTimes::new(0)), warned: Periods::new(), saved }
+        let file = directory.map(|directory| StateFile::new(directory.join(EXPECTED_FILE), POLICY));
+        let saved = file.as_ref().and_then(StateFile::load);
+        let times = saved.filter(|times| head > 0 || !times.has_transactions);
+        Self { file, times: times.unwrap_or_else(|| SavedTimes::new(0)), warned: Periods::new() }
     }
 
     /// Begins anew if the store has dropped transactions without keeping their numbers, because those would
@@ -116,20 +122,15 @@ impl ExpectedTimes {
 
     /// Writes the file if it has changed. The next call repeats a write that has failed, as it does on a full
     /// disk.
-    pub(super) async fn save(&mut self) {
+    pub(super) async fn save(&self) {
+        let Some(file) = self.file.clone() else { return };
         let mut next = self.times.clone();
         for (series, period) in &self.warned {
             next.since_unix_ms
                 .entry(to_key(*series))
                 .and_modify(|since| *since = period.until.as_unix_ms().max(*since));
         }
-        let Some(path) = self.path.clone().filter(|_| self.saved.as_ref() != Some(&next)) else { return };
-        let text = serde_json::to_vec_pretty(&next).expect("names and numbers are JSON");
-        if let Ok(Err(error)) = spawn_blocking(move || files::write(&path, &text, 0o600)).await {
-            tracing::debug!(%error, "cannot save since when transactions are expected");
-        } else {
-            self.saved = Some(next);
-        }
+        let _logged = spawn_blocking(move || file.save_if_changed(&next)).await;
     }
 }
 

@@ -4,19 +4,37 @@
 //! members, it would otherwise stay cut off for as long as its bootstrap peer is away.
 
 use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
 
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::types::TransportKind;
 use sorcha_peer_core::view::PeerView;
-use sorcha_pki::files::{read_optional, write};
-
-use super::files::{MemberFiles, MembersError};
+use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 /// In the directory of the member's files. Each line has a member's name and its address.
 const FALLBACK_FILE: &str = "fallback-addresses";
 /// Members that are linked replace the others. Guess: each further address makes a cut-off peer dial the
 /// others less often.
 const ADDRESSES_MAX: usize = 3;
+/// Delay before a failed write is repeated. Guess: the addresses rarely change, so no later write may come.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const POLICY: Policy<FallbackAddresses> = Policy {
+    format: Format {
+        encode: FallbackAddresses::encode,
+        decode: |bytes| Ok(FallbackAddresses::decode(bytes)),
+    },
+    mode: 0o600,
+    on_damage: OnDamage::Ignore,
+    on_failed_write: OnFailedWrite::Retry {
+        delay: RETRY_DELAY,
+        log: |error| tracing::debug!("cannot save the fallback addresses: {error}"),
+    },
+};
+
+pub(super) fn open_file(members_directory: &Path) -> StateFile<FallbackAddresses> {
+    StateFile::new(members_directory.join(FALLBACK_FILE), POLICY)
+}
 
 /// A member whose record this peer has.
 #[derive(Debug, Clone, Copy)]
@@ -45,16 +63,16 @@ impl<'a> From<&'a PeerView> for KnownMember<'a> {
 pub(super) struct FallbackAddresses(BTreeMap<String, String>);
 
 impl FallbackAddresses {
-    pub(super) fn load(files: &MemberFiles) -> Result<Self, MembersError> {
-        let bytes = read_optional(&files.directory.join(FALLBACK_FILE))?;
-        let text = String::from_utf8_lossy(&bytes);
+    /// Skips lines without a space.
+    fn decode(bytes: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(bytes);
         let entries = text.lines().filter_map(|line| line.split_once(' ')).take(ADDRESSES_MAX);
-        Ok(Self(entries.map(|(name, address)| (name.to_owned(), address.to_owned())).collect()))
+        Self(entries.map(|(name, address)| (name.to_owned(), address.to_owned())).collect())
     }
 
-    pub(super) fn save(&self, files: &MemberFiles) -> Result<(), MembersError> {
+    fn encode(&self) -> Vec<u8> {
         let lines: Vec<_> = self.0.iter().map(|(name, address)| format!("{name} {address}\n")).collect();
-        Ok(write(&files.directory.join(FALLBACK_FILE), lines.concat().as_bytes(), 0o600)?)
+        lines.concat().into_bytes()
     }
 
     /// Takes the addresses of the present links. Drops former members, and members that are at one of the
@@ -88,8 +106,6 @@ impl FallbackAddresses {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_pki::SpiffeId;
-
     use super::*;
 
     fn dialled<'a>(name: &'a str, address: &'a str) -> KnownMember<'a> {
@@ -99,16 +115,15 @@ mod tests {
     #[test]
     fn a_peer_without_its_store_dials_the_members_that_it_had_reached() {
         let state = tempfile::tempdir().unwrap();
-        let files =
-            MemberFiles::new(state.path(), state.path(), SpiffeId::new("acme", "acme", "shop").unwrap());
-        std::fs::create_dir(&files.directory).unwrap();
+        let file = open_file(state.path());
         let office = dialled("office", "office:1");
         let configured = ["office:1".to_owned()];
-        let mut before = FallbackAddresses::load(&files).unwrap();
+        let mut before = file.load().unwrap_or_default();
         before.update(&[office, dialled("depot", "depot:1")], &configured, |_| true);
-        before.save(&files).unwrap();
+        file.save(&before).unwrap();
+        assert_eq!(std::fs::read(state.path().join(FALLBACK_FILE)).unwrap(), b"depot depot:1\n");
 
-        let mut after = FallbackAddresses::load(&files).unwrap();
+        let mut after = file.load().unwrap();
         after.update(&[], &configured, |_| true);
         let unlinked = |name| KnownMember { name, is_linked: false, dialled_address: None };
         assert_eq!(after.list_needed(&[]), ["depot:1"]);
