@@ -3,8 +3,9 @@
 //!
 //! The folders of `src/` are layered. `data` and `network` have plain values. `message` has what peers send
 //! each other, and `event` and `view` have what the core exchanges with its driver. `context` has the state
-//! that all subsystems share. `delivery` and `failover` serve the cursors of applications. The other folders
-//! are subsystems, apart from `collections` and `peer`.
+//! that all subsystems share. `clock_trust` says what time it is, and `retention` what may be deleted.
+//! `delivery` and `failover` serve the cursors of applications. The other folders are subsystems, apart from
+//! `collections` and `peer`.
 //!
 //! This crate uses no socket, disk, clock or entropy: time and a random seed are passed in, and all side
 //! effects are returned as values. The same code runs in the real peer (`sorcha-peer`) and, by the thousand,
@@ -20,6 +21,7 @@
 //! later by an input with that token, failures included. Input from the network never panics and
 //! never fails the core: what is wrong with it becomes an [`event::Event::Evidence`].
 
+pub mod clock_trust;
 mod collections;
 pub mod config;
 mod context;
@@ -38,6 +40,7 @@ mod network;
 pub mod peer;
 mod registers;
 mod restore;
+mod retention;
 pub mod sha256;
 mod submission;
 mod sync;
@@ -57,7 +60,6 @@ pub mod rules {
 }
 
 pub use config::{Identity, ProtocolConfig};
-pub use context::clock_trust;
 pub use data::{chunk_set, envelope, erasure, headers, label, participation, payload, register, tree};
 pub use event::{Input, Output};
 pub use membership::KnownRecords;

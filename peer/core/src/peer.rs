@@ -115,12 +115,10 @@ impl Peer {
 
     /// Changes the state once; drain `poll_output` afterwards.
     pub fn handle(&mut self, now: Now, input: Input) {
-        self.context.now = now;
-        let has_jumped = self.context.clock.observe(now);
+        let has_jumped = self.context.set_time(now);
         if has_jumped && self.dissemination.intake.next_release().is_some() {
             self.context.wake_at(Timer::HeldBack, now.time);
         }
-        self.durability.retention.follow_clock(&mut self.context);
         self.dispatch_input(input);
         signals::deliver(self);
         for evidence in std::mem::take(&mut self.context.evidence) {
@@ -368,7 +366,7 @@ impl Peer {
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => {
                 durability.retention.expire(links, ctx);
-                trust.quarantine.drop_expired(|header| ctx.floor_of(header));
+                trust.quarantine.drop_expired(|header, published| ctx.accepts(header, published));
             }
             Timer::Registers => {
                 for peer in registers.follow_up(links, ctx) {

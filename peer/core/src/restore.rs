@@ -23,6 +23,7 @@ use crate::dissemination::Dissemination;
 use crate::event::{
     Output, RestoreOutcome, RestoreRefusal, RestoredTransaction, StoreFault, Verdict, Verifiable,
 };
+use crate::retention::ExpiryCause;
 use crate::types::bounds::BODY_BYTES_MAX;
 use crate::types::{OpId, PeerId, WallTime};
 
@@ -219,20 +220,13 @@ fn check(
 /// Refuses a transaction that was published before its register's floor. A floor may stem from an earlier,
 /// shorter retention, so the refusal says whether the present retention would delete the transaction too.
 fn check_retention(header: &Header, published: WallTime, ctx: &Context) -> Result<(), RestoreRefusal> {
-    let now = ctx.now.wall;
-    let (floor, by_present_retention) =
-        if let Some(register) = header.private.and_then(|id| ctx.registers.get(&id)) {
-            (register.declared_floor(now), published < register.age_floor(now))
-        } else {
-            let age_ms = u128::from(now.as_unix_ms().saturating_sub(published.as_unix_ms()));
-            let is_too_old = ctx.config.retention_age.is_some_and(|age| age_ms > age.as_millis());
-            // If the floor has risen since the peer started, the present retention has raised it.
-            (ctx.store.floor, is_too_old || ctx.store.floor > ctx.store.inherited_floor)
-        };
-    if published < floor {
-        return Err(RestoreRefusal::Expired { register: header.register.clone(), by_present_retention });
-    }
-    Ok(())
+    let window = match header.private.and_then(|id| ctx.registers.get(&id)) {
+        Some(register) => register.retention.window_for_restore(),
+        None => ctx.retention_window(None),
+    };
+    let Some(cause) = window.expiry_cause(published, ctx.now.wall) else { return Ok(()) };
+    let by_present_retention = cause == ExpiryCause::PresentRetention;
+    Err(RestoreRefusal::Expired { register: header.register.clone(), by_present_retention })
 }
 
 #[cfg(test)]
@@ -244,6 +238,7 @@ mod tests {
     use crate::config::{Identity, ProtocolConfig};
     use crate::context::StoreStatus;
     use crate::data::tree::Body;
+    use crate::retention::RunKind;
     use crate::testing::envelope;
     use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
     use crate::types::{Now, Time};
@@ -276,7 +271,7 @@ mod tests {
         assert_eq!(check(30_000, &ctx), Err(expired(false)));
         assert_eq!(check(50_000, &ctx), Ok(()));
         // The limit on the store's size raises the floor.
-        ctx.store.floor = at(60_000);
+        ctx.store.floor.end_run(RunKind::Ordinary, at(60_000));
         assert_eq!(check(30_000, &ctx), Err(expired(true)));
     }
 }

@@ -5,7 +5,6 @@
 //! An *effect* is an output, such as a store write, that the driver (the code that does the I/O) carries out
 //! and answers with a later input. `Operations` tracks a subsystem's unanswered effects by token.
 
-pub mod clock_trust;
 pub(crate) mod copy_checks;
 pub(crate) mod erasure_table;
 pub(crate) mod refused_registers;
@@ -20,8 +19,8 @@ use std::time::Duration;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
+use crate::clock_trust::{ClockTrust, TimeBounds};
 use crate::config::{Identity, ProtocolConfig};
-use crate::context::clock_trust::ClockTrust;
 use crate::context::copy_checks::CopyChecks;
 use crate::context::erasure_table::ErasureTable;
 use crate::context::refused_registers::RefusedRegisters;
@@ -35,6 +34,7 @@ use crate::event::{Event, EvidenceKind, Output, StoreFault};
 use crate::message::Push;
 use crate::network::path::LocalAddress;
 use crate::network::site::Sites;
+use crate::retention::{RUN_INTERVAL, RetentionWindow, StoredFloor};
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 
 /// Characters of an evidence detail that are kept for use in a ban's reason.
@@ -76,16 +76,8 @@ pub(crate) struct StoreStatus {
     /// Counts the transactions of open registers that were written since the start, and losses through
     /// damage. Private transactions do not count, because every linked peer can see when this number changes.
     pub(crate) open_changes: u64,
-    /// Transactions published before this are not accepted. They are kept only if they are in the outbox,
-    /// that is, if they were submitted at this peer and no other peer is known to hold them.
-    pub(crate) floor: WallTime,
-    /// The value of `floor` at the start, which earlier runs may have set under other retention settings. If
-    /// `floor` is higher, the current retention has raised it.
-    pub(crate) inherited_floor: WallTime,
-    /// The highest floor of any register since the start. A floor falls when the clock is set back or a
-    /// register's retention is lengthened. A transaction published before this time may therefore be
-    /// acceptable now, although retention has already removed it once.
-    pub(crate) removed_before: WallTime,
+    /// How far retention has deleted the open registers.
+    pub(crate) floor: StoredFloor,
     /// Why the store cannot write; `None` while it works.
     pub(crate) fault: Option<StoreFault>,
     /// The size of the largest body that the disk has room for.
@@ -101,9 +93,7 @@ impl StoreStatus {
         Self {
             held,
             open_changes: 0,
-            floor,
-            inherited_floor: floor,
-            removed_before: WallTime::default(),
+            floor: StoredFloor::new(floor),
             fault: None,
             room_bytes: u64::MAX,
             unfetched_bytes: None,
@@ -252,11 +242,39 @@ impl Context {
         self.event(Event::Evidence { peer, kind, detail });
     }
 
-    /// The retention floor of a transaction's register: transactions published before this time are not
-    /// accepted.
-    pub(crate) fn floor_of(&self, header: &Header) -> WallTime {
-        let private = header.private.and_then(|id| self.registers.get(&id));
-        private.map_or(self.store.floor, |register| register.floor(self.now.wall))
+    /// Sets the time of the next input. Returns whether the wall clock has jumped since the last input.
+    pub(crate) fn set_time(&mut self, now: Now) -> bool {
+        self.now = now;
+        if self.store.floor.follow_clock(now, self.config.retention_age) {
+            // More transactions are accepted now, so reconciliation must not skip its next rounds.
+            self.store.open_changes += 1;
+            self.wake_in(Timer::Retention, RUN_INTERVAL);
+        }
+        self.clock.observe(now)
+    }
+
+    /// What is known of the true time of the current input.
+    pub(crate) fn time_bounds(&self) -> TimeBounds {
+        self.clock.bounds(self.now)
+    }
+
+    /// The retention window of the `private` register. If that is `None` or unknown, returns the window of
+    /// the open registers.
+    pub(crate) fn retention_window(&self, private: Option<RegisterId>) -> RetentionWindow {
+        match private.and_then(|id| self.registers.get(&id)) {
+            Some(register) => register.retention.window(),
+            None => self.store.floor.window(self.config.retention_age),
+        }
+    }
+
+    /// Whether retention lets this peer take a transaction that was last published at this time.
+    pub(crate) fn accepts(&self, header: &Header, published: WallTime) -> bool {
+        self.retention_window(header.private).accepts(published, self.now.wall)
+    }
+
+    /// The publication time before which this peer accepts nothing of the open registers.
+    pub(crate) fn open_floor(&self) -> WallTime {
+        self.retention_window(None).floor(self.now.wall)
     }
 
     /// Updates the store's fault status from the result of a write.

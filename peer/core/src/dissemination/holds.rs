@@ -63,7 +63,7 @@ pub(crate) fn answer(link: LinkId, ids: Vec<TxId>, tables: &mut Tables<'_>, net:
     }
     // Recent transactions of open registers, which any peer may know of, are answered from memory. Under load
     // most questions are about these, and a read of the store would wake another thread.
-    let is_stored = |id: &TxId| tables.seen.is_surely_stored(id, net.ctx.now.wall, net.ctx.store.floor);
+    let is_stored = |id: &TxId| tables.seen.is_surely_stored(id, net.ctx.now.wall, net.ctx.open_floor());
     let stored: Vec<TxId> = ids.iter().copied().filter(is_stored).collect();
     if pending + stored.len() == ids.len() {
         return net.links.send(link, SendPriority::Push, Message::Holds { ids: stored }, net.ctx);

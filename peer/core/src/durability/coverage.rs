@@ -5,7 +5,6 @@
 //! A *floor* is the publication time before which a peer keeps nothing, so a round does not compare older
 //! transactions.
 
-use super::retention;
 use crate::context::Context;
 use crate::data::register::{RegisterId, Scope};
 use crate::types::{PeerId, Time, TxId, WallTime};
@@ -28,25 +27,20 @@ pub(crate) struct Coverage<'a> {
 }
 
 impl Coverage<'_> {
-    /// The publication time from which this round confirms transactions of the `private` register, or of the
-    /// open registers if that is `None`. The result is no earlier than the floor at the time `wall`.
+    /// The publication time from which this round has compared the `private` register, or the open registers
+    /// if that is `None`.
     ///
     /// Returns `None` if the round did not compare these registers. A round about only some open registers
     /// (`Scope::Chosen`) proves nothing, because the outbox does not know which open register a transaction
     /// is in.
-    pub(super) fn floor_of(
-        &self,
-        private: Option<RegisterId>,
-        wall: WallTime,
-        ctx: &Context,
-    ) -> Option<WallTime> {
+    pub(super) fn compared_from(&self, private: Option<RegisterId>, ctx: &Context) -> Option<WallTime> {
         match (private, self.scope) {
-            (None, Scope::Open) => Some(self.floor.max(retention::coming_floor(wall, ctx))),
+            (None, Scope::Open) => Some(self.floor),
             (Some(id), Scope::Private) if self.registers.binary_search(&id).is_ok() => ctx
                 .registers
                 .get(&id)
                 .filter(|register| register.is_shared_with(&self.peer))
-                .map(|register| register.floor(self.floor.max(wall))),
+                .map(|register| register.retention.window().floor(self.floor)),
             _ => None,
         }
     }

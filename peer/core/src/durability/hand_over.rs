@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use super::copies::is_worth_asking;
 use super::drain::Drain;
 use super::partners::{choose_link, holds_all_open};
 use super::private_drain::PrivateDrain;
@@ -42,10 +43,15 @@ pub(crate) struct HandOver {
 /// Whether the remote peer can take over this private register: it stays in the network, stores durably, and
 /// is a member that has not left the register.
 fn can_take_over(session: &Session, register: RegisterId, drain: &Drain, ctx: &Context) -> bool {
-    session.capabilities.keeps
-        && drain.is_staying(&session.peer.id)
-        && session.may_know(Some(register), ctx)
+    drain.is_staying(&session.peer.id)
+        && is_worth_asking(session, Some(register), ctx)
         && !ctx.erasures.confirmation_of(&register, &session.peer.id).has_left()
+}
+
+/// Whether the remote peer can take over the open registers: it stays in the network, stores durably, and
+/// holds all that this peer holds.
+fn can_take_over_open(session: &Session, drain: &Drain, ctx: &Context) -> bool {
+    drain.is_staying(&session.peer.id) && is_worth_asking(session, None, ctx) && holds_all_open(session, ctx)
 }
 
 /// Advances a drain, which begins once no `submissions` are still being stored. Returns whether it is done
@@ -81,10 +87,9 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
     let now = ctx.now.time;
     let wants_round = drain.opened.is_none_or(|at| now.since(at) >= DRAIN_ROUND_INTERVAL);
     let mut asked: Vec<HandOver> = Vec::new();
-    let stays =
-        |session: &Session, ctx: &Context| drain.is_staying(&session.peer.id) && holds_all_open(session, ctx);
     if !drain.is_done_with_open()
-        && let Some(Session { link, peer, .. }) = choose_link(stays, links, ctx)
+        && let Some(Session { link, peer, .. }) =
+            choose_link(|session, ctx| can_take_over_open(session, drain, ctx), links, ctx)
     {
         let questions = drain.questions();
         asked.push(HandOver { link: *link, peer: peer.id, is_private: false, wants_round, questions });
@@ -135,8 +140,7 @@ fn obstacle(drain: &Drain, links: &Links, ctx: &Context) -> String {
         "no staying peer is linked"
     } else if !staying().any(|session| session.capabilities.keeps) {
         "all staying peers that are linked have state.durable: false, so they do not count as holders"
-    } else if !drain.is_done_with_open()
-        && !staying().any(|session| session.capabilities.keeps && holds_all_open(session, ctx))
+    } else if !drain.is_done_with_open() && !staying().any(|session| can_take_over_open(session, drain, ctx))
     {
         "no staying peer that is linked holds all open registers of this one: see their registers.hold"
     } else if let Some(register) = stranded.and_then(|id| ctx.registers.get(id)) {

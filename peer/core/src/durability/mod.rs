@@ -11,6 +11,7 @@
 //! peers compare their stores. To *push* a transaction is to send it without a request.
 
 mod backlogs;
+mod copies;
 mod coverage;
 mod drain;
 mod first_pushes;
@@ -29,16 +30,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::backlogs::view_backlog;
+use self::copies::{CopyJudge, is_worth_asking};
 pub(crate) use self::coverage::Coverage;
 use self::drain::Drain;
 use self::first_pushes::{Candidate, FirstPushes};
 use self::hand_over::HandOver;
 pub(crate) use self::holders::WantedHolders;
 use self::holders::{Holders, HoldersAnswer};
-use self::outbox::{Outbox, REMOVALS_BATCH_MAX, TRACKED_MAX};
+use self::outbox::{Outbox, Publication, REMOVALS_BATCH_MAX, TRACKED_MAX};
 pub(crate) use self::overload::SubmissionQueue;
-use self::partners::{as_holder, holds_all_open};
+use self::partners::holds_all_open;
 use self::retention::Retention;
+use crate::clock_trust::DateVerdict;
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
 use crate::data::envelope::Envelope;
@@ -46,6 +49,7 @@ use crate::data::payload::Payload;
 use crate::data::register::{RegisterId, Scope, StoredAs};
 use crate::event::{LoadWhat, OutboxList, Output, Submit};
 use crate::links::Links;
+use crate::retention::CopyValue;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, OpId, PeerId, TxId, WallTime};
 use crate::view::DrainView;
@@ -76,11 +80,12 @@ pub(crate) enum DurabilityOperation {
     Write(Arc<Envelope>, Option<Payload>),
 }
 
-/// The floor of the `private` register at the time `wall`. If `private` is `None`, returns `open`, the floor
-/// of the open registers. Returns `None` for a register of which this peer is not a member.
-fn floor_at(private: Option<RegisterId>, open: WallTime, wall: WallTime, ctx: &Context) -> Option<WallTime> {
-    let Some(id) = private else { return Some(open) };
-    ctx.registers.get(&id).filter(|register| register.is_member).map(|register| register.floor(wall))
+/// The publication time before which, by the local clock, a transaction is too old to be sent as it is.
+/// `private` is its register, or `None` for an open one. Returns `None` if this peer is not a member.
+fn own_cutoff(private: Option<RegisterId>, ctx: &Context) -> Option<WallTime> {
+    let is_member =
+        private.is_none_or(|id| ctx.registers.get(&id).is_some_and(|register| register.is_member));
+    is_member.then(|| ctx.retention_window(private).cutoff(ctx.now.wall))
 }
 
 /// State of the durability subsystem.
@@ -150,11 +155,9 @@ impl Durability {
     pub(crate) fn link_ready(&mut self, link: LinkId, links: &Links, ctx: &mut Context) {
         self.wake_for_outbox(ctx);
         let floors = |private| {
-            let holders =
-                links.active().filter(|session| session.capabilities.keeps && session.may_know(private, ctx));
+            let holders = links.active().filter(|session| is_worth_asking(session, private, ctx));
             let is_first = holders.map(|session| session.link).eq([link]);
-            floor_at(private, retention::coming_floor(ctx.now.wall, ctx), ctx.now.wall, ctx)
-                .filter(|_| is_first)
+            own_cutoff(private, ctx).filter(|_| is_first)
         };
         for (id, candidate) in self
             .outbox
@@ -182,30 +185,20 @@ impl Durability {
         if ids.is_empty() {
             return;
         }
-        let Some(holder) = as_holder(peer, links) else { return };
-        let wall = retention::confirmation_time(links, ctx);
-        let open_floor = retention::coming_floor(wall, ctx);
+        let judge = CopyJudge::new(peer, links, ctx);
         for id in ids {
-            // A peer that was removed from the private register may still hold the transaction, but does not
-            // count.
-            if matches!(self.holders.presence(id), Some(StoredAs::Private(id)) if !ctx.registers.may_disclose(Some(id), peer))
-            {
-                continue;
-            }
-            let floors = |private| floor_at(private, open_floor, wall, ctx);
-            // Ignore the copy if the transaction lies below a floor that is still ahead of this peer's clock.
-            // A copy of a transaction that is being republished normally counts, but this clock would give it
-            // too early a date again.
-            if self.outbox.is_below(id, |private| floors(private).filter(|floor| *floor > ctx.now.wall)) {
-                continue;
-            }
-            if !self.outbox.is_below(id, floors) {
-                answer_holders(self.holders.confirmed(holder, id, ctx.now.time), ctx);
-            }
-            let floor_of = |private| {
-                floor_at(private, open_floor, wall, ctx).filter(|_| ctx.registers.may_disclose(private, peer))
+            let copy = match (self.outbox.publication(id), self.holders.presence(id)) {
+                (Some(Publication { private, published }), _) => judge.judge(private, Some(published), ctx),
+                (None, Some(StoredAs::Private(register))) => judge.judge(Some(register), None, ctx),
+                (None, _) => judge.judge(None, None, ctx),
             };
-            self.outbox.confirmed(id, floor_of);
+            if copy == CopyValue::Ignored {
+                continue;
+            }
+            if copy == CopyValue::Counts {
+                answer_holders(self.holders.confirmed(judge.holder, id, ctx.now.time), ctx);
+            }
+            self.outbox.confirmed(id, copy);
             if let Some(drain) = &mut self.drain {
                 drain.confirmed(peer, id);
             }
@@ -230,40 +223,69 @@ impl Durability {
     /// Applies what a reconciliation round has shown another peer to hold.
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
         let Coverage { peer, began, uncovered, scope, registers, .. } = *coverage;
-        let Some(holder) = as_holder(&peer, links) else { return };
-        let wall = retention::confirmation_time(links, ctx);
-        let open_floor = retention::coming_floor(wall, ctx);
-        self.outbox.covered(began, |private| coverage.floor_of(private, wall, ctx), uncovered);
-        self.schedule_outbox_write(ctx);
-        // A round with a floor proves nothing about older transactions.
-        let is_compared = |transaction: &TxId, presence: StoredAs| match presence {
-            StoredAs::Absent => false,
-            StoredAs::Open => {
-                scope == Scope::Open
-                    && coverage.floor == WallTime::default()
-                    && !self.outbox.is_below(transaction, |_| Some(open_floor))
-            }
-            // A round leaves out the void transactions of a removed writer, so both stores look equal without
-            // them.
-            StoredAs::Private(id) => {
-                coverage.floor_of(Some(id), wall, ctx) == Some(WallTime::default())
-                    && ctx.registers.get(&id).is_some_and(|register| register.is_writer(&ctx.me))
-                    && !self.outbox.is_returned(transaction)
-            }
+        let judge = CopyJudge::new(&peer, links, ctx);
+        // The private registers of the round in which the other peer's copies can count.
+        let is_counted = |id: &RegisterId| scope == Scope::Private && judge.may_count(Some(*id), ctx);
+        let counted: Vec<RegisterId> = registers.iter().copied().filter(is_counted).collect();
+        let may_count =
+            if scope == Scope::Private { !counted.is_empty() } else { judge.may_count(None, ctx) };
+        if !may_count {
+            return;
+        }
+        // Whether the round shows a copy that counts; `None` if the round was about other registers.
+        let proves = |Publication { private, published }: Publication, ctx: &Context| {
+            let is_compared = published >= coverage.compared_from(private, ctx)?;
+            Some(is_compared && judge.judge(private, Some(published), ctx) == CopyValue::Counts)
         };
-        answer_holders(self.holders.covered(holder, began, uncovered, is_compared, ctx.now.time), ctx);
+        self.outbox.covered(began, |publication| proves(publication, ctx) == Some(true), uncovered);
+        self.schedule_outbox_write(ctx);
+        self.count_holder(coverage, &judge, ctx);
+        let session = links.active_link_to(&peer);
+        if session.is_some() {
+            // This peer may be about to leave one of these registers.
+            ctx.copy_checks.note_round(began, &counted, uncovered);
+        }
         if let Some(drain) = &mut self.drain {
-            // Transactions accepted here that were not compared may exist nowhere else.
-            let below = self.outbox.below(|private| coverage.floor_of(private, wall, ctx));
-            let uncovered: Vec<TxId> = uncovered.iter().chain(below).copied().collect();
+            // Transactions accepted here for which the round proves nothing may exist nowhere else.
+            let unproven = self
+                .outbox
+                .publications()
+                .filter(|(_, publication)| proves(*publication, ctx) == Some(false));
+            let uncovered: Vec<TxId> = uncovered.iter().copied().chain(unproven.map(|(id, _)| id)).collect();
             if scope == Scope::Private {
-                drain.covered_private(&peer, began, registers, &uncovered);
-            } else if links.active_link_to(&peer).is_none_or(|session| holds_all_open(session, ctx)) {
+                drain.covered_private(&peer, began, &counted, &uncovered);
+            } else if session.is_none_or(|session| holds_all_open(session, ctx)) {
                 drain.covered(&peer, began, &uncovered);
             }
             ctx.wake_at(Timer::Drain, ctx.now.time);
         }
         self.note_floor(&peer, scope, coverage.floor, links, ctx);
+    }
+
+    /// Counts the other peer of a round as a holder of the transactions that the round has shown it to hold.
+    fn count_holder(&mut self, coverage: &Coverage<'_>, judge: &CopyJudge, ctx: &mut Context) {
+        let is_proven = |id: &TxId, presence: StoredAs| {
+            let private = match presence {
+                StoredAs::Absent => return false,
+                StoredAs::Open => None,
+                StoredAs::Private(register) => Some(register),
+            };
+            // The age of most of these transactions is unknown, so a round with a floor proves nothing.
+            if coverage.compared_from(private, ctx) != Some(WallTime::default()) {
+                return false;
+            }
+            // A round leaves out the void transactions of a removed writer, so both stores look equal without
+            // them.
+            let is_writer =
+                |register| ctx.registers.get(&register).is_some_and(|known| known.is_writer(&ctx.me));
+            let may_be_void =
+                private.is_some_and(|register| !is_writer(register) || self.outbox.is_returned(id));
+            let published = self.outbox.publication(id).map(|publication| publication.published);
+            !may_be_void && judge.judge(private, published, ctx) == CopyValue::Counts
+        };
+        let answers =
+            self.holders.covered(judge.holder, coverage.began, coverage.uncovered, is_proven, ctx.now.time);
+        answer_holders(answers, ctx);
     }
 
     /// Republishes the outbox transactions that a comparison with `peer` has left out, because they lie below
@@ -276,16 +298,16 @@ impl Durability {
         links: &Links,
         ctx: &mut Context,
     ) {
-        if as_holder(peer, links).is_none() {
+        if links.active_link_to(peer).is_some_and(|session| !session.capabilities.keeps) {
             return;
         }
-        let own_floor = match links.clocks(ctx.now.time).is_too_far_ahead(ctx.now.wall) {
+        let own_floor = match links.clocks(ctx.now).judge_own_date() {
             // This peer's clock is ahead of the linked peers' clocks. Do not republish, because a
             // transaction's date can never be lowered again.
-            Some(true) => return,
+            DateVerdict::TooFarAhead => return,
             // Another clock confirms this one, so there is no need to wait until retention trusts it.
-            Some(false) => retention::coming_floor(ctx.now.wall, ctx),
-            None => ctx.store.floor,
+            DateVerdict::Plausible => ctx.retention_window(None).cutoff(ctx.now.wall),
+            DateVerdict::Unknown => ctx.open_floor(),
         };
         let floor = if scope == Scope::Private { self.republish_before } else { floor.max(own_floor) };
         self.republish(floor, ctx);
@@ -329,7 +351,7 @@ impl Durability {
         if was_writer && !register.is_writer(&ctx.me) {
             self.outbox.stop_confirming(id);
         }
-        if retention::has_limit(register, ctx) {
+        if register.retention.window().is_limited(ctx.now.wall) {
             retention::plan(ctx);
         }
         self.wake_for_outbox(ctx);

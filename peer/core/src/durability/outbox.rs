@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::data::envelope::SyncKey;
 use crate::data::register::RegisterId;
 use crate::event::{OutboxItem, OutboxList};
-
+use crate::retention::CopyValue;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX};
 use crate::types::{Now, PeerId, Time, TxId, WallTime};
 use crate::view::{OutboxRoute, OutboxView, Size};
@@ -77,6 +77,14 @@ struct OutboxEntry {
     is_held: bool,
 }
 
+/// The facts about a transaction in the outbox that decide whether a copy of it counts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Publication {
+    /// The transaction's private register; `None` for an open register.
+    pub(crate) private: Option<RegisterId>,
+    pub(crate) published: WallTime,
+}
+
 /// How far the store has come with the removal of this peer as a writer of a register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StopStage {
@@ -130,6 +138,11 @@ pub(crate) trait Floors: Fn(Option<RegisterId>) -> Option<WallTime> {}
 impl<F: Fn(Option<RegisterId>) -> Option<WallTime>> Floors for F {}
 
 impl OutboxEntry {
+    /// The register and the publication time; `None` if the transaction was returned.
+    fn publication(&self) -> Option<Publication> {
+        (!self.is_returned).then_some(Publication { private: self.private, published: self.published })
+    }
+
     /// Whether the transaction was published at or after its floor. `None` if `floors` ignores its register,
     /// or it was returned.
     fn is_above(&self, floors: &impl Floors) -> Option<bool> {
@@ -300,14 +313,21 @@ impl Outbox {
         }
     }
 
-    /// Records that another peer reports holding a transaction. One report is not enough if it was published
-    /// before its floor, since retention would then remove it at once: it is republished first, so that all
-    /// peers have time to get it.
-    pub(crate) fn confirmed(&mut self, id: &TxId, floors: impl Floors) {
-        let is_safe = |tracked: &OutboxEntry| {
-            tracked.is_above(&floors).is_some_and(|is_above| is_above || tracked.is_republishing)
+    /// The register and the publication time of a tracked transaction, unless it was returned.
+    pub(super) fn publication(&self, id: &TxId) -> Option<Publication> {
+        self.tracked.get(id)?.publication()
+    }
+
+    /// Records that another peer reports holding a transaction. An expiring copy is not enough, since
+    /// retention would then delete the transaction at once. It is republished first, so that all peers have
+    /// time to get it.
+    pub(crate) fn confirmed(&mut self, id: &TxId, copy: CopyValue) {
+        let is_delivered = |tracked: &OutboxEntry| match copy {
+            CopyValue::Counts => true,
+            CopyValue::Expiring => tracked.is_republishing,
+            CopyValue::Ignored => false,
         };
-        if self.tracked.get(id).is_some_and(is_safe) {
+        if self.tracked.get(id).is_some_and(|tracked| !tracked.is_returned && is_delivered(tracked)) {
             self.discarded(id);
         }
     }
@@ -333,17 +353,21 @@ impl Outbox {
     }
 
     /// Records that another peer holds everything that was stored here when a round began, except `uncovered`
-    /// and transactions published before their floor.
-    pub(crate) fn covered(&mut self, began: Time, floors: impl Floors, uncovered: &[TxId]) {
+    /// and the transactions for which `is_proven` is false.
+    pub(crate) fn covered(
+        &mut self,
+        began: Time,
+        is_proven: impl Fn(Publication) -> bool,
+        uncovered: &[TxId],
+    ) {
         let kept: BTreeSet<&TxId> = uncovered.iter().collect();
         let old = self
             .by_register
             .values()
             .flat_map(|keys| keys.iter().take_while(|(at, _)| *at < began))
             .map(|(_, key)| key.id);
-        let compared =
-            |id: &TxId| self.tracked.get(id).is_some_and(|tracked| tracked.is_above(&floors) == Some(true));
-        let held: Vec<TxId> = old.filter(|id| !kept.contains(id) && compared(id)).collect();
+        let is_held = |id: &TxId| !kept.contains(id) && self.publication(id).is_some_and(&is_proven);
+        let held: Vec<TxId> = old.filter(is_held).collect();
         for id in held {
             self.discarded(&id);
         }
@@ -439,12 +463,9 @@ impl Outbox {
         self.tracked.get(id).is_some_and(|tracked| tracked.is_above(&floors) == Some(false))
     }
 
-    /// Ids published before their floor, which a round does not compare.
-    pub(crate) fn below(&self, floors: impl Floors) -> impl Iterator<Item = &TxId> {
-        self.tracked
-            .iter()
-            .filter(move |(_, tracked)| tracked.is_above(&floors) == Some(false))
-            .map(|(id, _)| id)
+    /// The tracked transactions that were not returned.
+    pub(super) fn publications(&self) -> impl Iterator<Item = (TxId, Publication)> {
+        self.tracked.iter().filter_map(|(id, tracked)| Some((*id, tracked.publication()?)))
     }
 
     /// Picks the next batch to republish: transactions older than their floor, and undeliverable ones. Empty

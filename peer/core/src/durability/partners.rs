@@ -1,20 +1,10 @@
-//! Chooses the linked peers that this peer can rely on to keep a copy of a transaction. For example, a peer
-//! that reports that its storage is not durable does not count.
+//! Chooses the linked peers that this peer asks whether they hold its transactions.
 
 use rand::seq::IndexedRandom;
 
-use super::holders::Holder;
 use crate::context::Context;
 use crate::data::register::OpenRegisters;
 use crate::links::{Links, Session};
-use crate::types::PeerId;
-
-/// `peer` as a holder; `None` if it has reported that it does not store durably.
-pub(super) fn as_holder(peer: &PeerId, links: &Links) -> Option<Holder> {
-    let session = links.active_link_to(peer);
-    let apart = session.map(|session| session.apart).unwrap_or_default();
-    session.is_none_or(|session| session.capabilities.keeps).then_some(Holder { peer: *peer, apart })
-}
 
 /// Picks a random active link for which `is_eligible` is true, preferring links whose peers respond.
 pub(super) fn choose_link<'a>(

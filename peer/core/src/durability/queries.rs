@@ -10,8 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::seq::SliceRandom;
 
+use super::copies::is_worth_asking;
 use super::partners::{choose_link, holds_all_open};
-use super::{Durability, answer_holders, floor_at, retention};
+use super::{Durability, answer_holders, own_cutoff};
+use crate::clock_trust::DateVerdict;
 use crate::context::Context;
 use crate::context::timers::Timer;
 use crate::data::register::StoredAs;
@@ -62,8 +64,7 @@ impl Durability {
                 Some(StoredAs::Absent) | None => continue,
             };
             let can_be_asked = |session: &&Session| {
-                session.capabilities.keeps
-                    && session.may_know(private, ctx)
+                is_worth_asking(session, private, ctx)
                     && !self.holders.is_held_by(&id, &session.peer.id)
                     && !(is_repeat && queued.contains(&(session.link, id)))
             };
@@ -107,11 +108,11 @@ impl Durability {
         let mut questions: BTreeMap<PeerId, Vec<TxId>> = BTreeMap::new();
         let mut is_any_link_busy = false;
         let has_full_holder =
-            links.active().any(|session| session.capabilities.keeps && holds_all_open(session, ctx));
+            links.active().any(|session| is_worth_asking(session, None, ctx) && holds_all_open(session, ctx));
         for (private, ids) in due.iter().filter(|(_, ids)| !ids.is_empty()) {
-            let may_hold = |session: &Session, ctx: &Context| match private {
-                None => session.capabilities.keeps && (!has_full_holder || holds_all_open(session, ctx)),
-                Some(_) => session.capabilities.keeps && session.may_know(*private, ctx),
+            let may_hold = |session: &Session, ctx: &Context| {
+                is_worth_asking(session, *private, ctx)
+                    && (private.is_some() || !has_full_holder || holds_all_open(session, ctx))
             };
             // Only idle links are asked. On a busy link the transaction may merely be queued, and its
             // acknowledgement will take it out of the outbox.
@@ -162,12 +163,10 @@ impl Durability {
         ctx: &mut Context,
     ) {
         let now = ctx.now.time;
-        let wall = ctx.now.wall;
-        let open_floor = retention::coming_floor(wall, ctx);
-        let floors = |private| floor_at(private, open_floor, wall, ctx).filter(|floor| *floor <= wall);
+        let floors = |private| own_cutoff(private, ctx).filter(|cutoff| *cutoff <= ctx.now.wall);
         let is_too_old = |id: &TxId| self.outbox.is_below(id, floors);
         let Some((peer, _)) = questions.iter().find(|(_, ids)| ids.iter().any(is_too_old)) else { return };
-        if links.clocks(now).is_too_far_ahead(wall) == Some(false) {
+        if links.clocks(ctx.now).judge_own_date() == DateVerdict::Plausible {
             self.compare_soon(ctx);
         } else if let Some(session) = links.active_link_to_mut(peer) {
             let link = session.link;

@@ -7,10 +7,11 @@
 use std::sync::Arc;
 
 use super::first_pushes::Transaction;
-use super::{Durability, DurabilityOperation, floor_at};
+use super::{Durability, DurabilityOperation, own_cutoff};
 use crate::context::Context;
 use crate::data::envelope::Envelope;
 use crate::data::payload::Payload;
+use crate::data::register::RegisterId;
 use crate::event::{Loaded, Output};
 use crate::types::{OpId, TxId, WallTime};
 
@@ -23,7 +24,10 @@ impl Durability {
         // A floor in the future means that a clock is wrong, and a transaction published now would be refused
         // too.
         self.republish_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
-        let floors = |private| floor_at(private, self.republish_before, ctx.now.wall, ctx);
+        let floors = |private: Option<RegisterId>| match private {
+            None => Some(self.republish_before),
+            Some(_) => own_cutoff(private, ctx),
+        };
         for id in self.outbox.renew(floors, ctx.now) {
             self.load(id, DurabilityOperation::Read(id), ctx);
         }

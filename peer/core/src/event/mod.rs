@@ -9,6 +9,7 @@ mod notice;
 mod output;
 mod restore;
 
+pub use crate::retention::RetentionLimits;
 pub use crate::types::TransportKind;
 pub use input::{
     Input, LoadWhat, Loaded, OutboxItem, OutboxList, Privacy, RangeDetail, RangeQuery, RangeView,
@@ -16,5 +17,5 @@ pub use input::{
 };
 pub use link::{DialError, DialFailure, LinkOrigin, LinkUp};
 pub use notice::{Event, EvidenceKind};
-pub use output::{Accepted, Output, RetentionLimits, SendPriority, SubmitRefused, Verifiable, Wake};
+pub use output::{Accepted, Output, SendPriority, SubmitRefused, Verifiable, Wake};
 pub use restore::{RestoreOutcome, RestoreRefusal, RestoredTransaction};

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use crate::clock_trust::median_lead_ms;
 use crate::context::Context;
 use crate::context::timers::Timer;
 use crate::event::Event;
@@ -48,13 +49,9 @@ struct Comparison {
 
 impl Comparison {
     fn new(mut offsets_ms: Vec<i64>, limit_ms: u64) -> Self {
-        offsets_ms.sort_unstable();
         let peers = offsets_ms.len();
         let is_apart = |offset: i64| offset.unsigned_abs() > limit_ms;
-        // Of two middle values use the one nearer to zero: it exceeds the limit only if more than half of the
-        // offsets do.
-        let middle = offsets_ms.get(peers.saturating_sub(1) / 2).zip(offsets_ms.get(peers / 2));
-        let offset_ms = middle.map(|(lower, upper)| 0_i64.clamp(*lower, *upper));
+        let offset_ms = median_lead_ms(&mut offsets_ms);
         let apart = offset_ms.filter(|median| is_apart(*median)).map_or(0, |median| {
             offsets_ms
                 .iter()

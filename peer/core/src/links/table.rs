@@ -20,12 +20,12 @@ use super::line::LIST_IDS_MIN;
 use super::rtt::MeanRtt;
 use super::session::{AckTiming, Acknowledged, LinkPhase, SentFrame, Session, Sessions};
 use super::window::QUEUE_DELAY_TARGET;
+use crate::clock_trust::LinkedClocks;
 use crate::context::Context;
-use crate::context::clock_trust::LinkedClocks;
 use crate::context::timers::Timer;
 use crate::event::{EvidenceKind, Output, SendPriority, TransportKind};
 use crate::message::{Frame, GoodbyeReason, Message};
-use crate::types::{LinkId, PeerId, Time, TxId, WallTime};
+use crate::types::{LinkId, Now, PeerId, Time, TxId, WallTime};
 use crate::view::Size;
 
 /// A replaced link is still read for this long, so that frames in flight are not lost.
@@ -253,7 +253,7 @@ impl Links {
     }
 
     /// The wall clocks of the linked peers at `now`.
-    pub(crate) fn clocks(&self, now: Time) -> LinkedClocks {
+    pub(crate) fn clocks(&self, now: Now) -> LinkedClocks {
         LinkedClocks::new(self.active().map(|session| session.remote_clock), now)
     }
 

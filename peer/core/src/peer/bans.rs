@@ -58,7 +58,7 @@ impl<'a> BanEnforcer<'a> {
 
     /// Lifts the bans whose time is over.
     pub(super) fn expire(&mut self) {
-        let ended = self.trust.bans.ended(self.ctx.clock.bounds(self.ctx.now).earliest);
+        let ended = self.trust.bans.ended(self.ctx.time_bounds().earliest);
         self.lift(ended);
         self.trust.plan_end_of_bans(self.ctx);
     }

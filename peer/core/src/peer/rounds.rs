@@ -92,11 +92,6 @@ impl<'a> Rounds<'a> {
                 let uncovered = &round.uncovered[..];
                 let registers = &round.registers[..];
                 durability.covered(&Coverage { peer, began, floor, uncovered, scope, registers }, links, ctx);
-                if round.is_private()
-                    && links.active_link_to(&peer).is_some_and(|session| session.capabilities.keeps)
-                {
-                    ctx.copy_checks.note_round(began, registers, uncovered);
-                }
             } else if round.sweep_result.is_some() {
                 durability.note_floor(&round.peer, round.scope, round.floor, links, ctx);
             }

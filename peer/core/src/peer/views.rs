@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Peer;
 use super::register_views::RegisterViews;
-use crate::context::clock_trust::TimeBounds;
+use crate::clock_trust::TimeBounds;
 use crate::data::erasure::ErasuresView;
 use crate::data::register::RegisterId;
 use crate::dissemination::PENDING_MAX;
@@ -134,7 +134,7 @@ impl Views<'_> {
         let held = self.peer.context.registers.iter().filter(|(_, register)| register.is_member);
         held.filter_map(|(id, register)| {
             let since = WallTime::from_unix_ms(register.shared_since_unix_ms.unwrap_or(0));
-            Some((*id, Duration::from_millis(register.retention_age_ms?), since))
+            Some((*id, register.retention.age?, since))
         })
         .collect()
     }

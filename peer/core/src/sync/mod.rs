@@ -353,7 +353,7 @@ impl Reconciliation {
     pub(crate) fn open_round(&mut self, link: LinkId, ctx: &mut Context) {
         self.mark_awaiting_store(link, Side::Own, ctx);
         let is_open = self.schedule.get_mut(link, Side::Own).is_some_and(|round| round.scope == Scope::Open);
-        let lower = if is_open { floor::bound(ctx.store.floor) } else { SyncBound::MIN };
+        let lower = if is_open { floor::bound(ctx.open_floor()) } else { SyncBound::MIN };
         self.summarize(
             link,
             Side::Own,
@@ -453,7 +453,7 @@ impl Reconciliation {
         ctx.wake_at(Timer::SyncRound, self.schedule.next_timeout(ctx.now.time));
         // If no range is left above the floor, there is nothing to compare and the answer is empty.
         let ranges = if scope == Scope::Open {
-            floor::clip_ranges(sync.ranges, ctx.store.floor.max(sync.floor))
+            floor::clip_ranges(sync.ranges, ctx.open_floor().max(sync.floor))
         } else {
             sync.ranges
         };

@@ -47,7 +47,7 @@ pub(super) fn shared_with(
 /// What this peer sends as its floor in a round of this scope. For private registers that is the current
 /// time, from which each register's own floor is computed.
 pub(super) fn floor(scope: Scope, ctx: &Context) -> WallTime {
-    if scope == Scope::Private { ctx.now.wall } else { ctx.store.floor }
+    if scope == Scope::Private { ctx.now.wall } else { ctx.open_floor() }
 }
 
 /// Whether the remote peer is still a member of all private registers of a round.
@@ -67,7 +67,7 @@ pub(super) fn selection(
     let is_open = scope == Scope::Chosen;
     let floor_of = |id: &RegisterId| {
         let private = ctx.registers.get(id).filter(|_| !is_open);
-        (*id, private.map_or(floor, |register| register.floor(floor)))
+        (*id, private.map_or(floor, |register| register.retention.window().floor(floor)))
     };
     (scope != Scope::Open).then(|| Selection { is_open, registers: registers.iter().map(floor_of).collect() })
 }

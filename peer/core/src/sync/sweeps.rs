@@ -178,7 +178,7 @@ impl Sweeps {
     /// an earlier sweep if they are still valid.
     fn begin(&mut self, round: &Round, ctx: &Context) {
         let now = ctx.now.time;
-        let own_floor = ctx.store.floor;
+        let own_floor = ctx.open_floor();
         let alike = || self.all.iter().filter(|sweep| sweep.has_registers_of(round));
         let running = || alike().filter_map(|sweep| sweep.progress.as_ref());
         let last = alike().find(|sweep| sweep.peer == round.peer);

@@ -66,7 +66,7 @@ impl Trust {
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
             // The earliest time that it may really be, so that a clock that is ahead ends no ban early.
-            let now = ctx.clock.bounds(ctx.now).earliest;
+            let now = ctx.time_bounds().earliest;
             let left = Duration::from_millis(end.as_unix_ms().saturating_sub(now.as_unix_ms()));
             let interval =
                 if now < ctx.now.wall { DOUBTED_CLOCK_CHECK_INTERVAL } else { EXPIRY_CHECK_INTERVAL_MAX };

@@ -102,11 +102,10 @@ impl Quarantine {
         }
     }
 
-    /// Drops the transactions that are too old for retention. `floor_of` returns the earliest publication
-    /// time that retention admits for a transaction.
-    pub(crate) fn drop_expired(&mut self, floor_of: impl Fn(&Header) -> WallTime) {
+    /// Drops the transactions that retention no longer `accepts`.
+    pub(crate) fn drop_expired(&mut self, accepts: impl Fn(&Header, WallTime) -> bool) {
         let envelopes = self.kept.values().map(|kept| &kept.push.envelope);
-        let expired = envelopes.filter(|envelope| envelope.key().published < floor_of(envelope.header()));
+        let expired = envelopes.filter(|envelope| !accepts(envelope.header(), envelope.key().published));
         for id in expired.map(|envelope| envelope.id()).collect::<Vec<_>>() {
             self.forget(&id);
         }

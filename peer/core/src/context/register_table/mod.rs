@@ -4,8 +4,7 @@
 //!
 //! To *admit* a declaration is to merge it into the table. Two kinds of declaration wait for the
 //! administrator's consent instead: a *claim*, by which a peer makes itself the new owner of a register, and
-//! the declaration of another register with the same name (a *name conflict*). A *floor* is the publication
-//! time before which retention keeps nothing.
+//! the declaration of another register with the same name (a *name conflict*).
 
 mod participation;
 mod register;
@@ -25,6 +24,7 @@ use crate::data::register::{
     Declaration, PendingRemovals, RegisterId, RegisterUpdate, Role, SignedDeclaration, StoredRegister,
     TransactionNumber, is_valid, last_valid_by, numbers_by_origin,
 };
+use crate::retention::DeclaredRetention;
 use crate::types::{PeerId, Time, WallTime};
 
 /// A name conflict ends when the other register was not offered for this long. Its members offer it again a
@@ -112,7 +112,7 @@ impl RegisterTable {
                 let register = table.insert(&declarations, me);
                 let merged = declarations.merged();
                 register.has_transactions = stored.has_transactions;
-                register.ignored_expiry = stored.ignored_expiry;
+                register.retention.ignored_expiry = stored.ignored_expiry;
                 register.set_removals(&PendingRemovals::decode(merged, &reports), merged);
                 table.set_participation(merged.id(), participation, me);
             }
@@ -223,8 +223,8 @@ impl RegisterTable {
     /// transactions which had expired are accepted again.
     pub(crate) fn accept_expired(&mut self, before: WallTime) {
         self.accepts_expired_before = before;
-        for register in self.by_id.values_mut().filter(|register| register.expired_before <= before) {
-            register.expired_before = WallTime::default();
+        for register in self.by_id.values_mut() {
+            register.retention.accept_expired(before);
         }
     }
 
@@ -259,7 +259,7 @@ impl RegisterTable {
         let merged = all.merged();
         let removals = PendingRemovals::decode(merged, &reports);
         let last_valid = numbers_by_origin(merged, |peer| removals.last_kept(merged, peer, me));
-        let ignored_expiry = register.ignored_expiry;
+        let ignored_expiry = register.retention.ignored_expiry;
         RegisterUpdate { id, participation, declarations, bases, reports, last_valid, ignored_expiry }
     }
 
@@ -295,7 +295,7 @@ impl RegisterTable {
         new.is_held_back = old.is_held_back;
         new.claims = old.claims;
         new.claims.retain(|claim| claim.declaration.recoveries > declarations.merged().recoveries);
-        new.ignored_expiry = old.ignored_expiry;
+        new.retention.ignored_expiry = old.retention.ignored_expiry;
         new.is_caught_up = old.is_caught_up && old.is_member;
         let removed = old.members.iter().filter(|peer| new.members.binary_search(peer).is_err());
         Ok(Some(Admitted { removed: removed.copied().collect(), replaced: None }))
@@ -343,8 +343,9 @@ impl RegisterTable {
         if admitted.replaced.is_none() {
             self.check_room(&declaration.name, me).map_err(AdmitError::Refused)?;
         }
-        let ignored_expiry = find_expiry_before_joining(declaration, me);
-        self.insert(&Declarations::new(signed, provenance), me).ignored_expiry = ignored_expiry;
+        let declaration = Arc::clone(declaration);
+        let register = self.insert(&Declarations::new(signed, provenance), me);
+        register.retention.ignore_expiry_before_joining(&declaration, me);
         Ok(admitted)
     }
 
@@ -402,16 +403,13 @@ impl RegisterTable {
             basis: *basis,
         };
         let encoded = declarations.kept().iter().map(encode).collect();
-        let expired_before = WallTime::from_unix_ms(declaration.expired_before_unix_ms);
-        let expired_before =
-            if expired_before > self.accepts_expired_before { expired_before } else { WallTime::default() };
+        let mut retention = DeclaredRetention::of(declaration);
+        retention.accept_expired(self.accepts_expired_before);
         self.version += 1;
         self.by_id.entry(id).or_insert(Register {
             encoded,
             name,
-            retention_age_ms: declaration.retention.age_ms,
-            expired_before,
-            ignored_expiry: WallTime::default(),
+            retention,
             is_of_operator: declaration.is_of_operator(),
             shared_since_unix_ms: declaration
                 .with_role(Role::Member)
@@ -447,14 +445,6 @@ impl RegisterTable {
         }
         Some(register)
     }
-}
-
-/// The declaration's expiry time if `me` was first added after the last change of the retention, and
-/// otherwise zero.
-fn find_expiry_before_joining(declaration: &Declaration, me: &str) -> WallTime {
-    let first_grant = declaration.changes(me, Role::Member).first();
-    let has_joined_later = first_grant.is_some_and(|grant| grant.number >= declaration.retention.number);
-    WallTime::from_unix_ms(if has_joined_later { declaration.expired_before_unix_ms } else { 0 })
 }
 
 #[cfg(test)]

@@ -2,18 +2,19 @@
 //! and owners), and the facts that follow from them.
 //!
 //! The declarations are kept encoded, and decoded on demand. The facts that every transaction needs, such as
-//! the members and the *floor* (the publication time before which retention keeps nothing), are fields.
+//! the members and the retention, are fields.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_registers::{Declarations, RETENTION_AGE_MS_MIN};
+use sorcha_registers::Declarations;
 
 use crate::data::register::{
     Basis, Declaration, PendingRemovals, Role, SignedDeclaration, TransactionNumber, is_valid,
     numbers_by_origin,
 };
-use crate::types::{PeerId, Time, WallTime};
+use crate::retention::DeclaredRetention;
+use crate::types::{PeerId, Time};
 
 /// Most peers whose claims to one register are remembered. A further claim replaces the oldest. Guess: each
 /// side of a split makes one claim.
@@ -48,13 +49,7 @@ pub(crate) struct NameConflict {
 pub(crate) struct Register {
     pub(super) encoded: Box<[EncodedDeclaration]>,
     pub(crate) name: Arc<str>,
-    pub(crate) retention_age_ms: Option<u64>,
-    /// Transactions published before this time expired under an earlier, shorter retention
-    /// ([`Declaration::expired_before_unix_ms`]).
-    pub(crate) expired_before: WallTime,
-    /// The value of `expired_before` when this peer was added, which this peer does not apply
-    /// (`RegisterUpdate::ignored_expiry`).
-    pub(super) ignored_expiry: WallTime,
+    pub(crate) retention: DeclaredRetention,
     /// Whether the operator declares this register.
     pub(crate) is_of_operator: bool,
     /// When this peer was last made a member, if the declaration lists other members too.
@@ -155,23 +150,6 @@ impl Register {
 
     pub(crate) fn is_writer(&self, peer: &PeerId) -> bool {
         is_valid(&self.last_valid, peer, TransactionNumber::MAX)
-    }
-
-    /// Transactions published before this are neither kept nor accepted.
-    pub(crate) fn floor(&self, now: WallTime) -> WallTime {
-        if self.expired_before > self.ignored_expiry { self.declared_floor(now) } else { self.age_floor(now) }
-    }
-
-    /// The floor of the present retention and of all earlier ones.
-    pub(crate) fn declared_floor(&self, now: WallTime) -> WallTime {
-        // An owner whose clock is ahead must not make new transactions expire.
-        let latest = WallTime::from_unix_ms(now.as_unix_ms().saturating_sub(RETENTION_AGE_MS_MIN));
-        self.age_floor(now).max(self.expired_before.min(latest))
-    }
-
-    /// The floor of the present retention alone.
-    pub(crate) fn age_floor(&self, now: WallTime) -> WallTime {
-        WallTime::from_unix_ms(now.as_unix_ms().saturating_sub(self.retention_age_ms.unwrap_or(u64::MAX)))
     }
 
     /// The declarations that this peer would follow if its administrator consented.

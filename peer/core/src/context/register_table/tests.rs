@@ -157,7 +157,7 @@ fn a_member_that_is_added_after_a_wrong_retention_accepts_the_restored_history()
     let now = WallTime::from_unix_ms(2_000_000);
     let floor_after = |table: &mut RegisterTable, signed: &Arc<SignedDeclaration>, me: &str| {
         table.admit(Arc::clone(signed), Provenance::Peer, me).unwrap();
-        table.get(&id).unwrap().floor(now).as_unix_ms()
+        table.get(&id).unwrap().retention.window().floor(now).as_unix_ms()
     };
     assert_eq!(floor_after(&mut RegisterTable::default(), &added, BOB), 843_000);
 

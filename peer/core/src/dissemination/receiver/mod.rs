@@ -81,7 +81,7 @@ impl Receiver {
         let ack = push.body.is_some().then_some((link, sequence));
         let SyncKey { published, id } = push.envelope.key();
         let now = net.ctx.now.time;
-        if published < net.ctx.floor_of(push.envelope.header()) {
+        if !net.ctx.accepts(push.envelope.header(), published) {
             // The transaction is older than retention allows (the floor), so it is dropped. The sender is not
             // at fault.
             if ack.is_none() {
@@ -103,7 +103,7 @@ impl Receiver {
         let known = match tables.seen.known(&id, published, now) {
             // The cache does not learn what retention removes, so the store must be asked about a transaction
             // this old.
-            TransactionStatus::Held if published < net.ctx.store.removed_before => {
+            TransactionStatus::Held if net.ctx.store.floor.may_have_deleted(published) => {
                 TransactionStatus::MaybeHeld
             }
             known => known,
@@ -309,7 +309,7 @@ impl Receiver {
             let known = tables.seen.known(&id, published, now.time);
             // Retention's age limit may have passed the transaction as the clock advanced.
             if matches!(known, TransactionStatus::New | TransactionStatus::MaybeHeld)
-                && published >= ctx.floor_of(incoming.push.envelope.header())
+                && ctx.accepts(incoming.push.envelope.header(), published)
             {
                 self.admit(incoming, known == TransactionStatus::MaybeHeld, tables, links, ctx);
             }

@@ -32,6 +32,10 @@ fn floor(ms: u64) -> impl Floors {
     move |_| Some(wall(ms))
 }
 
+fn published_from(ms: u64) -> impl Fn(Publication) -> bool {
+    move |publication| publication.published >= wall(ms)
+}
+
 fn context() -> Context {
     let store = StoreStatus::new(0, wall(0));
     Context::new(ProtocolConfig::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default())
@@ -54,8 +58,8 @@ fn confirmed_or_covered_ids_are_removed_and_the_rest_are_queried() {
     for number in 0..5 {
         outbox.accepted(key(number), None, at(number * 100));
     }
-    outbox.confirmed(&id(0), floor(0));
-    outbox.covered(at(300), floor(0), &[id(2)]);
+    outbox.confirmed(&id(0), CopyValue::Counts);
+    outbox.covered(at(300), published_from(0), &[id(2)]);
     assert_eq!(outbox.len(), 3, "1 is covered; 3 and 4 are younger than the round");
     assert_eq!(outbox.take_delivered(), [key(0), key(1)]);
     assert_eq!(outbox.delivered.len(), 0);
@@ -84,13 +88,13 @@ fn only_an_answer_that_confirms_half_of_a_query_is_followed_by_the_next_at_once(
 #[test]
 fn a_transaction_below_the_floor_of_a_round_stays_until_it_is_republished() {
     let mut outbox = outbox(3);
-    outbox.covered(at(9), floor(20), &[id(3)]);
+    outbox.covered(at(9), published_from(20), &[id(3)]);
     assert_eq!(outbox.len(), 2, "10 was not compared, 30 is not held there");
-    outbox.confirmed(&id(1), floor(20));
+    outbox.confirmed(&id(1), CopyValue::Expiring);
     assert_eq!(outbox.len(), 2, "one that says that it holds it may lie");
     assert_eq!(outbox.renew(floor(20), clocks(9)), [id(1)]);
     assert_eq!(outbox.renew(floor(99), clocks(9)), [], "one after another");
-    outbox.confirmed(&id(1), floor(20));
+    outbox.confirmed(&id(1), CopyValue::Expiring);
     assert_eq!(outbox.len(), 2, "the store does not yet know it by its new time");
     assert!(outbox.renewed(&id(1), Some(wall(50))));
     assert_eq!(outbox.take_delivered(), [key(2), SyncKey { published: wall(50), id: id(1) }]);
@@ -98,6 +102,15 @@ fn a_transaction_below_the_floor_of_a_round_stays_until_it_is_republished() {
     assert!(outbox.renewed(&id(3), None), "it could not be");
     assert_eq!(outbox.renew(floor(40), clocks(9)), [id(3)]);
     assert!(!outbox.renewed(&id(9), None));
+}
+
+#[test]
+fn an_ignored_copy_does_not_deliver_a_transaction_that_is_being_republished() {
+    let mut outbox = outbox(1);
+    assert_eq!(outbox.renew(floor(20), clocks(9)), [id(1)]);
+    outbox.confirmed(&id(1), CopyValue::Ignored);
+    outbox.renewed(&id(1), Some(wall(50)));
+    assert_eq!(outbox.len(), 1);
 }
 
 #[test]
@@ -141,7 +154,7 @@ fn after_a_start_the_outbox_is_listed_from_the_store() {
     assert!(outbox.wants_list(), "it could not be read");
     outbox.listed(Some(OutboxList { oldest: (1..=3).map(item).collect(), len: 3 }), at(2));
     assert_eq!((outbox.len(), outbox.wants_list()), (3, false));
-    outbox.covered(at(3), floor(0), &[id(2)]);
+    outbox.covered(at(3), published_from(0), &[id(2)]);
     assert_eq!(outbox.len(), 1);
 }
 
@@ -159,11 +172,11 @@ fn no_transaction_of_a_removed_writer_is_confirmed_before_the_store_is_listed() 
     assert!(outbox.wants_list());
     outbox.list_again(register);
     outbox.listed(list(0), at(2));
-    outbox.covered(at(3), floor(0), &[]);
+    outbox.covered(at(3), published_from(0), &[]);
     assert_eq!(outbox.len(), 2, "that list is from before the declaration was saved");
     assert!(outbox.wants_list());
     outbox.listed(list(2), at(4));
-    outbox.covered(at(5), floor(0), &[]);
+    outbox.covered(at(5), published_from(0), &[]);
     assert_eq!(outbox.take_delivered(), [key(1)]);
 }
 
@@ -173,12 +186,12 @@ fn ids_beyond_the_bound_wait_in_the_store() {
     let mut outbox = outbox(count);
     assert_eq!((outbox.tracked.len(), outbox.len()), (TRACKED_MAX, count));
     assert!(!outbox.wants_list(), "enough are followed");
-    outbox.covered(at(count + 1), floor(0), &[]);
+    outbox.covered(at(count + 1), published_from(0), &[]);
     assert_eq!((outbox.len(), outbox.take_delivered().len()), (10, TRACKED_MAX));
     assert!(outbox.wants_list());
     let oldest = (count - 9..=count).map(item).collect();
     outbox.listed(Some(OutboxList { oldest, len: 10 }), at(count + 2));
-    outbox.covered(at(count + 3), floor(0), &[]);
+    outbox.covered(at(count + 3), published_from(0), &[]);
     assert_eq!(outbox.len(), 0);
     assert!(outbox.by_register.is_empty());
 }
