@@ -23,7 +23,7 @@ use crate::reader::{Event, GapCause, Reader, ReaderOutput};
 use crate::request::{AfterResults, Batch, BatchId, Reply, SetAside, Take};
 use crate::session::Session;
 use crate::storage::{LogData, LogRead, is_erased};
-use crate::work_queue::{BatchResults, Job, WorkQueue};
+use crate::work_queue::{BatchResults, Job, JobKind, WorkQueue};
 
 /// The limit on events that are read and not acknowledged. In the worst case each of them splits the
 /// acknowledged positions into another run, and the stored cursor has room for 4,096 runs.
@@ -59,6 +59,14 @@ struct Waiter {
     since: Time,
 }
 
+/// A leased batch whose transactions are being read again.
+#[derive(Debug)]
+struct RepeatedBatch {
+    /// The request that waits for the batch.
+    request: RequestId,
+    jobs: Vec<Job<QueuedEvent>>,
+}
+
 /// What the reader is doing.
 #[derive(Debug, PartialEq, Eq)]
 enum ReadState {
@@ -85,9 +93,8 @@ pub(crate) struct ConsumerGroup {
     queue: WorkQueue<QueuedEvent>,
     parking: Parking,
     waiters: VecDeque<Waiter>,
-    /// Leased batches whose transactions are being read again, by batch number, each with the request that
-    /// waits for it.
-    repeating: BTreeMap<u64, (RequestId, Vec<Job<QueuedEvent>>)>,
+    /// By batch number.
+    repeating: BTreeMap<u64, RepeatedBatch>,
     /// When a consumer last sent a request or got a reply.
     last_used: Time,
     /// The last consumer heard from has said that it stops or has cancelled its request, or the leases were
@@ -133,7 +140,7 @@ impl ConsumerGroup {
     pub(crate) fn cancel(&mut self, cx: &mut Context<'_>, id: RequestId) {
         self.has_left |= self.waiters.iter().any(|waiter| waiter.id == id);
         self.waiters.retain(|waiter| waiter.id != id);
-        for (number, _) in self.repeating.extract_if(.., |_, (request, _)| *request == id) {
+        for (number, _) in self.repeating.extract_if(.., |_, batch| batch.request == id) {
             self.queue.revoke(number);
         }
         self.advance(cx);
@@ -142,9 +149,9 @@ impl ConsumerGroup {
     /// Answers all waiting consumers with an error. The leases stay, so that their consumers can still
     /// acknowledge.
     pub(crate) fn refuse_waiters(&mut self, cx: &mut Context<'_>, error: &CursorError) {
-        for (number, (id, _)) in std::mem::take(&mut self.repeating) {
+        for (number, batch) in std::mem::take(&mut self.repeating) {
             self.queue.revoke(number);
-            cx.reply(id, Err(error.clone()));
+            cx.reply(batch.request, Err(error.clone()));
         }
         for waiter in self.waiters.drain(..) {
             cx.reply(waiter.id, Err(error.clone()));
@@ -395,8 +402,8 @@ impl ConsumerGroup {
         let is_gone =
             |event: &Event| matches!(event, Event::Transaction { stored, .. } if is_erased(store, stored));
         if self.fresh.iter().any(is_gone) {
-            let erased: VecDeque<Event>;
-            (erased, self.fresh) = self.fresh.drain(..).partition(is_gone);
+            let (erased, rest): (VecDeque<Event>, VecDeque<Event>) = self.fresh.drain(..).partition(is_gone);
+            self.fresh = rest;
             self.acknowledge(
                 cx,
                 erased.iter().map(|event| QueuedEvent::new(event, &self.session.filter)).collect(),
@@ -412,13 +419,13 @@ impl ConsumerGroup {
             return false;
         }
         let jobs = events.iter_mut().map(|event| {
-            if let Event::Transaction { attempt, .. } = event {
+            let kind = if let Event::Transaction { attempt, .. } = event {
                 *attempt = 1;
-            }
-            Job::new(
-                QueuedEvent::new(event, &self.session.filter),
-                matches!(event, Event::Transaction { .. }),
-            )
+                JobKind::Transaction
+            } else {
+                JobKind::Other
+            };
+            Job::new(QueuedEvent::new(event, &self.session.filter), kind)
         });
         let number = self.queue.grant(jobs.collect(), waiter.take.lease, cx.now.time);
         self.send(cx, waiter.id, number, events);
@@ -459,14 +466,15 @@ impl ConsumerGroup {
         if jobs.is_empty() {
             return false;
         }
-        self.queue.give_back(jobs.split_off(count_fitting(jobs.iter().map(|job| job.item.clone()))));
+        let fitting = count_fitting(jobs.iter().map(|job| job.item.clone()));
+        self.queue.give_back(jobs.split_off(fitting));
         let positions = jobs.iter().filter_map(|job| match job.item {
             QueuedEvent::Transaction { position, .. } => Some(position),
             QueuedEvent::Other(_) => None,
         });
         let read = LogRead::Positions(positions.collect::<BTreeSet<_>>().into_iter().collect());
         let number = self.queue.grant(jobs.clone(), waiter.take.lease, cx.now.time);
-        self.repeating.insert(number, (waiter.id, jobs));
+        self.repeating.insert(number, RepeatedBatch { request: waiter.id, jobs });
         let purpose =
             ReadPurpose::Group { generation: self.session.generation, read: GroupRead::Repeats(number) };
         cx.read(&self.session.name, read, purpose);
@@ -476,14 +484,14 @@ impl ConsumerGroup {
     /// Sends a repeated batch once its transactions are read. If the read failed, or a transaction was erased
     /// meanwhile, the lease is revoked and the consumer gets the error or an empty batch.
     fn send_repeats(&mut self, cx: &mut Context<'_>, number: u64, found: Result<LogData, StoreFault>) {
-        let Some((id, jobs)) = self.repeating.remove(&number) else { return };
-        match found.map(|found| restore_events(jobs, found, cx.store)) {
-            Ok(Some(events)) => self.send(cx, id, number, events),
-            failed => {
-                self.queue.revoke(number);
-                cx.reply(id, failed.map(|_| Reply::Batch(Batch::default())).map_err(CursorError::from));
-            }
-        }
+        let Some(RepeatedBatch { request, jobs }) = self.repeating.remove(&number) else { return };
+        let reply = match found.map(|found| restore_events(jobs, found, cx.store)) {
+            Ok(Some(events)) => return self.send(cx, request, number, events),
+            Ok(None) => Ok(Reply::Batch(Batch::default())),
+            Err(fault) => Err(CursorError::from(fault)),
+        };
+        self.queue.revoke(number);
+        cx.reply(request, reply);
     }
 
     fn send(&self, cx: &mut Context<'_>, id: RequestId, number: u64, events: Vec<Event>) {
@@ -495,12 +503,19 @@ impl ConsumerGroup {
     /// that has just run out.
     fn find_deadline(&self, now: Time) -> Option<Time> {
         self.waiters.front()?;
-        let of_reader = if let ReadState::Idle(until) = self.read_state { until } else { None };
-        let of_waiters = self.waiters.iter().flat_map(|waiter| {
-            [Some(self.end_of_wait(waiter)), (!self.fresh.is_empty()).then_some(waiter.since + GATHER_WAIT)]
-        });
-        let others = [of_reader, self.queue.deadline(), Some(now + LOOK_UP_INTERVAL)];
-        of_waiters.chain(others).flatten().filter(|time| *time > now).chain(self.queue.next_expiry()).min()
+        let mut times = vec![now + LOOK_UP_INTERVAL];
+        if let ReadState::Idle(until) = self.read_state {
+            times.extend(until);
+        }
+        for waiter in &self.waiters {
+            times.push(self.end_of_wait(waiter));
+            if !self.fresh.is_empty() {
+                times.push(waiter.since + GATHER_WAIT);
+            }
+        }
+        times.extend(self.queue.deadline());
+        // `advance` has dealt with the times that have passed. Only the end of a lease stays due.
+        times.into_iter().filter(|time| *time > now).chain(self.queue.next_expiry()).min()
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {

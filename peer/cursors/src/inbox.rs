@@ -114,7 +114,8 @@ pub(crate) fn write_new_replica(
     message: u64,
     name: &Arc<str>,
     mut update: CursorReplica,
-    (start, mut position): (Start, u64),
+    start: Start,
+    mut position: u64,
 ) {
     leave_out_removed(cx.store, None, &mut update);
     if start == Start::Earliest {

@@ -13,21 +13,9 @@ use sorcha_peer_core::types::{PeerId, Time};
 use crate::effects::Context;
 use crate::error::CursorError;
 use crate::event::PeerHealth;
+use crate::hand_over::HandOver;
 use crate::limits::fails_over;
 use crate::request::Members;
-
-/// How far this peer has got in handing its cursors over to the other keepers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum HandOver {
-    /// The peer serves normally.
-    NotBegun,
-    /// The peer gives no new batches, and waits for the last acknowledgements until this time.
-    Closing(Time),
-    /// The peer accepts no more acknowledgements, and sends its progress to the other keepers.
-    Sending,
-    /// The other keepers have taken over.
-    Done,
-}
 
 /// What this peer knows about the keepers, and its own state as one of them.
 #[derive(Debug)]
@@ -67,13 +55,13 @@ impl Keeper {
     }
 
     pub(crate) fn set_keepers(&mut self, keepers: Vec<PeerId>, now: Time) {
-        match &mut self.exchange {
-            _ if !keepers.contains(&self.me) => self.exchange = None,
-            Some(exchange) => exchange.set_keepers(keepers.iter().copied()),
-            None => {
-                self.exchange =
-                    Some(CursorExchange::new(self.me, self.incarnation, keepers.iter().copied(), now));
-            }
+        if !keepers.contains(&self.me) {
+            self.exchange = None;
+        } else if let Some(exchange) = &mut self.exchange {
+            exchange.set_keepers(keepers.iter().copied());
+        } else {
+            self.exchange =
+                Some(CursorExchange::new(self.me, self.incarnation, keepers.iter().copied(), now));
         }
         self.in_use.clear();
         self.keepers = keepers;
@@ -88,6 +76,16 @@ impl Keeper {
         if self.keepers.contains(&keeper) {
             self.in_use.insert(keeper, cursors);
         }
+    }
+
+    /// Takes a report of this peer's health, and returns whether the health has changed. A peer that has
+    /// caught up once counts as caught up from then on.
+    pub(crate) fn update_health(&mut self, report: PeerHealth) -> bool {
+        let is_caught_up = report.is_caught_up || self.is_caught_up();
+        let health = Some(PeerHealth { is_caught_up, ..report });
+        let has_changed = self.health != health;
+        self.health = health;
+        has_changed
     }
 
     pub(crate) fn is_caught_up(&self) -> bool {
@@ -105,13 +103,8 @@ impl Keeper {
 
     /// Whether the subscriptions of cursors that fail over may continue at this peer.
     pub(crate) fn keeps_subscriptions(&self) -> bool {
-        self.accepts_progress() && self.exchange.as_ref().is_some_and(|exchange| !exchange.is_leaving())
-    }
-
-    /// Whether acknowledgements are still accepted. They are until a hand-over begins to send the last
-    /// progress.
-    pub(crate) fn accepts_progress(&self) -> bool {
-        matches!(self.hand_over, HandOver::NotBegun | HandOver::Closing(_))
+        self.hand_over.accepts_progress()
+            && self.exchange.as_ref().is_some_and(|exchange| !exchange.is_leaving())
     }
 
     /// Fails if this peer is not a keeper. The error redirects the client to a keeper, if one is known.
@@ -120,17 +113,22 @@ impl Keeper {
             return Ok(());
         }
         self.redirects += 1;
-        let keeper = self.keepers.get(self.redirects % self.keepers.len().max(1));
-        Err(keeper.map_or(CursorError::NotServed, |&keeper| CursorError::ServedElsewhere {
-            keeper,
-            is_in_use: false,
-        }))
+        match self.choose_in_turn(&self.keepers) {
+            Some(keeper) => Err(CursorError::ServedElsewhere { keeper, is_in_use: false }),
+            None => Err(CursorError::NotServed),
+        }
+    }
+
+    /// Chooses the next of `candidates` with each redirect. `None` if there are no candidates.
+    fn choose_in_turn(&self, candidates: &[PeerId]) -> Option<PeerId> {
+        let index = self.redirects.checked_rem(candidates.len())?;
+        Some(candidates[index])
     }
 
     /// Fails if the hand-over has advanced so far that no other keeper would learn of a change to this
     /// cursor.
     pub(crate) fn check_accepts_progress(&mut self, cx: &Context<'_>, name: &str) -> Result<(), CursorError> {
-        if self.accepts_progress() { Ok(()) } else { self.check_serves(cx, name) }
+        if self.hand_over.accepts_progress() { Ok(()) } else { self.check_serves(cx, name) }
     }
 
     /// Fails unless this peer is the one to serve the cursor now.
@@ -188,7 +186,7 @@ impl Keeper {
             |keeper: PeerId| exchange.route_among(name, None, false, |other| *other == keeper, now);
         let serving: Vec<PeerId> =
             exchange.remotes().filter(|keeper| route_to(*keeper) != Route::Nowhere).collect();
-        let next = serving.get(self.redirects % serving.len().max(1)).copied();
+        let next = self.choose_in_turn(&serving);
         let server = claim.map(|claim| claim.server).filter(|server| serving.contains(server));
         route_to(server.or(next).unwrap_or(self.me))
     }

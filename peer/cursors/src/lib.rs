@@ -20,7 +20,7 @@
 //! | `hidden_registers` | protects the private registers that are missing from this peer's copy of a filter |
 //! | `reader`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
 //! | `group`, `work_queue`, `parking` | lease batches to the consumers of a cursor, count attempts, and park what keeps failing |
-//! | `keeper` | decides which peer serves a cursor, and hands the cursors over |
+//! | `keeper`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
 //! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
 //! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
 
@@ -31,6 +31,7 @@ mod error;
 mod event;
 mod filter;
 mod group;
+mod hand_over;
 mod hidden_registers;
 mod inbox;
 mod keeper;

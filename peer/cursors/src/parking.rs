@@ -18,7 +18,7 @@ use crate::queued_event::QueuedEvent;
 use crate::reader::Event;
 use crate::session::Session;
 use crate::storage::LogRead;
-use crate::work_queue::{Job, WorkQueue};
+use crate::work_queue::{Job, JobKind, WorkQueue};
 
 /// How often the store is asked again for transactions that are to be retried, and that it does not have yet.
 pub(crate) const LOOK_UP_INTERVAL: Duration = Duration::from_secs(1);
@@ -65,7 +65,8 @@ impl Parking {
         let wanted: Vec<TxId> = listed()
             .filter(|id| state_of(id) == ParkedState::Retrying && !self.queued.contains(id))
             .collect();
-        if !wanted.is_empty() && !std::mem::replace(&mut self.is_looking_up, true) {
+        if !wanted.is_empty() && !self.is_looking_up {
+            self.is_looking_up = true;
             let purpose = ReadPurpose::Group { generation: session.generation, read: GroupRead::Unparked };
             cx.read(&session.name, LogRead::Ids(wanted), purpose);
         }
@@ -88,7 +89,8 @@ impl Parking {
                 session.parked_entry(&replica, &id).is_some_and(|entry| entry.state == ParkedState::Retrying);
             if is_wanted && session.filter.matches(&stored) && self.queued.insert(id) {
                 let event = Event::Transaction { stored, late: true, attempt: 0 };
-                queue.retry(Job::unparked(QueuedEvent::new(&event, &session.filter)), cx.now.time);
+                let job = Job::new(QueuedEvent::new(&event, &session.filter), JobKind::Unparked);
+                queue.retry(job, cx.now.time);
             }
         }
     }

@@ -122,6 +122,19 @@ enum Step {
     Ready(ReaderOutput),
 }
 
+/// What a read that the reader has requested is for.
+#[derive(Debug, Clone, Copy)]
+enum PendingRead {
+    /// The transactions around the start. This is always the first read.
+    StartWindow,
+    /// Earlier transactions, from which the feed learns where each origin's sequence numbers continue.
+    LookBack,
+    /// The next part of the log. `unread` are the positions that were unread when the read was requested.
+    Log { unread: Run },
+    /// Transactions that had to wait for an earlier one of their origin, and are no longer in the cache.
+    Uncached,
+}
+
 /// The reading side of one subscription.
 #[derive(Debug)]
 pub struct Reader {
@@ -140,8 +153,8 @@ pub struct Reader {
     /// `None` until the transactions around the start are read.
     erasures: Option<ErasureFeed>,
     delivers_erasures: bool,
-    /// The positions that were unread when the last read was requested.
-    unread: Run,
+    /// The last read that was requested, until its result arrives.
+    pending_read: Option<PendingRead>,
     steps: VecDeque<Step>,
     /// The transactions of the last reads, by position. `None`: retention has removed the transaction.
     cache: BTreeMap<u64, Option<StoredTransaction>>,
@@ -168,7 +181,7 @@ impl Reader {
             protected: Vec::new(),
             erasures: None,
             delivers_erasures: false,
-            unread: (0, 0),
+            pending_read: None,
             steps: gap.into_iter().collect(),
             cache: BTreeMap::new(),
         }
@@ -208,13 +221,13 @@ impl Reader {
     /// The next thing to do.
     pub fn poll_output(&mut self, now: Time, store: &dyn StoreView) -> ReaderOutput {
         if self.erasures.is_none() {
-            return ReaderOutput::Read(LogRead::Window(self.feed.start_window()));
+            return self.request(PendingRead::StartWindow, LogRead::Window(self.feed.start_window()));
         }
         loop {
             if let Some(Step::Ordered(FeedItem::Transaction { position, .. })) = self.steps.front()
                 && !self.cache.contains_key(position)
             {
-                return ReaderOutput::Read(LogRead::Positions(self.find_uncached()));
+                return self.request(PendingRead::Uncached, LogRead::Positions(self.find_uncached()));
             }
             let output = match self.steps.pop_front() {
                 Some(Step::Ready(output)) => Some(output),
@@ -225,6 +238,11 @@ impl Reader {
                 return output;
             }
         }
+    }
+
+    fn request(&mut self, purpose: PendingRead, read: LogRead) -> ReaderOutput {
+        self.pending_read = Some(purpose);
+        ReaderOutput::Read(read)
     }
 
     /// The next transactions that have to be read again, because they had to wait for an earlier one of their
@@ -254,13 +272,13 @@ impl Reader {
         Some(match self.feed.next_step(head, now) {
             FeedStep::CaughtUp(position) => ReaderOutput::Deliver(Event::CaughtUp(position)),
             FeedStep::Wait(until) => ReaderOutput::Wait(until),
-            FeedStep::LookBack(window) => ReaderOutput::Read(LogRead::Window(window)),
+            FeedStep::LookBack(window) => self.request(PendingRead::LookBack, LogRead::Window(window)),
             FeedStep::Read(position) => {
-                self.unread = (position + 1, head);
+                let purpose = PendingRead::Log { unread: (position + 1, head) };
                 // Far behind the end of the log, a subscription with a filter has the store's index find its
                 // transactions.
                 let stretch = self.feed.stretch_end_max(head).zip(self.relevant.clone());
-                ReaderOutput::Read(LogRead::After { position, limit: READ_MAX, stretch })
+                self.request(purpose, LogRead::After { position, limit: READ_MAX, stretch })
             }
             FeedStep::Deliver(items) => {
                 self.steps.extend(items.into_iter().map(Step::Ordered));
@@ -271,30 +289,38 @@ impl Reader {
 
     /// Takes the result of the read that the last poll has asked for.
     pub fn handle(&mut self, now: Now, data: LogData, store: &dyn StoreView) {
-        match data {
-            // Retention has removed the rest of the log since the read was requested.
-            LogData::Items(items) if items.is_empty() => self.accept_removed(self.unread, store),
-            LogData::Items(items) => self.accept_items(now, items, store),
-            LogData::Stretch(stretch) => self.accept_stretch(now, stretch),
-            // The first read returns the transactions around the start.
-            window if self.erasures.is_none() => {
-                let window = window.into_transactions();
-                let start = self.feed.start_window().position;
-                self.erasures =
-                    Some(ErasureFeed::after(window.iter().rfind(|stored| stored.position <= start)));
-                self.feed.read_start_window(window.iter().map(to_arrival), now.wall);
+        match self.pending_read.take().expect("each result answers a read") {
+            PendingRead::StartWindow => self.accept_start_window(now, &data.into_transactions()),
+            PendingRead::LookBack => {
+                let window = data.into_transactions();
+                let arrivals: Vec<_> = window.iter().map(to_arrival).collect();
+                self.feed.look_back(&arrivals);
             }
-            // No step waits for a transaction, so this is the answer to the feed's look-back.
-            LogData::Transactions(window) if self.steps.is_empty() => {
-                self.feed.look_back(&window.iter().map(to_arrival).collect::<Vec<_>>());
-            }
-            // Transactions that were read again. Those that the store did not return stay `None`.
-            found => {
-                self.cache.extend(self.find_uncached().into_iter().map(|position| (position, None)));
-                self.cache.extend(
-                    found.into_transactions().into_iter().map(|stored| (stored.position, Some(stored))),
-                );
-            }
+            PendingRead::Log { unread } => match data {
+                // Retention has removed the rest of the log since the read was requested.
+                LogData::Items(items) if items.is_empty() => self.accept_removed(unread, store),
+                LogData::Items(items) => self.accept_items(now, items, store),
+                LogData::Stretch(stretch) => self.accept_stretch(now, unread.0, stretch),
+                _ => panic!("a part of the log was requested"),
+            },
+            PendingRead::Uncached => self.refill_cache(data.into_transactions()),
+        }
+    }
+
+    fn accept_start_window(&mut self, now: Now, window: &[StoredTransaction]) {
+        let start = self.feed.start_window().position;
+        let last_acknowledged = window.iter().rfind(|stored| stored.position <= start);
+        self.erasures = Some(ErasureFeed::after(last_acknowledged));
+        self.feed.read_start_window(window.iter().map(to_arrival), now.wall);
+    }
+
+    /// Takes the transactions that were read again. Those that the store did not return count as removed.
+    fn refill_cache(&mut self, found: Vec<StoredTransaction>) {
+        for position in self.find_uncached() {
+            self.cache.insert(position, None);
+        }
+        for stored in found {
+            self.cache.insert(stored.position, Some(stored));
         }
     }
 
@@ -314,15 +340,16 @@ impl Reader {
     }
 
     /// Takes a part of the log of which the store has returned only the relevant transactions. The positions
-    /// between them are skipped.
-    fn accept_stretch(&mut self, now: Now, FilteredLog { to, transactions, skipped }: FilteredLog) {
+    /// between them are skipped. The part begins at the position `from`.
+    fn accept_stretch(&mut self, now: Now, from: u64, stretch: FilteredLog) {
+        let FilteredLog { to, transactions, skipped } = stretch;
         self.feed.begin_stretch(
             to,
             transactions.iter().map(|stored| stored.envelope.header()),
             skipped,
             now.time,
         );
-        let mut next = self.unread.0;
+        let mut next = from;
         for stored in transactions {
             self.steps.extend(skip((next, stored.position - 1)));
             next = stored.position + 1;
@@ -346,8 +373,8 @@ impl Reader {
             LogItem::Transaction(stored) => Some(stored.envelope.header()),
             LogItem::Removed { .. } | LogItem::Unassigned { .. } => None,
         });
-        self.steps
-            .extend(self.feed.accept(to_arrival(&stored), following, now).into_iter().map(Step::Ordered));
+        let deliverable = self.feed.accept(to_arrival(&stored), following, now);
+        self.steps.extend(deliverable.into_iter().map(Step::Ordered));
         self.cache.insert(stored.position, Some(stored));
     }
 
@@ -391,19 +418,24 @@ impl Reader {
         let header = stored.envelope.header();
         let position = stored.position;
         let selects = |selection: &Selection| selection.matches(&header.origin, &header.register);
-        // An erased transaction is skipped, because a released client would wait for its body.
-        let needs_delivery = || {
-            !(self.replica.as_ref().is_some_and(|replica| replica.acknowledged.covers(header))
-                || self.cursor.as_ref().is_some_and(|name| store.is_repeat_for(name, position))
-                || is_erased(store, &stored))
-        };
-        if self.filter.matches(&stored) && needs_delivery() {
+        let is_for_earlier_filter = || self.protected.iter().any(selects) && !selects(&self.filter.selection);
+        if self.filter.matches(&stored) && self.needs_delivery(&stored, store) {
             ReaderOutput::Deliver(Event::Transaction { stored, late, attempt: 0 })
-        } else if self.protected.iter().any(selects) && !selects(&self.filter.selection) && needs_delivery() {
+        } else if is_for_earlier_filter() && self.needs_delivery(&stored, store) {
             ReaderOutput::Record(Mark::Held((position, position)))
         } else {
             ReaderOutput::Record(Mark::Skipped((position, position)))
         }
+    }
+
+    /// Whether a transaction is neither acknowledged nor erased. An erased transaction is skipped, because a
+    /// released client would wait for its body.
+    fn needs_delivery(&self, stored: &StoredTransaction, store: &dyn StoreView) -> bool {
+        let header = stored.envelope.header();
+        let is_acknowledged =
+            self.replica.as_ref().is_some_and(|replica| replica.acknowledged.covers(header))
+                || self.cursor.as_ref().is_some_and(|name| store.is_repeat_for(name, stored.position));
+        !is_acknowledged && !is_erased(store, stored)
     }
 
     /// Decides whether removed positions are reported as a gap, held back for an earlier filter, or skipped.

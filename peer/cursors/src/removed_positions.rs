@@ -77,7 +77,8 @@ pub(crate) fn find_replica_start(store: &dyn StoreView, replica: &CursorReplica,
 pub(crate) fn find_passable(
     store: &dyn StoreView,
     replica: &CursorReplica,
-    (mut after, end): (u64, u64),
+    mut after: u64,
+    end: u64,
     held: &[Numbered],
 ) -> RunSet {
     let removed = store.removed_ranges();

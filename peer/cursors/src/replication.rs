@@ -19,7 +19,8 @@ use sorcha_peer_core::types::{PeerId, Time};
 
 use crate::effects::{Context, WritePurpose};
 use crate::event::{Notice, Output};
-use crate::keeper::{HandOver, Keeper, hash_name};
+use crate::hand_over::HandOver;
+use crate::keeper::{Keeper, hash_name};
 use crate::limits::fails_over;
 use crate::sessions::Sessions;
 use crate::storage::{CursorWrite, StoreView};
@@ -29,22 +30,26 @@ use crate::translation::Translation;
 const TICK: Duration = Duration::from_millis(200);
 /// The interval of ticks while there is more to export or import, and during a hand-over.
 const BUSY_TICK: Duration = Duration::from_millis(10);
-/// How long a hand-over waits for consumers to finish their batches. Guess: longer pauses are worse than
-/// repeated batches.
-const CLOSING_MAX: Duration = Duration::from_millis(400);
 /// While a write has been pending for longer than this, the peer sends no messages, so that the other keepers
 /// take over if its disk hangs.
 const WRITE_STALL: Duration = Duration::from_secs(1);
 /// How often a refused write is repeated.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state of the export that puts the last acknowledgements of a hand-over into the replicas.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum FinalExport {
-    #[default]
-    NotBegun,
-    Running,
-    Done,
+/// Messages that wait for the answer to an `Output::CheckDisclosure`, which says which private registers each
+/// keeper may learn of.
+#[derive(Debug)]
+struct PreparedMessages {
+    remotes: Vec<PeerId>,
+    replicas: Replicas,
+}
+
+/// A refused write that is repeated to find out whether the disk works again.
+#[derive(Debug)]
+struct Probe {
+    due: Time,
+    cursor: Arc<str>,
+    write: CursorWrite,
 }
 
 /// The timers and the state for sending progress to the other keepers.
@@ -54,15 +59,10 @@ pub(crate) struct Replication {
     next_tick: Time,
     /// A message may be due for another keeper.
     is_send_due: bool,
-    /// The keepers and the replicas of a pending `Output::CheckDisclosure`. The messages are sent once the
-    /// caller has said which private registers each keeper may learn of.
-    disclosing: Option<(Vec<PeerId>, Replicas)>,
-    final_export: FinalExport,
+    prepared: Option<PreparedMessages>,
     /// The disk has refused a write, and has refused its repetition too.
     refuses_progress: bool,
-    /// A refused write that is repeated to find out whether the disk works again: when it is due, the
-    /// cursor's name, and the write.
-    probe: Option<(Time, Arc<str>, CursorWrite)>,
+    probe: Option<Probe>,
     /// The last fault, which is reported once.
     fault: Option<StoreFault>,
 }
@@ -92,7 +92,7 @@ impl Replication {
             keeper.hand_over = HandOver::Done;
             cx.emit(Output::HandedOver);
         } else if keeper.hand_over == HandOver::NotBegun {
-            keeper.hand_over = HandOver::Closing(cx.now.time + CLOSING_MAX);
+            keeper.hand_over.begin(cx.now.time);
             self.next_tick = cx.now.time;
         }
     }
@@ -100,13 +100,12 @@ impl Replication {
     /// Serves again after a hand-over.
     pub(crate) fn resume(&mut self, now: Time, keeper: &mut Keeper) {
         keeper.hand_over = HandOver::NotBegun;
-        self.final_export = FinalExport::NotBegun;
         self.next_tick = now;
     }
 
     /// Schedules a repetition of a write that the disk has refused, unless one is scheduled already.
     pub(crate) fn note_refused_write(&mut self, now: Time, name: &Arc<str>, write: CursorWrite) {
-        self.probe.get_or_insert((now + PROBE_INTERVAL, Arc::clone(name), write));
+        self.probe.get_or_insert(Probe { due: now + PROBE_INTERVAL, cursor: Arc::clone(name), write });
     }
 
     /// Takes note that a probe has ended. If the disk refused it, `note_refused_write` has scheduled the next
@@ -118,7 +117,8 @@ impl Replication {
     /// Reports a fault of the store, unless it equals the last one reported.
     pub(crate) fn report(&mut self, cx: &mut Context<'_>, fault: StoreFault) {
         if self.fault.as_ref() != Some(&fault) {
-            cx.notify(Notice::ReplicationFailed(self.fault.insert(fault).clone()));
+            self.fault = Some(fault.clone());
+            cx.notify(Notice::ReplicationFailed(fault));
         }
     }
 
@@ -129,10 +129,8 @@ impl Replication {
         }
         if let Some(pass) = self.translation.advance(cx) {
             self.is_send_due = true;
-            if self.final_export == FinalExport::Running {
-                let is_complete = pass.fault.is_none() && !pass.has_more_to_export;
-                self.final_export = if is_complete { FinalExport::Done } else { FinalExport::NotBegun };
-            }
+            let is_complete = pass.fault.is_none() && !pass.has_more_to_export;
+            keeper.hand_over.end_export(is_complete);
             if let Some(fault) = pass.fault {
                 self.report(cx, fault);
                 self.next_tick = cx.now.time + TICK;
@@ -140,7 +138,8 @@ impl Replication {
                 self.next_tick = self.next_tick.min(cx.now.time + BUSY_TICK);
             }
         }
-        if self.disclosing.is_none() && std::mem::take(&mut self.is_send_due) {
+        if self.is_send_due && self.prepared.is_none() {
+            self.is_send_due = false;
             self.advance_phase(cx, keeper);
             sessions.end_lost_claims(cx, keeper);
             self.prepare_messages(cx, keeper, sessions);
@@ -150,24 +149,22 @@ impl Replication {
     /// Advances the hand-over, repeats a refused write, and begins the next export and import.
     fn tick(&mut self, cx: &mut Context<'_>, keeper: &mut Keeper, sessions: &Sessions) {
         let now = cx.now.time;
-        if matches!(keeper.hand_over, HandOver::Closing(until) if until <= now || !sessions.has_failover_leases())
-        {
-            keeper.hand_over = HandOver::Sending;
-        }
-        if let Some((_, name, write)) = self.probe.take_if(|(due, ..)| *due <= now) {
-            cx.write(&name, write, WritePurpose::Probe);
+        let hand_over = &mut keeper.hand_over;
+        hand_over.close_if_due(now, || sessions.has_failover_leases());
+        if let Some(probe) = self.probe.take_if(|probe| probe.due <= now) {
+            cx.write(&probe.cursor, probe.write, WritePurpose::Probe);
         }
         if !self.translation.is_running() {
-            let is_sending = keeper.hand_over == HandOver::Sending;
-            if is_sending && self.final_export == FinalExport::NotBegun && !cx.effects.is_writing_progress() {
-                self.final_export = FinalExport::Running;
+            if !hand_over.accepts_progress() && !cx.effects.is_writing_progress() {
+                hand_over.begin_export();
             }
             // A hand-over has no time for imports.
-            self.translation
-                .begin(&shared_replicas(cx.store), |name| !is_sending && !sessions.has_claim(name, cx.store));
+            let may_import = hand_over.accepts_progress() || *hand_over == HandOver::Done;
+            let imports = |name: &str| may_import && !sessions.has_claim(name, cx.store);
+            self.translation.begin(&shared_replicas(cx.store), imports);
         }
-        let is_handing_over = matches!(keeper.hand_over, HandOver::Closing(_) | HandOver::Sending);
-        self.next_tick = now + if is_handing_over { BUSY_TICK } else { TICK };
+        let interval = if hand_over.is_in_progress() { BUSY_TICK } else { TICK };
+        self.next_tick = now + interval;
         self.is_send_due = true;
     }
 
@@ -175,18 +172,15 @@ impl Replication {
     /// start, and to leaving when the store fails or a hand-over has exported everything.
     fn advance_phase(&self, cx: &mut Context<'_>, keeper: &mut Keeper) {
         let now = cx.now.time;
-        let accepts_progress = keeper.accepts_progress();
+
         let Some(exchange) = &mut keeper.exchange else { return };
         if let Some(health) = keeper.health.filter(|_| !exchange.is_settled()) {
             // A peer with a new disk knows no other peer yet.
             let is_new = !health.is_caught_up && shared_replicas(cx.store).is_empty();
-            exchange.advance(
-                health.is_caught_up,
-                exchange.has_heard_any() || is_new || health.knows_keeper,
-                now,
-            );
+            let expects_others = exchange.has_heard_any() || is_new || health.knows_keeper;
+            exchange.advance(health.is_caught_up, expects_others, now);
         }
-        if accepts_progress {
+        if keeper.hand_over.accepts_progress() {
             let has_store_fault =
                 self.refuses_progress || keeper.health.is_some_and(|health| health.has_store_fault);
             // If all disks are full, one keeper continues to serve, so that consumers can process the stored
@@ -196,7 +190,7 @@ impl Replication {
                 cx.notify(Notice::SteppedBack);
             }
             exchange.set_leaving(steps_back);
-        } else if keeper.hand_over == HandOver::Sending && self.final_export == FinalExport::Done {
+        } else if keeper.hand_over == HandOver::Sending {
             exchange.set_leaving(true);
             if exchange.has_handed_over(now) {
                 keeper.hand_over = HandOver::Done;
@@ -211,14 +205,15 @@ impl Replication {
         let remotes = keeper.remotes();
         // While a write is stalled, nothing is sent. The flag stays set, so that messages go out as soon as
         // that write ends, before the next one stalls.
-        self.is_send_due = cx.effects.writing_since().is_some_and(|since| cx.now.time > since + WRITE_STALL);
-        if remotes.is_empty() || self.is_send_due {
+        let is_stalled = cx.effects.writing_since().is_some_and(|since| cx.now.time > since + WRITE_STALL);
+        self.is_send_due = is_stalled;
+        if remotes.is_empty() || is_stalled {
             return;
         }
         let replicas = shared_replicas(cx.store);
         let private: BTreeSet<_> =
             replicas.values().flat_map(|replica| replica.private_registers()).collect();
-        self.disclosing = Some((remotes.clone(), replicas));
+        self.prepared = Some(PreparedMessages { remotes: remotes.clone(), replicas });
         if private.is_empty() {
             self.send_messages(cx, keeper, sessions, vec![private; remotes.len()]);
         } else {
@@ -235,10 +230,8 @@ impl Replication {
         sessions: &Sessions,
         disclosable: Vec<BTreeSet<RegisterId>>,
     ) {
-        let (Some((remotes, replicas)), Some(exchange)) = (self.disclosing.take(), &mut keeper.exchange)
-        else {
-            return;
-        };
+        let Some(PreparedMessages { remotes, replicas }) = self.prepared.take() else { return };
+        let Some(exchange) = &mut keeper.exchange else { return };
         for (remote, shared) in remotes.into_iter().zip(disclosable) {
             exchange.set_shared(&remote, shared);
             if let Some(message) = exchange.poll_message(&remote, &replicas, cx.now.time) {

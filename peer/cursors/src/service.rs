@@ -20,7 +20,7 @@ use sorcha_peer_core::types::{Now, PeerId, Time, TxId};
 use crate::diagnosis::GroupStatus;
 use crate::effects::{Context, Effects, PendingWrite, ReadPurpose, WritePurpose};
 use crate::error::CursorError;
-use crate::event::{Input, OperationId, Output, PeerHealth, RequestId};
+use crate::event::{Input, OperationId, Output, RequestId};
 use crate::filter::Filter;
 use crate::group::ConsumerGroup;
 use crate::inbox::{Inbox, write_new_replica};
@@ -177,9 +177,7 @@ impl Parts {
                 self.replication.announce();
             }
             Input::Health(health) => {
-                // A peer that has caught up once counts as caught up from then on.
-                let is_caught_up = health.is_caught_up || self.keeper.is_caught_up();
-                if self.keeper.health.replace(PeerHealth { is_caught_up, ..health }) != self.keeper.health {
+                if self.keeper.update_health(health) {
                     self.replication.announce();
                 }
             }
@@ -221,11 +219,10 @@ impl Parts {
         match request {
             Request::OpenStream(subscription, client) => {
                 // The kind of client that reads the cursor now. Consumers count as programs.
-                let reader = group.map(|_| ClientKind::Program).or(self
-                    .sessions
-                    .streams
-                    .get(name)
-                    .map(|stream| stream.client));
+                let reader = match group {
+                    Some(_) => Some(ClientKind::Program),
+                    None => self.sessions.streams.get(name).map(|stream| stream.client),
+                };
                 if reader.is_some_and(|reader| !client.may_take_over(reader)) {
                     return Err(CursorError::ReadByProgram(Arc::clone(name)));
                 }
@@ -452,7 +449,10 @@ impl Parts {
             }
             ReadPurpose::Translation => self.replication.translation.resume(cx, name, result.map(Some)),
             ReadPurpose::Update { message, update, start } => match result {
-                Ok(found) => write_new_replica(cx, message, &name, *update, (start, found.into_start().0)),
+                Ok(found) => {
+                    let (position, _) = found.into_start();
+                    write_new_replica(cx, message, &name, *update, start, position);
+                }
                 Err(fault) => self.finish_update(cx, message, Some(fault)),
             },
         }
@@ -484,27 +484,42 @@ impl Parts {
                 Err(fault) => self.end_transition(cx, &name, Err(to_error(fault))),
             },
             WritePurpose::Progress(reply) => {
-                if let Some(session) = self.sessions.get_mut(&name) {
-                    session.finish_write(operation, result.is_ok());
-                    if result.is_err() && session.has_unsaved_changes() {
-                        // The session has acknowledged transactions whose parking was not stored. It ends,
-                        // because only a new subscription delivers them again.
-                        self.sessions.end(cx, &name, result.clone().err().map(to_error));
-                    }
-                }
-                let result = result.map_err(to_error);
-                match (reply, result) {
-                    (None, _) => {}
-                    (Some((id, reply)), Ok(true)) => cx.reply(id, Ok(reply)),
-                    (Some((id, Reply::Settled(_))), Ok(false)) => cx.reply(id, Ok(Reply::Settled(false))),
-                    (Some((id, _)), Ok(false)) => cx.reply(id, Err(CursorError::Deleted(name))),
-                    (Some((id, _)), Err(error)) => cx.reply(id, Err(error)),
-                }
+                self.finish_progress_write(cx, name, operation, result.map_err(to_error), reply);
             }
             WritePurpose::Translation => self.replication.translation.resume(cx, name, result.map(|_| None)),
             WritePurpose::Update { message } => self.finish_update(cx, message, result.err()),
             WritePurpose::Probe => self.replication.finish_probe(),
         }
+    }
+
+    /// Takes the result of storing acknowledgements or parked transactions, and sends the reply that has
+    /// waited for it. `Ok(false)`: the store has changed nothing, because the cursor was deleted or replaced.
+    fn finish_progress_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: Arc<str>,
+        operation: OperationId,
+        result: Result<bool, CursorError>,
+        reply: Option<(RequestId, Reply)>,
+    ) {
+        if let Some(session) = self.sessions.get_mut(&name) {
+            session.finish_write(operation, result.is_ok());
+            if let Err(error) = &result
+                && session.has_unsaved_changes()
+            {
+                // The session has acknowledged transactions whose parking was not stored. It ends, because
+                // only a new subscription delivers them again.
+                self.sessions.end(cx, &name, Some(error.clone()));
+            }
+        }
+        let Some((id, reply)) = reply else { return };
+        let answer = match result {
+            Ok(true) => Ok(reply),
+            Ok(false) if matches!(reply, Reply::Settled(_)) => Ok(Reply::Settled(false)),
+            Ok(false) => Err(CursorError::Deleted(name)),
+            Err(error) => Err(error),
+        };
+        cx.reply(id, answer);
     }
 
     /// Takes the result of storing one update from another keeper. After the last update of a message, it

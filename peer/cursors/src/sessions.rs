@@ -18,7 +18,8 @@ use crate::effects::Context;
 use crate::error::CursorError;
 use crate::event::{Output, RequestId};
 use crate::group::ConsumerGroup;
-use crate::keeper::{HandOver, Keeper};
+use crate::hand_over::HandOver;
+use crate::keeper::Keeper;
 use crate::limits::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
 use crate::request::ClientKind;
 use crate::session::Session;
@@ -41,13 +42,19 @@ pub(crate) struct OpenStream {
     pub(crate) client: ClientKind,
 }
 
+/// The session of a subscription that has ended. It still accepts late acknowledgements.
+#[derive(Debug)]
+struct EndedSession {
+    session: Session,
+    ended_at: Time,
+}
+
 /// The sessions, by the name of their cursor. Each cursor is in at most one of the maps.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     pub(crate) groups: BTreeMap<Arc<str>, ConsumerGroup>,
     pub(crate) streams: BTreeMap<Arc<str>, OpenStream>,
-    /// The sessions that have ended, each with the time of its end.
-    ended: BTreeMap<Arc<str>, (Time, Session)>,
+    ended: BTreeMap<Arc<str>, EndedSession>,
     last_generation: u64,
     /// When all groups are next checked for expired leases and idleness.
     next_sweep: Time,
@@ -75,13 +82,13 @@ impl Sessions {
     pub(crate) fn get(&self, name: &str) -> Option<&Session> {
         let of_stream = self.streams.get(name).map(|stream| &stream.session);
         let open = of_stream.or_else(|| self.groups.get(name).map(|group| &group.session));
-        open.or_else(|| self.ended.get(name).map(|(_, session)| session))
+        open.or_else(|| self.ended.get(name).map(|ended| &ended.session))
     }
 
     pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Session> {
         let of_stream = self.streams.get_mut(name).map(|stream| &mut stream.session);
         let open = of_stream.or_else(|| self.groups.get_mut(name).map(|group| &mut group.session));
-        open.or_else(|| self.ended.get_mut(name).map(|(_, session)| session))
+        open.or_else(|| self.ended.get_mut(name).map(|ended| &mut ended.session))
     }
 
     /// The current or last session of a cursor, which must be of this generation.
@@ -108,10 +115,10 @@ impl Sessions {
         } else {
             return;
         };
-        self.ended.insert(Arc::clone(name), (cx.now.time, session));
+        self.ended.insert(Arc::clone(name), EndedSession { session, ended_at: cx.now.time });
         if self.ended.len() > ENDED_MAX
             && let Some((oldest, _)) =
-                self.ended.iter().min_by_key(|(_, (time, session))| (*time, session.generation))
+                self.ended.iter().min_by_key(|(_, ended)| (ended.ended_at, ended.session.generation))
         {
             self.ended.remove(&Arc::clone(oldest));
         }
@@ -152,15 +159,16 @@ impl Sessions {
         let own_max = if fails_over(name) { SUBSCRIPTIONS_PER_APPLICATION_MAX } else { SUBSCRIPTIONS_MAX };
         let is_own = |other: &str| owner_of(other) == owner_of(name);
         loop {
-            let others = || self.groups.iter().filter(|(other, _)| &***other != name);
-            let own = others().filter(|(other, _)| is_own(other)).count();
-            if own < own_max && has_room(own, others().count(), SUBSCRIPTIONS_MAX) {
+            let others = || self.groups.iter().filter(|(other, _)| other.as_ref() != name);
+            let own_count = others().filter(|(other, _)| is_own(other)).count();
+            if own_count < own_max && has_room(own_count, others().count(), SUBSCRIPTIONS_MAX) {
                 return Ok(());
             }
-            let candidates = others().filter(|(other, _)| own < own_max || is_own(other));
-            let idle =
-                candidates.filter_map(|(other, group)| Some((!is_own(other), group.idle_until()?, other)));
-            let (.., idle) = idle.min().ok_or(CursorError::TooManyInUse(own))?;
+            // At its own limit, the owner gains nothing by ending the group of another owner.
+            let candidates = others().filter(|(other, _)| own_count < own_max || is_own(other));
+            let idle_groups = candidates.filter_map(|(other, group)| Some((other, group.idle_until()?)));
+            let first_to_end = idle_groups.min_by_key(|(other, idle_until)| (!is_own(other), *idle_until));
+            let (idle, _) = first_to_end.ok_or(CursorError::TooManyInUse(own_count))?;
             self.end(cx, &Arc::clone(idle), None);
         }
     }
@@ -178,7 +186,7 @@ impl Sessions {
         self.next_sweep = now + SWEEP_INTERVAL;
         let mut idle = Vec::new();
         for (name, group) in &mut self.groups {
-            if keeper.accepts_progress() || !fails_over(name) {
+            if keeper.hand_over.accepts_progress() || !fails_over(name) {
                 group.expire(cx);
             }
             idle.extend(group.idle_until().filter(|until| *until <= now).map(|_| Arc::clone(name)));

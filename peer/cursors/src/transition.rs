@@ -43,6 +43,15 @@ pub(crate) enum Subscriber {
     Consumer(Take),
 }
 
+/// The start of a cursor that has to be created.
+#[derive(Debug, Clone, Copy)]
+struct NewCursor {
+    /// What the client has asked for.
+    start: Start,
+    /// The position that the store has found for `start`.
+    position: u64,
+}
+
 /// A change of one cursor that is in progress.
 #[derive(Debug)]
 pub(crate) struct Transition {
@@ -85,7 +94,8 @@ impl Transition {
                 return Err(CursorError::PositionAsStart);
             }
             Goal::Subscribe(subscription, _) if !exists => {
-                check_room(cx, name).map(|()| Some(subscription.start))?
+                check_room(cx, name)?;
+                Some(subscription.start)
             }
             _ if !exists => return Err(CursorError::NotFound(Arc::clone(name))),
             Goal::Move(start) => Some(*start),
@@ -124,7 +134,8 @@ impl Transition {
                 let filter = Arc::clone(filter);
                 let start = *start;
                 if fails_over(&self.name) {
-                    self.plan_claim(cx, keeper, &filter, position.map(|position| (start, position)))?;
+                    let new = position.map(|position| NewCursor { start, position });
+                    self.plan_claim(cx, keeper, &filter, new)?;
                 } else {
                     self.plan_local_open(cx, keeper, &filter, position.unwrap_or(0));
                 }
@@ -140,25 +151,27 @@ impl Transition {
         Ok(())
     }
 
-    /// Plans the write that claims a cursor which fails over. `new` is the requested start and its position,
-    /// if the cursor has to be created.
+    /// Plans the write that claims a cursor which fails over. `new` is `None` if the cursor exists.
     fn plan_claim(
         &mut self,
         cx: &mut Context<'_>,
         keeper: &Keeper,
         filter: &Filter,
-        new: Option<(Start, u64)>,
+        mut new: Option<NewCursor>,
     ) -> Result<(), CursorError> {
-        let (replica, new) = match (cx.store.replica(&self.name), new) {
+        let replica = match (cx.store.replica(&self.name), new) {
             // Another keeper may have sent the cursor while its start was looked up.
-            (Some(known), _) if !known.identity.is_deleted() => (known, None),
-            (known, Some((start, _))) => {
+            (Some(known), _) if !known.identity.is_deleted() => {
+                new = None;
+                known
+            }
+            (known, Some(NewCursor { start, .. })) => {
                 self.needs_confirmation = start != Start::Earliest;
                 let identity = CursorIdentity::created(
                     known.map(|replica| replica.identity),
                     self.started_unix_ms(start),
                 );
-                (Arc::new(CursorReplica::empty(identity)), new)
+                Arc::new(CursorReplica::empty(identity))
             }
             (_, None) => return Err(CursorError::ClaimEnded(Arc::clone(&self.name))),
         };
@@ -169,7 +182,7 @@ impl Transition {
             replica.claimed_by(keeper.me, Some(share_filter(&filter.selection, filter.encoded.clone())));
         let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
         let mut change = CursorChange::from(CursorReplica { history, ..self.result.clone() });
-        if let Some((start, position)) = new {
+        if let Some(NewCursor { start, position }) = new {
             change.start = position;
             record_start(cx.store, cx.now.wall, keeper.is_caught_up(), start, &mut change.update);
         }

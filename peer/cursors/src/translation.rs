@@ -37,15 +37,38 @@ pub(crate) struct Pass {
     pub(crate) fault: Option<StoreFault>,
 }
 
+/// What the last complete import has covered. No import is needed until the replica changes, or the log grows
+/// beyond `head`.
+#[derive(Debug)]
+struct CompleteImport {
+    replica: Arc<CursorReplica>,
+    head: u64,
+}
+
+/// One step of an import, which compares the unacknowledged transactions in `after + 1..=head` with a
+/// replica.
+#[derive(Debug)]
+struct ImportStep {
+    replica: Arc<CursorReplica>,
+    after: u64,
+    head: u64,
+}
+
+/// A cursor that the pass has not begun.
+#[derive(Debug)]
+struct DueCursor {
+    name: Arc<str>,
+    /// Whether the pass imports for this cursor.
+    imports: bool,
+}
+
 /// How far one cursor has been converted.
 #[derive(Debug)]
 struct CursorConversion {
     identity: CursorIdentity,
     /// The positions whose numbers are in the replica.
     exported: CursorState,
-    /// The replica and the head of the log at the end of the last import. No import is needed until the
-    /// replica changes or the log grows beyond that head.
-    imported: Option<(Arc<CursorReplica>, u64)>,
+    imported: Option<CompleteImport>,
     /// The position after which the import in progress continues; 0 if none is in progress.
     import_after: u64,
     /// Whether this pass imports.
@@ -59,8 +82,8 @@ enum Stage {
     ExportRead(Vec<Run>),
     /// Writes the numbers. The value is what counts as exported once the write is durable.
     ExportWrite(CursorState),
-    /// Reads the numbers of the unacknowledged transactions in `after + 1..=head`.
-    ImportRead { replica: Arc<CursorReplica>, after: u64, head: u64 },
+    /// Reads the numbers of the transactions of this step.
+    ImportRead(ImportStep),
     /// Writes the positions that the import has acknowledged.
     ImportWrite,
 }
@@ -69,8 +92,7 @@ enum Stage {
 #[derive(Debug, Default)]
 pub(crate) struct Translation {
     cursors: BTreeMap<Arc<str>, CursorConversion>,
-    /// The cursors that the pass has not begun, each with whether it imports.
-    due: VecDeque<(Arc<str>, bool)>,
+    due: VecDeque<DueCursor>,
     /// The cursors that wait for a read or a write.
     active: BTreeMap<Arc<str>, Stage>,
     /// The result so far of the pass in progress.
@@ -88,7 +110,10 @@ impl Translation {
         self.cursors.retain(|name, known| {
             replicas.get(&**name).is_some_and(|replica| replica.identity == known.identity)
         });
-        self.due = replicas.keys().map(|name| (name.as_str().into(), imports(name))).collect();
+        self.due = replicas
+            .keys()
+            .map(|name| DueCursor { name: name.as_str().into(), imports: imports(name) })
+            .collect();
         self.pass = Some(Pass::default());
     }
 
@@ -96,7 +121,7 @@ impl Translation {
     /// it has ended.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> Option<Pass> {
         while self.active.len() < ACTIVE_MAX
-            && let Some((name, imports)) = self.due.pop_front()
+            && let Some(DueCursor { name, imports }) = self.due.pop_front()
         {
             let Some(cursor) = cx.store.replicated_cursor(&name) else { continue };
             let conversion =
@@ -121,11 +146,9 @@ impl Translation {
         name: Arc<str>,
         result: Result<Option<LogData>, StoreFault>,
     ) {
-        let (Some(stage), Some(conversion), Some(pass)) =
-            (self.active.remove(&name), self.cursors.get_mut(&name), &mut self.pass)
-        else {
-            panic!("a pass ends only when all its operations have");
-        };
+        let stage = self.active.remove(&name).expect("an active cursor waits for the operation");
+        let conversion = self.cursors.get_mut(&name).expect("an active cursor has a conversion");
+        let pass = self.pass.as_mut().expect("a pass ends only when all its operations have");
         let numbers = match result {
             Ok(data) => data.map(LogData::into_numbers).unwrap_or_default(),
             Err(fault) => {
@@ -144,8 +167,8 @@ impl Translation {
                 conversion.exported = exported;
                 conversion.begin_import(cx, &name)
             }
-            Stage::ImportRead { replica, after, head } => {
-                let stage = conversion.import(cx, &name, replica, (after, head), &numbers);
+            Stage::ImportRead(step) => {
+                let stage = conversion.import(cx, &name, step, &numbers);
                 pass.has_more_to_import |= conversion.import_after > 0;
                 stage
             }
@@ -196,14 +219,17 @@ impl CursorConversion {
     /// Requests the numbers of the next unacknowledged transactions. `None` if this pass does not import, the
     /// cursor was replaced, or nothing has changed since the last import.
     fn begin_import(&self, cx: &mut Context<'_>, name: &Arc<str>) -> Option<Stage> {
-        let cursor = self.imports.then(|| cx.store.replicated_cursor(name)).flatten();
+        if !self.imports {
+            return None;
+        }
+        let cursor = cx.store.replicated_cursor(name);
         let ReplicatedCursor { replica, state, .. } =
             cursor.filter(|cursor| cursor.replica.identity == self.identity)?;
         let head = cx.store.head();
         if self
             .imported
             .as_ref()
-            .is_some_and(|(last, last_head)| Arc::ptr_eq(last, &replica) && head <= *last_head)
+            .is_some_and(|last| Arc::ptr_eq(&last.replica, &replica) && head <= last.head)
         {
             return None;
         }
@@ -213,7 +239,7 @@ impl CursorConversion {
             LogRead::Numbers { runs: state.lacks((after + 1, head)), limit: IMPORT_STEP },
             ReadPurpose::Translation,
         );
-        Some(Stage::ImportRead { replica, after, head })
+        Some(Stage::ImportRead(ImportStep { replica, after, head }))
     }
 
     /// Acknowledges the positions that the replica covers. `None` if there are none, so that nothing is
@@ -222,12 +248,12 @@ impl CursorConversion {
         &mut self,
         cx: &mut Context<'_>,
         name: &Arc<str>,
-        replica: Arc<CursorReplica>,
-        (after, head): (u64, u64),
+        step: ImportStep,
         numbers: &[Numbered],
     ) -> Option<Stage> {
+        let ImportStep { replica, after, head } = step;
         let step_end = numbers.get(IMPORT_STEP - 1).map(|last| last.position);
-        let mut runs = find_passable(cx.store, &replica, (after, step_end.unwrap_or(head)), numbers);
+        let mut runs = find_passable(cx.store, &replica, after, step_end.unwrap_or(head), numbers);
         if let Some(cursor) = cx.store.replicated_cursor(name) {
             runs = runs.iter().copied().filter(|run| !cursor.state.lacks(*run).is_empty()).collect();
         }
@@ -236,7 +262,8 @@ impl CursorConversion {
         let head = if numbers.len() == IMPORT_STEP { u64::MAX } else { head };
         // An import of several steps is not remembered as complete, because the replica may have changed
         // since its earlier steps.
-        self.imported = (self.import_after == 0 && stopped_at.is_none()).then_some((replica, head));
+        let is_only_step = self.import_after == 0 && stopped_at.is_none();
+        self.imported = is_only_step.then_some(CompleteImport { replica, head });
         self.import_after = stopped_at.unwrap_or(0);
         if runs.is_empty() {
             return None;

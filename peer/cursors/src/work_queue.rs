@@ -62,6 +62,40 @@ impl BatchResults {
     pub const NONE: Self = Self::Counts { processed: 0, failed: 0 };
 }
 
+/// What a job delivers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JobKind {
+    /// A transaction that has not been parked before.
+    Transaction,
+    /// A parked transaction that an administrator retries. Its failure does not count towards an outage.
+    Unparked,
+    /// A gap or an erasure, which is never parked and does not count towards an outage.
+    Other,
+}
+
+/// Where a job was first delivered. Jobs that are repeated keep this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct FirstDelivery {
+    batch: u64,
+    index: usize,
+}
+
+/// How a consumer has tried the deliveries that have failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Tried {
+    /// Each delivery has failed by itself.
+    Separately,
+    /// Any of the deliveries may have caused the failure of all.
+    Together,
+}
+
+/// The deliveries for which a consumer has reported a result.
+struct Report<T> {
+    processed: Vec<Job<T>>,
+    failed: Vec<Job<T>>,
+    tried: Tried,
+}
+
 /// A delivery and its history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Job<T> {
@@ -71,12 +105,8 @@ pub(crate) struct Job<T> {
     pub(crate) failures: u32,
     /// Why the last attempt has failed.
     pub(crate) reason: Arc<str>,
-    /// `false`: a gap or an erasure, which is never parked and does not count towards an outage.
-    is_transaction: bool,
-    /// The transaction was parked before, so its failure does not count towards an outage.
-    was_parked: bool,
-    /// The batch in which it was first delivered, and its index there.
-    first_delivery: Option<(u64, usize)>,
+    kind: JobKind,
+    first_delivery: Option<FirstDelivery>,
     /// The number of the latest batch at the time of the first failure. A success in a later batch shows that
     /// the consumers work.
     first_failed_after: u64,
@@ -87,24 +117,20 @@ pub(crate) struct Job<T> {
 
 impl<T> Job<T> {
     /// A first attempt.
-    pub(crate) fn new(item: T, is_transaction: bool) -> Self {
-        let failures = 0;
-        let was_parked = false;
+    pub(crate) fn new(item: T, kind: JobKind) -> Self {
         Self {
             item,
-            failures,
+            failures: 0,
             reason: Arc::default(),
-            is_transaction,
-            was_parked,
+            kind,
             first_delivery: None,
             first_failed_after: 0,
             failed_after_successes: None,
         }
     }
 
-    /// A new first attempt at a parked transaction.
-    pub(crate) fn unparked(item: T) -> Self {
-        Self { was_parked: true, ..Self::new(item, true) }
+    fn is_transaction(&self) -> bool {
+        self.kind != JobKind::Other
     }
 }
 
@@ -120,10 +146,9 @@ pub(crate) struct Lease<T> {
 }
 
 impl<T> Lease<T> {
-    /// Removes the deliveries that have a result, and returns the processed ones and the failed ones, in that
-    /// order.
-    fn take_results(&mut self, results: &BatchResults) -> (Vec<Job<T>>, Vec<Job<T>>) {
-        let mut done = Vec::new();
+    /// Removes the deliveries that have a result, and returns them.
+    fn take_results(&mut self, results: &BatchResults) -> Report<T> {
+        let mut processed = Vec::new();
         let mut failed = Vec::new();
         for (index, job) in std::mem::take(&mut self.jobs) {
             let result = match results {
@@ -135,12 +160,16 @@ impl<T> Lease<T> {
                 BatchResults::Counts { .. } => EventResult::Open,
             };
             match result {
-                EventResult::Processed => done.push(job),
+                EventResult::Processed => processed.push(job),
                 EventResult::Failed => failed.push(job),
                 EventResult::Open => self.jobs.push((index, job)),
             }
         }
-        (done, failed)
+        let tried = match results {
+            BatchResults::Each(_) => Tried::Separately,
+            BatchResults::Counts { .. } => Tried::Together,
+        };
+        Report { processed, failed, tried }
     }
 
     fn into_jobs(self) -> Vec<Job<T>> {
@@ -223,7 +252,7 @@ impl<T> WorkQueue<T> {
     pub(crate) fn grant(&mut self, mut jobs: Vec<Job<T>>, lease: Duration, now: Time) -> u64 {
         self.last_batch += 1;
         for (index, job) in jobs.iter_mut().enumerate() {
-            job.first_delivery.get_or_insert((self.last_batch, index));
+            job.first_delivery.get_or_insert(FirstDelivery { batch: self.last_batch, index });
         }
         let jobs = jobs.into_iter().enumerate().collect();
         self.leases.insert(self.last_batch, Lease { granted: now, until: now + lease, jobs });
@@ -242,8 +271,8 @@ impl<T> WorkQueue<T> {
     ) -> Option<Vec<T>> {
         let lease = self.leases.get_mut(&batch).filter(|lease| now < lease.granted + LEASE_MAX)?;
         lease.until = (now + duration).min(lease.granted + LEASE_MAX);
-        let (done, failed) = lease.take_results(results);
-        Some(self.apply(batch, done, failed, results, reason, now))
+        let report = lease.take_results(results);
+        Some(self.apply(batch, report, reason, now))
     }
 
     /// As [`Self::extend`], but ends the batch. Its open deliveries go to the next consumer.
@@ -255,9 +284,9 @@ impl<T> WorkQueue<T> {
         now: Time,
     ) -> Option<Vec<T>> {
         let mut lease = self.leases.remove(&batch)?;
-        let (done, failed) = lease.take_results(results);
+        let report = lease.take_results(results);
         self.give_back(lease.into_jobs());
-        Some(self.apply(batch, done, failed, results, reason, now))
+        Some(self.apply(batch, report, reason, now))
     }
 
     /// Takes back a batch that has not reached its consumer.
@@ -268,16 +297,8 @@ impl<T> WorkQueue<T> {
     }
 
     /// Records the successes and failures of one report. Returns the items that were processed.
-    fn apply(
-        &mut self,
-        batch: u64,
-        done: Vec<Job<T>>,
-        failed: Vec<Job<T>>,
-        results: &BatchResults,
-        reason: &str,
-        now: Time,
-    ) -> Vec<T> {
-        if done.iter().any(|job| job.is_transaction) {
+    fn apply(&mut self, batch: u64, report: Report<T>, reason: &str, now: Time) -> Vec<T> {
+        if report.processed.iter().any(Job::is_transaction) {
             // The outage is over, so all retries are due at once.
             if self.is_outage() {
                 self.retries.iter_mut().for_each(|(due, _)| *due = Time::default());
@@ -286,15 +307,20 @@ impl<T> WorkQueue<T> {
             self.failing = 0;
             self.last_succeeded_batch = self.last_succeeded_batch.max(batch);
         }
-        self.fail(failed, matches!(results, BatchResults::Each(_)), reason, now);
-        done.into_iter().map(|job| job.item).collect()
+        self.fail(report.failed, report.tried, reason, now);
+        report.processed.into_iter().map(|job| job.item).collect()
     }
 
     /// Ends the leases whose time is over. Any of their deliveries may have made the consumer fail.
     pub(crate) fn expire(&mut self, now: Time) {
         let ended: Vec<_> = self.leases.extract_if(.., |_, lease| lease.until <= now).collect();
         for (_, lease) in ended.into_iter().rev() {
-            self.fail(lease.into_jobs(), false, "its lease ended: the consumer has crashed or hangs", now);
+            self.fail(
+                lease.into_jobs(),
+                Tried::Together,
+                "its lease ended: the consumer has crashed or hangs",
+                now,
+            );
         }
     }
 
@@ -305,9 +331,8 @@ impl<T> WorkQueue<T> {
         }
     }
 
-    /// Counts a failed attempt for each job, and then repeats, retries or parks it. `is_each_at_fault`: the
-    /// consumer has tried each delivery separately.
-    fn fail(&mut self, mut jobs: Vec<Job<T>>, is_each_at_fault: bool, reason: &str, now: Time) {
+    /// Counts a failed attempt for each job, and then repeats, retries or parks it.
+    fn fail(&mut self, mut jobs: Vec<Job<T>>, tried: Tried, reason: &str, now: Time) {
         let reason: Arc<str> = reason.chars().take(REASON_CHARS_MAX).collect::<String>().into();
         for job in &mut jobs {
             if job.failures == 0 {
@@ -315,20 +340,25 @@ impl<T> WorkQueue<T> {
             }
             job.reason = Arc::clone(&reason);
             job.failures = job.failures.saturating_add(1);
-            let is_counted = job.failed_after_successes.replace(self.successes) == Some(self.successes);
-            self.failing += usize::from(job.is_transaction && !job.was_parked && !is_counted);
+            let is_counted = job.failed_after_successes == Some(self.successes);
+            job.failed_after_successes = Some(self.successes);
+            if job.kind == JobKind::Transaction && !is_counted {
+                self.failing += 1;
+            }
         }
-        let is_alone = is_each_at_fault || jobs.len() == 1;
+        let is_alone = tried == Tried::Separately || jobs.len() == 1;
         let RetryPolicy { park_after, backoff } = self.policy;
-        let (retried, repeated) =
-            jobs.into_iter().partition(|job| job.is_transaction && (park_after > 0 || job.was_parked));
+        let (retried, repeated) = jobs.into_iter().partition(|job| match job.kind {
+            JobKind::Transaction => park_after > 0,
+            JobKind::Unparked => true,
+            JobKind::Other => false,
+        });
         self.give_back(repeated);
         for job in retried {
             // The transaction, and not an outage, is to blame if it was parked before, is the only one
             // failing, or a later batch has succeeded.
-            let is_at_fault = job.was_parked
-                || self.failing == 1
-                || !self.is_outage() && self.last_succeeded_batch > job.first_failed_after;
+            let consumers_work = !self.is_outage() && self.last_succeeded_batch > job.first_failed_after;
+            let is_at_fault = job.kind == JobKind::Unparked || self.failing == 1 || consumers_work;
             if !is_alone {
                 // Any transaction of the batch may have caused the failure. Retrying each alone shows which.
                 self.retry(job, now);
@@ -345,14 +375,15 @@ impl<T> WorkQueue<T> {
 
     /// Queues a transaction for a batch of its own, which is delivered at `due` or later.
     pub(crate) fn retry(&mut self, job: Job<T>, due: Time) {
-        self.retries.insert(self.retries.partition_point(|(other, _)| *other <= due), (due, job));
+        let index = self.retries.partition_point(|(other_due, _)| *other_due <= due);
+        self.retries.insert(index, (due, job));
     }
 
     /// The transactions that have failed before, including those that a consumer is trying again.
     pub(crate) fn failing(&self) -> impl Iterator<Item = &Job<T>> {
         let leased = self.leases.values().flat_map(|lease| lease.jobs.iter().map(|(_, job)| job));
         let all = leased.chain(&self.returned).chain(self.retries.iter().map(|(_, job)| job));
-        all.filter(|job| job.is_transaction && job.failures > 0)
+        all.filter(|job| job.is_transaction() && job.failures > 0)
     }
 
     /// The number of transactions that have used up their attempts, but are still retried because they could
@@ -367,10 +398,20 @@ impl<T> WorkQueue<T> {
         for lease in self.leases.values_mut() {
             removed.extend(lease.jobs.extract_if(.., |(_, job)| is_removed(job)).map(|(_, job)| job));
         }
-        let (returned, retries): (VecDeque<_>, VecDeque<_>);
-        (returned, self.returned) = self.returned.drain(..).partition(&mut is_removed);
-        (retries, self.retries) = self.retries.drain(..).partition(|(_, job)| is_removed(job));
-        removed.extend(returned.into_iter().chain(retries.into_iter().map(|(_, job)| job)));
+        for job in std::mem::take(&mut self.returned) {
+            if is_removed(&job) {
+                removed.push(job);
+            } else {
+                self.returned.push_back(job);
+            }
+        }
+        for (due, job) in std::mem::take(&mut self.retries) {
+            if is_removed(&job) {
+                removed.push(job);
+            } else {
+                self.retries.push_back((due, job));
+            }
+        }
         self.failing = self.failing.min(self.failing().count());
         removed
     }
@@ -390,7 +431,8 @@ impl<T> WorkQueue<T> {
             self.retries_from.get_or_insert(now);
             return self.returned.drain(..max.min(self.returned.len())).collect();
         }
-        let is_turn = *self.retries_from.get_or_insert(now + FRESH_TURN) <= now;
+        let retries_from = *self.retries_from.get_or_insert(now + FRESH_TURN);
+        let is_turn = retries_from <= now;
         let due = self.retries.pop_front_if(|(due, _)| is_turn && *due <= now);
         due.map(|(_, job)| job).into_iter().collect()
     }

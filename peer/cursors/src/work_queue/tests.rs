@@ -14,7 +14,11 @@ fn counts(processed: usize, failed: usize) -> BatchResults {
 }
 
 fn grant(queue: &mut WorkQueue<u32>, items: &[u32], seconds: u64) -> u64 {
-    queue.grant(items.iter().map(|item| Job::new(*item, true)).collect(), Duration::from_secs(seconds), at(0))
+    queue.grant(
+        items.iter().map(|item| Job::new(*item, JobKind::Transaction)).collect(),
+        Duration::from_secs(seconds),
+        at(0),
+    )
 }
 
 /// Each item with its failures.
@@ -95,7 +99,7 @@ fn consume(count: u32, is_atomic: bool, fails: impl Fn(u32, Time) -> bool) -> (V
     for now in (0..36_000).map(|tick| Time::from_micros(tick * 100_000)) {
         let mut jobs = queue.take_repeats(100, now);
         if jobs.is_empty() {
-            jobs.extend(fresh.by_ref().take(100).map(|item| Job::new(item, true)));
+            jobs.extend(fresh.by_ref().take(100).map(|item| Job::new(item, JobKind::Transaction)));
         }
         let (processed, failed) = match jobs.iter().position(|job| fails(job.item, now)) {
             None => (jobs.len(), 0),
@@ -157,7 +161,7 @@ fn removing_a_leased_delivery_does_not_shift_the_results_of_the_others() {
 #[test]
 fn a_parked_transaction_that_fails_again_does_not_block_a_cursor_that_parks_nothing() {
     let mut queue = WorkQueue::default();
-    let batch = queue.grant(vec![Job::unparked(7)], MINUTE, at(0));
+    let batch = queue.grant(vec![Job::new(7, JobKind::Unparked)], MINUTE, at(0));
     queue.finish(batch, &counts(0, 1), "still unreadable", at(0));
     assert_eq!((&*queue.take_parked()[0].reason, queue.unfinished()), ("still unreadable", 0));
 }
