@@ -24,6 +24,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("sorcha_peer_node::telemetry::event_log", "::log"),
     ("sorcha_peer_node::telemetry", "*"),
     ("sorcha_peer_node", "*"),
+    ("sorcha_peer_store::write::publish", "::store::write::group"),
     ("sorcha_peer_store", "::store*"),
     ("sorcha_peer_system", "*"),
 ];

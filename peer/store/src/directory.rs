@@ -7,7 +7,9 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use crate::error::OpenError;
-use crate::folder::{ignore_missing, inherit_owner_of_tree, open_or_create, sync_directory, write_synced};
+use crate::folder::{
+    IfExists, ignore_missing, inherit_owner_of_tree, open_or_create, sync_directory, write_synced,
+};
 use crate::log::tail::{TAIL_FILE, Tail};
 use crate::recovery::listing::{FORMAT, FORMAT_PREFIX};
 
@@ -32,7 +34,7 @@ pub(crate) fn create_directory(directory: &Path) -> Result<(), OpenError> {
 /// Locks the state directory until the returned file is dropped. If another process has the lock, the error
 /// names that process.
 pub(crate) fn lock_directory(directory: &Path) -> Result<File, OpenError> {
-    let opened = open_or_create(&directory.join(LOCK_FILE), false);
+    let opened = open_or_create(&directory.join(LOCK_FILE), IfExists::Keep);
     let mut file = opened.map_err(|error| OpenError::of_directory(directory, &error))?;
     match file.try_lock() {
         Ok(()) => {}
@@ -61,7 +63,7 @@ pub(crate) fn create_store(folder: &Path) -> io::Result<()> {
     ignore_missing(std::fs::remove_dir_all(folder))?;
     DirBuilder::new().mode(0o700).create(folder)?;
     inherit_owner_of_tree(folder);
-    open_or_create(&folder.join(format!("{FORMAT_PREFIX}{FORMAT}")), true)?;
+    open_or_create(&folder.join(format!("{FORMAT_PREFIX}{FORMAT}")), IfExists::Truncate)?;
     let tail = Tail { store: sorcha_peer_system::random::number(), ..Tail::default() };
     write_synced(&folder.join(TAIL_FILE), &tail.encode())
 }

@@ -166,13 +166,15 @@ impl Folder {
 
     /// Creates an empty file, in place of any that has this name.
     pub(crate) fn create(self: &Arc<Self>, name: &str) -> Result<FileWriter, StoreError> {
-        let file = self.call(Call::Create, name, 0..0, || open_or_create(&self.path.join(name), true))?;
+        let file = self
+            .call(Call::Create, name, 0..0, || open_or_create(&self.path.join(name), IfExists::Truncate))?;
         Ok(FileWriter::new(self, name, file))
     }
 
     /// Opens a file for writing, and creates it where it is missing.
     pub(crate) fn open_writer(self: &Arc<Self>, name: &str) -> Result<FileWriter, StoreError> {
-        let file = self.call(Call::Create, name, 0..0, || open_or_create(&self.path.join(name), false))?;
+        let file =
+            self.call(Call::Create, name, 0..0, || open_or_create(&self.path.join(name), IfExists::Keep))?;
         Ok(FileWriter::new(self, name, file))
     }
 
@@ -401,9 +403,17 @@ impl Drop for FileReader {
     }
 }
 
+/// What [`open_or_create`] does with the content of a file that exists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfExists {
+    Truncate,
+    Keep,
+}
+
 /// Opens a file for reading and writing. A missing file is created with access for its owner only. Under
 /// `sudo`, the file is given to the owner of the directory.
-pub(crate) fn open_or_create(path: &Path, truncate: bool) -> io::Result<File> {
+pub(crate) fn open_or_create(path: &Path, if_exists: IfExists) -> io::Result<File> {
+    let truncate = if_exists == IfExists::Truncate;
     let file =
         OpenOptions::new().read(true).write(true).create(true).truncate(truncate).mode(0o600).open(path)?;
     inherit_owner(&file, path);
@@ -447,7 +457,7 @@ fn visit_tree(path: &Path, visit: &mut impl FnMut(&Path, &std::fs::Metadata)) {
 
 /// Writes a small file, and makes it and its name durable.
 pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = open_or_create(path, true)?;
+    let mut file = open_or_create(path, IfExists::Truncate)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     path.parent().map_or(Ok(()), sync_directory)

@@ -93,7 +93,7 @@ use self::contents::Contents;
 use self::log::change::{Change, LossRecord, PositionSet};
 use self::log::record::Record;
 use self::open::Settings;
-use self::operation::WriteOperation;
+use self::operation::{Outcome, WriteOperation};
 use self::read::{by_id, by_position, numbers, summaries};
 use self::shared::Shared;
 use self::state::erasures::confirmations_to_change;
@@ -190,19 +190,18 @@ impl Store {
         reply: Reply<u64>,
     ) {
         let operation = WriteOperation::Persist { envelope, body, source, received };
-        self.shared.push(operation, reply, |outcome| outcome.position);
+        self.shared.push(operation, reply, Outcome::into_position);
     }
 
     /// Replaces the envelope of a stored transaction by that of a later publication of the same transaction.
     /// The reply is its position.
     pub fn replace(&self, envelope: Arc<Envelope>, reply: Reply<u64>) {
-        self.shared.push(WriteOperation::Replace(envelope), reply, |outcome| outcome.position);
+        self.shared.push(WriteOperation::Replace(envelope), reply, Outcome::into_position);
     }
 
     /// As [`Self::persist`], for a transaction of another peer whose body is erased.
     pub fn persist_header(&self, envelope: Arc<Envelope>, received: WallTime, reply: Reply<u64>) {
-        self.shared
-            .push(WriteOperation::PersistHeader { envelope, received }, reply, |outcome| outcome.position);
+        self.shared.push(WriteOperation::PersistHeader { envelope, received }, reply, Outcome::into_position);
     }
 
     /// Stores an erasure, and removes the bodies that it names in its register. Their headers and positions
@@ -220,10 +219,10 @@ impl Store {
     }
 
     /// Lowers the floor to the Unix epoch, so that the peer accepts expired transactions until retention
-    /// raises the floor again. `at` is the time of the request.
+    /// raises the floor again. `at` is the time of the request. The reply is always 0.
     pub fn accept_expired(&self, at: WallTime, reply: Reply<u64>) {
         let record = Record::Change(Change::AcceptExpired(at.as_unix_ms()));
-        self.shared.push(WriteOperation::Append(vec![record]), reply, |outcome| outcome.position);
+        self.shared.push(WriteOperation::Append(vec![record]), reply, |_| 0);
     }
 
     /// Removes erased bodies from the disk: runs [`Self::compact`], and deletes the copies of damaged
@@ -241,7 +240,7 @@ impl Store {
     /// Lists the oldest transactions of the outbox, at most `limit`: those that clients submitted and no
     /// other peer is known to hold. The list includes the effects of all earlier operations.
     pub fn list_outbox(&self, limit: usize, reply: Reply<OutboxList>) {
-        self.shared.push(WriteOperation::ListOutbox(limit), reply, |outcome| outcome.outbox);
+        self.shared.push(WriteOperation::ListOutbox(limit), reply, Outcome::into_outbox);
     }
 
     /// Takes transactions out of the outbox because other peers hold them. After a crash some may be in the
@@ -258,17 +257,18 @@ impl Store {
         private: Vec<(RegisterId, WallTime)>,
         reply: Reply<RetentionStep>,
     ) {
-        self.shared
-            .push(WriteOperation::ApplyRetention { limits, private }, reply, |outcome| outcome.retention);
+        self.shared.push(WriteOperation::ApplyRetention { limits, private }, reply, Outcome::into_retention);
     }
 
     /// Stores the declarations of a private register, and sets aside or restores its transactions in the same
     /// step. The reply is the last assigned position.
     pub fn save_register(&self, update: Arc<RegisterUpdate>, reply: Reply<u64>) {
         self.shared.private_names.update(&update);
-        self.shared.push(WriteOperation::SaveRegister { update, own: Some(self.own) }, reply, |outcome| {
-            outcome.position
-        });
+        self.shared.push(
+            WriteOperation::SaveRegister { update, own: Some(self.own) },
+            reply,
+            Outcome::into_position,
+        );
     }
 
     /// Stores the record of another peer. After a crash it may be missing, and is received again.
@@ -305,16 +305,15 @@ impl Store {
     /// Changes a cursor and its replica in one step, and creates both if they do not exist. Returns false,
     /// and changes nothing, if the cursor has since been deleted or replaced by another of the same name.
     pub async fn change_cursor(&self, name: &str, change: CursorChange) -> Result<bool, StoreFault> {
-        Ok(self
-            .shared
-            .push_and_wait(WriteOperation::ChangeCursor(name.to_owned(), Box::new(change)))
-            .await?
-            .existed)
+        let operation = WriteOperation::ChangeCursor(name.to_owned(), Box::new(change));
+        let outcome = self.shared.push_and_wait(operation).await?;
+        Ok(outcome.is_applied())
     }
 
     /// Deletes a cursor. Returns whether it existed.
     pub async fn delete_cursor(&self, name: &str) -> Result<bool, StoreFault> {
-        Ok(self.shared.push_and_wait(WriteOperation::DeleteCursor(name.to_owned())).await?.existed)
+        let outcome = self.shared.push_and_wait(WriteOperation::DeleteCursor(name.to_owned())).await?;
+        Ok(outcome.is_applied())
     }
 
     /// Accepts the loss of the damaged transactions that are missing now, so that they no longer count as
@@ -481,9 +480,8 @@ impl Store {
         filter: &CursorFilter,
         with_numbers: bool,
     ) -> Result<Option<FilteredLog>, StoreFault> {
-        self.shared.read(|| {
-            by_position::read_filtered(&self.shared, (position, end_max), limit, (filter, with_numbers))
-        })
+        self.shared
+            .read(|| by_position::read_filtered(&self.shared, position, end_max, limit, filter, with_numbers))
     }
 
     /// Calls `visit` with the name of each open register in which this peer has published, until `visit`

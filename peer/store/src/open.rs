@@ -85,7 +85,7 @@ pub(crate) fn open_folder(
     let loaded =
         retry_with_rescan(Rescan { all: settings.distrusts_indices, ..Rescan::default() }, |rescan| {
             let loaded = load(&folder, &listing, rescan)?;
-            let lookup = open_lookup(&folder, &listing, &loaded, (settings, &limits))?;
+            let lookup = open_lookup(&folder, &listing, &loaded, settings, &limits)?;
             Ok((loaded, lookup))
         });
     let (Loaded { contents, open_bytes, mut snapshot_segment, mut findings }, lookup) =
@@ -108,7 +108,7 @@ pub(crate) fn open_folder(
     let mut orphans = listing.tables.iter().filter(|name| !listing.segments.contains_key(name));
     orphans.try_for_each(|name| folder.remove(&name.with_extension(TABLE))).map_err(failed)?;
 
-    let shared = share(Arc::clone(&folder), contents, lookup, (settings, limits));
+    let shared = share(Arc::clone(&folder), contents, lookup, settings, limits);
     appender.write_tail(&shared);
     folder.room.note_snapshot_size(listing.snapshot_bytes);
     shared.measure_size();
@@ -128,7 +128,8 @@ fn open_lookup(
     folder: &Folder,
     listing: &Listing,
     loaded: &Loaded,
-    (settings, limits): (&Settings, &Limits),
+    settings: &Settings,
+    limits: &Limits,
 ) -> Result<Lookup, StoreError> {
     let Contents { state, view, open_segment, .. } = &loaded.contents;
     let number = listing.lookups.last().copied().unwrap_or(1);
@@ -165,7 +166,7 @@ fn open_lookup(
         keys_from: state.keys_from((settings.clock)()),
         ..Needed::default()
     };
-    catch_up(&lookup, view, (u64::MAX, open_segment.name.number), limits, needed).map(|()| lookup)
+    catch_up(&lookup, view, u64::MAX, open_segment.name.number, limits, needed).map(|()| lookup)
 }
 
 /// Builds the state that the store's handles and threads share.
@@ -173,7 +174,8 @@ fn share(
     folder: Arc<Folder>,
     contents: Contents,
     lookup: Lookup,
-    (settings, limits): (&Settings, Limits),
+    settings: &Settings,
+    limits: Limits,
 ) -> Arc<Shared> {
     let damage = DamageTracker::new(limits.refetch_wait);
     damage.reserve(&contents.state.losses.unseen);

@@ -129,17 +129,49 @@ impl WriteOperation {
     }
 }
 
-/// The result of an operation. An operation sets only the fields that concern it.
-#[derive(Default)]
-pub(crate) struct Outcome {
-    /// Position of the transaction in the log, which an earlier operation may have stored; for
+/// The result of an operation that is durable.
+pub(crate) enum Outcome {
+    /// The result of an operation that has nothing to report.
+    Done,
+    /// The position of the transaction in the log, which an earlier operation may have stored. For
     /// `SaveRegister`, the last assigned position.
-    pub(crate) position: u64,
-    /// For `DeleteCursor`, whether the cursor existed. For `Erase`, whether the store had any of the bodies.
-    /// For `ChangeCursor`, whether the change applies. For `TakeBack`, whether the transaction was stored.
-    pub(crate) existed: bool,
-    /// The result of `ListOutbox`.
-    pub(crate) outbox: OutboxList,
-    /// The result of `ApplyRetention`.
-    pub(crate) retention: RetentionStep,
+    Position(u64),
+    /// `ChangeCursor` has changed the cursor, `DeleteCursor` has deleted it, or `TakeBack` has stored the
+    /// transaction.
+    Applied,
+    /// One of these three operations did not apply: another cursor has taken the name, no such cursor exists,
+    /// or the transaction is no longer wanted.
+    Ignored,
+    /// The erasure is stored. `had_body`: the store had at least one of the bodies.
+    Erased {
+        had_body: bool,
+    },
+    Outbox(OutboxList),
+    Retention(RetentionStep),
+}
+
+/// Each kind of operation has fixed kinds of outcome, so the methods `into_*` panic for any other.
+impl Outcome {
+    pub(crate) fn applied_if(is_applied: bool) -> Self {
+        if is_applied { Self::Applied } else { Self::Ignored }
+    }
+
+    pub(crate) fn is_applied(&self) -> bool {
+        matches!(self, Self::Applied)
+    }
+
+    pub(crate) fn into_position(self) -> u64 {
+        let Self::Position(position) = self else { unreachable!("the operation returns a position") };
+        position
+    }
+
+    pub(crate) fn into_outbox(self) -> OutboxList {
+        let Self::Outbox(outbox) = self else { unreachable!("the operation lists the outbox") };
+        outbox
+    }
+
+    pub(crate) fn into_retention(self) -> RetentionStep {
+        let Self::Retention(step) = self else { unreachable!("the operation is a step of retention") };
+        step
+    }
 }

@@ -18,7 +18,7 @@ use crate::error::StoreError;
 use crate::log::change::Change;
 use crate::log::name::{FileName, SEGMENT};
 use crate::log::scan::{Scanned, scan};
-use crate::operation::{Reply, WriteOperation};
+use crate::operation::{Outcome, Reply, WriteOperation};
 use crate::salvage::{Salvager, salvage};
 use crate::shared::Shared;
 
@@ -40,7 +40,9 @@ pub(crate) fn erase(
         }
         reply(result);
     });
-    shared.push(WriteOperation::Erase { erasure, received }, reply, |outcome| outcome.existed);
+    shared.push(WriteOperation::Erase { erasure, received }, reply, |outcome| {
+        matches!(outcome, Outcome::Erased { had_body: true })
+    });
 }
 
 /// Compacts the log, and deletes the copies of damaged segments, which cannot be searched. Fails if bytes may

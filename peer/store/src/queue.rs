@@ -31,8 +31,24 @@ const UNAWAITED_WAIT_MAX: Duration = Duration::from_secs(1);
 /// time in a large network, and are sent again after a crash.
 const PEER_RECORD_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// An operation, and the callback for its result if the caller waits for one.
-pub(crate) type Request = (WriteOperation, Option<Reply<Outcome>>);
+/// An operation in the queue.
+pub(crate) struct Request {
+    pub(crate) operation: WriteOperation,
+    /// The callback for the result, if the caller waits for one.
+    pub(crate) reply: Option<Reply<Outcome>>,
+}
+
+/// What the writer thread is doing.
+#[derive(Clone, Copy, Default)]
+enum WriterState {
+    /// It writes a group, and looks at the queue again afterwards.
+    #[default]
+    Busy,
+    /// It waits until this time, unless it is notified earlier.
+    SleepsUntil(Instant),
+    /// It waits until it is notified.
+    Sleeps,
+}
 
 #[derive(Default)]
 struct State {
@@ -46,10 +62,7 @@ struct State {
     /// The number of callers that are adding several operations for one group. While there is one, new
     /// operations do not wake the writer.
     gathering: usize,
-    /// The writer is waiting for work.
-    is_asleep: bool,
-    /// When the waiting writer wakes by itself. `None`: only when it is notified.
-    wakes_at: Option<Instant>,
+    writer: WriterState,
     is_closed: bool,
 }
 
@@ -77,11 +90,15 @@ impl WriteQueue {
     /// Wakes the writer if it would sleep past the time at which the next group is due, unless a caller is
     /// still gathering operations.
     fn wake_if_due_sooner(&self, state: &State) {
-        if state.gathering == 0
-            && state.is_asleep
-            && let Some(due) = state.due_at()
-            && state.wakes_at.is_none_or(|wakes_at| due < wakes_at)
-        {
+        if state.gathering > 0 {
+            return;
+        }
+        let would_oversleep = match state.writer {
+            WriterState::Busy => false,
+            WriterState::SleepsUntil(wakes_at) => state.due_at().is_some_and(|due| due < wakes_at),
+            WriterState::Sleeps => state.due_at().is_some(),
+        };
+        if would_oversleep {
             self.filled.notify_one();
         }
     }
@@ -128,7 +145,7 @@ impl WriteQueue {
     pub(crate) fn refuse_all(&self) {
         self.close();
         let requests = std::mem::take(&mut self.state.lock().requests);
-        let replies = requests.into_iter().filter_map(|(_, reply)| reply);
+        let replies = requests.into_iter().filter_map(|request| request.reply);
         self.answer(replies.map(|reply| (reply, Err(StoreError::Closed.to_fault()))));
     }
 
@@ -138,11 +155,10 @@ impl WriteQueue {
         loop {
             let due = state.due_at();
             if state.is_closed || due.is_some_and(|due| due <= Instant::now()) {
-                state.is_asleep = false;
+                state.writer = WriterState::Busy;
                 return Some(state.take()).filter(|requests| !requests.is_empty());
             }
-            state.is_asleep = true;
-            state.wakes_at = due;
+            state.writer = due.map_or(WriterState::Sleeps, WriterState::SleepsUntil);
             match due {
                 None => self.filled.wait(&mut state),
                 Some(due) => drop(self.filled.wait_until(&mut state, due)),
@@ -160,7 +176,7 @@ impl State {
             let wait = if operation.is_peer_record() { PEER_RECORD_WAIT_MAX } else { UNAWAITED_WAIT_MAX };
             self.unawaited_until = self.unawaited_until.into_iter().chain([Instant::now() + wait]).min();
         }
-        self.requests.push_back((operation, reply));
+        self.requests.push_back(Request { operation, reply });
     }
 
     /// When the next group starts; `None` while no operation waits.
@@ -171,10 +187,10 @@ impl State {
 
     /// Removes the next group from the front of the queue. The first operation is taken whatever its size.
     fn take(&mut self) -> Vec<Request> {
-        let mut requests = Vec::with_capacity(self.requests.len().min(GROUP_OPS_MAX));
+        let mut requests: Vec<Request> = Vec::with_capacity(self.requests.len().min(GROUP_OPS_MAX));
         let mut taken_bytes = 0;
-        while let Some((operation, _)) = self.requests.front() {
-            let bytes = operation.bytes();
+        while let Some(request) = self.requests.front() {
+            let bytes = request.operation.bytes();
             let is_full = requests.len() >= GROUP_OPS_MAX || taken_bytes + bytes > GROUP_BYTES_MAX;
             if is_full && !requests.is_empty() {
                 break;
@@ -183,7 +199,7 @@ impl State {
             requests.extend(self.requests.pop_front());
         }
         self.bytes -= taken_bytes;
-        self.awaited -= requests.iter().filter(|(_, reply)| reply.is_some()).count();
+        self.awaited -= requests.iter().filter(|request| request.reply.is_some()).count();
         if self.requests.is_empty() {
             self.unawaited_until = None;
         }

@@ -54,11 +54,18 @@ pub(crate) struct Salvaged {
 /// Links each sealed segment that contains missing transactions into `damaged/`, where `salvage` finds them.
 /// This happens when an intact copy of a segment was put back into the store's folder. Without the link,
 /// compaction would delete those transactions.
+///
+/// The link replaces a file of the same name, unless that file has all the lost transactions that the
+/// segment's index lists. The index may be older than the damage, so the file may be the only intact copy.
 pub(crate) fn keep_returned_segments(folder: &Folder, contents: &Contents) {
     let directory = folder.path().with_file_name(DAMAGED_DIRECTORY);
     let sealed = contents.view.parts().iter().filter(|part| part.entries().is_none());
     for part in sealed.filter(|part| !part.table().positions.is_disjoint(&contents.state.losses.missing)) {
         let file = part.segment.name.with_extension(SEGMENT);
+        let lost = &contents.state.losses.missing | &contents.state.positions.lost;
+        if has_intact_copy(folder, part.segment.name, &(lost & &part.table().positions)) {
+            continue;
+        }
         let kept = sorcha_pki::files::make_directory(&directory).is_ok()
             && ignore_missing(std::fs::remove_file(directory.join(&file)))
                 .and_then(|()| std::fs::hard_link(folder.path().join(&file), directory.join(&file)))
@@ -70,21 +77,33 @@ pub(crate) fn keep_returned_segments(folder: &Folder, contents: &Contents) {
     }
 }
 
+/// Whether `damaged/` has a file of this name in which the transactions at all these positions are intact.
+fn has_intact_copy(folder: &Folder, name: FileName, positions: &RoaringTreemap) -> bool {
+    let copies = Arc::new(folder.beside(DAMAGED_DIRECTORY, CACHE_BYTES));
+    let files = copies.list().unwrap_or_default();
+    let Some(length) = files.get(&name.with_extension(SEGMENT)) else { return false };
+    let Ok(scanned) = scan_segment(&copies, name, *length, |_| ()) else { return false };
+    let intact: RoaringTreemap =
+        scanned.entries.transactions.iter().map(|entry| entry.row.position).collect();
+    positions.is_subset(&intact)
+}
+
 /// Takes back all wanted transactions that the files in `damaged/` contain. Blocks until they are durable.
 pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
     let contents = shared.contents.lock();
     let mut salvaged = Salvaged::default();
     let store = contents.open_segment.name.store;
-    let mut wanted = contents.state.losses.missing.clone();
-    if salvager == Salvager::Repair {
-        wanted |= &contents.state.positions.lost;
-    }
+    let lost = &contents.state.losses.missing | &contents.state.positions.lost;
+    let wanted = match salvager {
+        Salvager::Peer => contents.state.losses.missing.clone(),
+        Salvager::Repair => lost.clone(),
+    };
     drop(contents);
     if wanted.is_empty() {
         return salvaged;
     }
     let folder = Arc::new(shared.folder.beside(DAMAGED_DIRECTORY, CACHE_BYTES));
-    let mut reader = KeptSegments { shared, folder, wanted, needs_jump: salvager == Salvager::Repair };
+    let mut reader = KeptSegments { shared, folder, wanted, lost, needs_jump: salvager == Salvager::Repair };
     // Read the newest segment first, because the last record of a position is the valid one.
     for (file, length) in reader.folder.list().unwrap_or_default().into_iter().rev() {
         let Some(name) = FileName::parse(&file, SEGMENT).filter(|name| name.store == store) else { continue };
@@ -117,8 +136,10 @@ pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
 struct KeptSegments<'a> {
     shared: &'a Shared,
     folder: Arc<Folder>,
-    /// The positions of the lost transactions.
+    /// The positions of the lost transactions to take back.
     wanted: RoaringTreemap,
+    /// The positions of all lost transactions, including those that only `store repair` takes back.
+    lost: RoaringTreemap,
     /// The head (the last assigned position) must jump before anything is stored. `store repair` begins no
     /// run of the peer, so it has not jumped yet. If this store was restored from a copy, the original may
     /// already have assigned the next positions.
@@ -127,7 +148,8 @@ struct KeptSegments<'a> {
 
 impl KeptSegments<'_> {
     /// Stores the wanted transactions that are intact in a segment, and adds their positions to `taken`.
-    /// Deletes the segment if it has no damage and all of its wanted transactions were stored.
+    /// Deletes the segment if it has no damage and all of its lost transactions were stored. An accepted loss
+    /// counts too, because `store repair` can still recover that transaction from the segment.
     fn take_back(
         &mut self,
         name: FileName,
@@ -143,6 +165,7 @@ impl KeptSegments<'_> {
         let keys: BTreeMap<_, _> =
             scanned.entries.keys.iter().map(|key| (key.position, key.digest)).collect();
         let rows = scanned.entries.transactions.iter().map(|entry| entry.row);
+        let lost_count = rows.clone().filter(|row| self.lost.contains(row.position)).count() as u64;
         let rows: Vec<_> = rows.filter(|row| self.wanted.contains(row.position)).collect();
         let segment = Segment::new(&self.folder, name, scanned.substitutes);
         for rows in rows.chunks(BATCH_TRANSACTIONS) {
@@ -161,10 +184,13 @@ impl KeptSegments<'_> {
                 answers.push(self.shared.push_for_thread(WriteOperation::TakeBack(Box::new(transaction))));
             }
             for (row, answer) in rows.iter().zip(answers) {
-                taken.extend(answer().map_err(StoreError::Refused)?.existed.then_some(row.position));
+                let outcome = answer().map_err(StoreError::Refused)?;
+                if outcome.is_applied() {
+                    taken.insert(row.position);
+                }
             }
         }
-        let is_used_up = !rows.is_empty() && taken.len() == rows.len() as u64 && scanned.damage.is_empty();
+        let is_used_up = !rows.is_empty() && taken.len() == lost_count && scanned.damage.is_empty();
         if is_used_up { self.folder.remove(&name.with_extension(SEGMENT)) } else { Ok(()) }
     }
 

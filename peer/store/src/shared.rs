@@ -21,11 +21,11 @@ use crate::error::StoreError;
 use crate::folder::Folder;
 use crate::index::entry::Entry;
 use crate::index::listed::ListedPositions;
-use crate::index::lookup::{Lookup, Needed};
+use crate::index::lookup::{Lookup, Needed, Search};
 use crate::index::view::View;
 use crate::limits::Limits;
 use crate::log::name::FileName;
-use crate::log::record::IdempotencyKey;
+use crate::log::record::{IdempotencyKey, Transaction};
 use crate::operation::{Outcome, Reply, WriteOperation};
 use crate::private_names::PrivateNames;
 use crate::queue::WriteQueue;
@@ -53,6 +53,26 @@ pub(crate) struct Counters {
     /// The size of the store's files. The maintenance thread measures it, and the writer adds what it writes
     /// in between.
     pub(crate) disk_bytes: AtomicU64,
+}
+
+/// A transaction that [`Shared::find`] has found.
+pub(crate) struct Located {
+    /// A view that contains the transaction.
+    pub(crate) view: View,
+    pub(crate) entry: Entry,
+    /// The transaction is hidden from readers, because its private register does not allow it.
+    pub(crate) is_set_aside: bool,
+}
+
+impl Located {
+    pub(crate) fn position(&self) -> u64 {
+        self.entry.row.position
+    }
+
+    /// Reads the transaction's record from the disk.
+    pub(crate) fn read(&self) -> Result<Option<Transaction>, StoreError> {
+        Ok(self.view.read(&[self.position()])?.pop())
+    }
 }
 
 pub(crate) struct Shared {
@@ -185,18 +205,21 @@ impl Shared {
         self.contents.lock().state.keys_from((self.clock)())
     }
 
-    /// Finds a transaction by id. Returns a view that contains it, its index entry, and whether it is set
-    /// aside (hidden from readers). If `in_tree` is false, only the recent ids in the lookup's memory are
-    /// searched; see [`Lookup::position_of`].
-    pub(crate) fn find(&self, id: &TxId, in_tree: bool) -> Result<Option<(View, Entry, bool)>, StoreError> {
+    /// Finds a transaction by id, even one that is set aside.
+    pub(crate) fn find(&self, id: &TxId, search: Search) -> Result<Option<Located>, StoreError> {
         // Take the view after asking the lookup, so that the view has every position that the lookup knew.
-        let Some(position) = self.lookup().position_of(id, in_tree)? else { return Ok(None) };
+        let Some(position) = self.lookup().position_of(id, search)? else { return Ok(None) };
         let view = self.view();
         let Some(part) = view.part_at(position) else { return Ok(None) };
         let entry = part.entry(position)?;
         let is_set_aside = !part.held.contains(position);
         // The lookup gives only a hint, so the id must be compared.
-        Ok((entry.row.key.id == *id).then_some((view, entry, is_set_aside)))
+        Ok((entry.row.key.id == *id).then_some(Located { view, entry, is_set_aside }))
+    }
+
+    /// Finds a transaction that readers may get.
+    pub(crate) fn find_held(&self, id: &TxId) -> Result<Option<Located>, StoreError> {
+        Ok(self.find(id, Search::All)?.filter(|found| !found.is_set_aside))
     }
 
     /// Runs the read `work`. If the read finds a damaged file, waits for the repair and retries. If it needs

@@ -113,7 +113,7 @@ fn count(folder: &Folder, Contents { state, view, .. }: &Contents) -> Result<Sta
     // In each part of the index, the newest open transaction is the last one that is not removed.
     for part in view.open_parts() {
         for rank in part.open_ranks()?.rev() {
-            let (row, _) = part.table().row_at(Order::Time, rank)?;
+            let row = part.table().row_at(Order::Time, rank)?.row;
             if part.held.contains(row.position) {
                 newest = newest.max(row.key.published);
                 break;

@@ -10,7 +10,9 @@ use sorcha_peer_core::event::StoreFault;
 
 use super::old::OldStore;
 use super::old::log_entry::OldTransaction;
+use super::old::transactions::ReadPoint;
 use crate::error::{OpenError, StoreError};
+use crate::index::lookup::Search;
 use crate::log::change::{Change, RemovedLabel, Summary};
 use crate::log::record::{IdempotencyKey, Record, Transaction};
 use crate::log::register_record::RegisterRecord;
@@ -110,7 +112,8 @@ impl<'a> Copier<'a> {
         self.write(Change::Restore(Box::new(Summary { key_age_ms: KEY_AGE_MS, ..Summary::default() })))?;
         let copied = self.shared.contents.lock().state.positions.kept();
         let mut count = copied.len();
-        old.visit_transactions((copied.max().unwrap_or(0), count), |transaction, placement, has_damage| {
+        let start = ReadPoint { after: copied.max().unwrap_or(0), count };
+        old.visit_transactions(start, |transaction, placement, has_damage| {
             let OldTransaction { position, envelope, body, received } = transaction;
             count += 1;
             on_transaction(count, has_damage)?;
@@ -139,7 +142,10 @@ impl<'a> Copier<'a> {
             rest_bytes = rest_bytes.saturating_sub(IdempotencyKey::RECORD_BYTES).max(STATE_BYTES);
             self.shared.folder.room.keep_for_import(rest_bytes);
             let is_lost = has_loss
-                && !self.shared.read(|| self.shared.find(&key.id, true)).is_ok_and(|found| found.is_some());
+                && !self
+                    .shared
+                    .read(|| self.shared.find(&key.id, Search::All))
+                    .is_ok_and(|found| found.is_some());
             if is_lost { Ok(()) } else { self.add(Record::IdempotencyKey(key), 0) }
         })
     }

@@ -7,6 +7,7 @@ use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::types::{Hash, PeerId, TxId};
 
 use super::old::OldStore;
+use super::old::transactions::ReadPoint;
 use crate::error::OpenError;
 use crate::log::change::Change;
 use crate::log::record::digest_key;
@@ -47,7 +48,7 @@ pub(crate) fn inspect(mut old: OldStore) -> Result<(CheckReport, StatsReport), O
     let mut census = Census::default();
     let mut keys = 0;
     let mut state = State::default();
-    old.visit_transactions((0, 0), |transaction, placement, _| {
+    old.visit_transactions(ReadPoint::default(), |transaction, placement, _| {
         census.add(&transaction.envelope, placement.is_set_aside);
         Ok(())
     })?;

@@ -8,7 +8,7 @@ use redb::Builder;
 use redb::backends::FileBackend;
 
 use super::old::schema::{DATABASE_FILE, META, META_FORMAT};
-use crate::folder::{UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
+use crate::folder::{IfExists, UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
 use crate::recovery::listing::FORMAT;
 
 /// By this a start tells the marker from a database without opening it.
@@ -29,7 +29,7 @@ pub(super) fn write(directory: &Path) -> io::Result<()> {
     let unfinished = directory.join(format!("{DATABASE_FILE}{UNFINISHED_SUFFIX}"));
     // It may be a link that an interrupted `via` has left.
     ignore_missing(std::fs::remove_file(&unfinished))?;
-    let file = open_or_create(&unfinished, true)?;
+    let file = open_or_create(&unfinished, IfExists::Truncate)?;
     let fill = || {
         let mut database = Builder::new().create_with_backend(FileBackend::new(file)?)?;
         let changes = database.begin_write()?;

@@ -113,9 +113,11 @@ pub(crate) fn prepare(
     let failed = |error| OpenError::of_directory(directory, &error);
     let has_database = directory.join(DATABASE_FILE).symlink_metadata().is_ok();
     if store.exists() && marker::exists(directory) {
-        // A kill may have come between the marker and these.
-        return if store.join(COPIED_FILE).exists() { remove_old(directory).map_err(failed) } else { Ok(()) }
-            .map(|()| Findings::default());
+        // A kill may have come after the marker was written, and before the old files were removed.
+        if store.join(COPIED_FILE).exists() {
+            remove_old(directory).map_err(failed)?;
+        }
+        return Ok(Findings::default());
     }
     // Without a journal, a file beside the store that cannot be read is the marker: damaged, or restored by
     // root.
@@ -268,9 +270,12 @@ fn copy(
     let total = old.state.transactions;
     let mut may_resume = true;
     let mut forbid_resuming = || {
-        let removed = std::mem::take(&mut may_resume)
-            .then(|| std::fs::remove_file(new.join(COPYING_FILE)).and_then(|()| sync_directory(&new)));
-        removed.unwrap_or(Ok(())).map_err(|error| OpenError::of_directory(directory, &error))
+        if !may_resume {
+            return Ok(());
+        }
+        may_resume = false;
+        let removed = std::fs::remove_file(new.join(COPYING_FILE)).and_then(|()| sync_directory(&new));
+        removed.map_err(|error| OpenError::of_directory(directory, &error))
     };
     let mut copier = Copier::new(shared, directory);
     progress(ImportProgress::Copied(0, total));

@@ -13,7 +13,7 @@ use twox_hash::XxHash3_64;
 
 use super::old::schema::{DATABASE_FILE, JOURNAL_FILE};
 use crate::error::OpenError;
-use crate::folder::{UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
+use crate::folder::{IfExists, UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
 use crate::room::DiskSpace;
 
 const COMPARED_BYTES: u64 = 1024 * 1024;
@@ -106,7 +106,7 @@ impl Detour {
         let unfinished = self.unfinished_copy(file);
         let copy = self.folder.join(file);
         sorcha_pki::files::make_directory(&self.folder).map_err(io::Error::other)?;
-        let mut written = open_or_create(&unfinished, true)?;
+        let mut written = open_or_create(&unfinished, IfExists::Truncate)?;
         io::copy(&mut File::open(&original)?, &mut written)?;
         written.sync_all()?;
         // Only advice: where the system ignores it, the comparison reads its cache.

@@ -71,6 +71,16 @@ fn tree_key(kind: u8, rest: &[u8]) -> Vec<u8> {
     [&[kind], rest].concat()
 }
 
+/// Where the lookup searches.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Search {
+    /// Only the entries in memory, which are those of the segments after [`Lookup::covered`]. This never
+    /// reads the disk.
+    Recent,
+    /// The entries in memory, and then the tree.
+    All,
+}
+
 /// Says which entries a merge keeps.
 #[derive(Clone, Default)]
 pub(crate) struct Needed {
@@ -204,14 +214,20 @@ fn call<T>(path: &std::path::Path, work: impl FnOnce() -> lsm_tree::Result<T>) -
     }
 }
 
+/// An entry in memory, with the number of the segment that has its record.
+#[derive(Clone, Copy)]
+struct InSegment<T> {
+    value: T,
+    segment: u64,
+}
+
 /// The entries that are not in the tree yet, and the tree itself. The entries are bounded by
 /// `Limits::run_entries` plus those of one segment.
 #[derive(Default)]
 struct Recent {
-    /// For each id: its position, and the number of its segment.
-    ids: HashMap<ShortId, (u64, u64)>,
-    /// For each digest: the key, and the number of its segment.
-    keys: HashMap<KeyDigest, (IdempotencyKey, u64)>,
+    /// The position of each id.
+    ids: HashMap<ShortId, InSegment<u64>>,
+    keys: HashMap<KeyDigest, InSegment<IdempotencyKey>>,
     /// `None` until the first run: a small store needs no tree.
     tree: Option<Arc<Tree>>,
     /// The last segment that the tree covers.
@@ -240,21 +256,17 @@ impl Lookup {
         let mut recent = Recent::default();
         if path.exists() {
             let tree = Tree::open(path.clone(), cache_bytes)?;
-            match tree
-                .get(COVERED)?
-                .as_deref()
-                .and_then(|value| value.strip_prefix(&store.to_le_bytes()))
-                .and_then(read_number)
-            {
-                Some(covered) => (recent.tree, recent.covered) = (Some(Arc::new(tree)), covered),
-                None => {
-                    return Err(StoreError::damaged(
-                        Suspect::Lookup,
-                        &path,
-                        "it is incomplete, or of another store",
-                    ));
-                }
-            }
+            let stored = tree.get(COVERED)?;
+            let of_this_store = stored.as_deref().and_then(|value| value.strip_prefix(&store.to_le_bytes()));
+            let Some(covered) = of_this_store.and_then(read_number) else {
+                return Err(StoreError::damaged(
+                    Suspect::Lookup,
+                    &path,
+                    "it is incomplete, or of another store",
+                ));
+            };
+            recent.tree = Some(Arc::new(tree));
+            recent.covered = covered;
         }
         Ok(Self { store, path, cache_bytes, room, recent: Mutex::new(recent) })
     }
@@ -293,27 +305,28 @@ impl Lookup {
         keys: impl Iterator<Item = IdempotencyKey>,
     ) {
         let mut recent = self.recent.lock();
-        recent.ids.extend(ids.map(|(id, position)| (shorten(&id), (position, segment))));
-        recent.keys.extend(keys.map(|key| (key.digest, (key, segment))));
+        recent.ids.extend(ids.map(|(id, position)| (shorten(&id), InSegment { value: position, segment })));
+        recent.keys.extend(keys.map(|key| (key.digest, InSegment { value: key, segment })));
     }
 
     /// Copies the in-memory entries of the segments after `segment` from another lookup.
     pub(crate) fn add_later(&self, other: &Self, segment: u64) {
         let other = other.recent.lock();
         let mut recent = self.recent.lock();
-        recent.ids.extend(other.ids.iter().filter(|(_, (_, number))| *number > segment));
-        recent.keys.extend(other.keys.iter().filter(|(_, (_, number))| *number > segment));
+        recent.ids.extend(other.ids.iter().filter(|(_, entry)| entry.segment > segment));
+        recent.keys.extend(other.keys.iter().filter(|(_, entry)| entry.segment > segment));
     }
 
-    /// The probable position of a transaction. If `in_tree` is false, searches only the entries in memory,
-    /// which are those of the segments after [`Self::covered`].
-    pub(crate) fn position_of(&self, id: &TxId, in_tree: bool) -> Result<Option<u64>, StoreError> {
+    /// The probable position of a transaction.
+    pub(crate) fn position_of(&self, id: &TxId, search: Search) -> Result<Option<u64>, StoreError> {
         let short = shorten(id);
         let recent = self.recent.lock();
-        if let Some((position, _)) = recent.ids.get(&short) {
-            return Ok(Some(*position));
+        if let Some(entry) = recent.ids.get(&short) {
+            return Ok(Some(entry.value));
         }
-        let Some(tree) = recent.tree.as_ref().filter(|_| in_tree).cloned() else { return Ok(None) };
+        let Some(tree) = recent.tree.as_ref().filter(|_| search == Search::All).cloned() else {
+            return Ok(None);
+        };
         drop(recent);
         Ok(tree.get(&tree_key(ID, &short))?.as_deref().and_then(read_number))
     }
@@ -328,7 +341,7 @@ impl Lookup {
         let prefix = &prefix[..prefix.len().min(size_of::<ShortId>())];
         let recent = self.recent.lock();
         let matching = recent.ids.iter().filter(|(id, _)| id.starts_with(prefix));
-        let positions: Vec<u64> = matching.map(|(_, (position, _))| *position).collect();
+        let positions: Vec<u64> = matching.map(|(_, entry)| entry.value).collect();
         let tree = recent.tree.clone();
         drop(recent);
         for position in positions {
@@ -348,18 +361,19 @@ impl Lookup {
         Ok(())
     }
 
-    /// The latest key with this digest, which may have expired. If `in_tree` is false, searches only the
-    /// entries in memory.
+    /// The latest key with this digest, which may have expired.
     pub(crate) fn find_key(
         &self,
         digest: &KeyDigest,
-        in_tree: bool,
+        search: Search,
     ) -> Result<Option<IdempotencyKey>, StoreError> {
         let recent = self.recent.lock();
-        if let Some((key, _)) = recent.keys.get(digest) {
-            return Ok(Some(*key));
+        if let Some(entry) = recent.keys.get(digest) {
+            return Ok(Some(entry.value));
         }
-        let Some(tree) = recent.tree.as_ref().filter(|_| in_tree).cloned() else { return Ok(None) };
+        let Some(tree) = recent.tree.as_ref().filter(|_| search == Search::All).cloned() else {
+            return Ok(None);
+        };
         drop(recent);
         let rest = tree.get(&tree_key(KEY, digest))?;
         Ok(rest.and_then(|rest| IdempotencyKey::from_bytes(&[&digest[..], &rest].concat())))
@@ -376,13 +390,13 @@ impl Lookup {
                 .or_else(|error| if error.is_lack_of_room() { Ok(()) } else { Err(error) })?;
         }
         let recent = self.recent.lock();
-        let ids = recent.ids.iter().filter(|(_, (_, number))| *number <= segment);
-        let mut ids: Vec<(ShortId, u64)> = ids.map(|(id, (position, _))| (*id, *position)).collect();
+        let ids = recent.ids.iter().filter(|(_, entry)| entry.segment <= segment);
+        let mut ids: Vec<(ShortId, u64)> = ids.map(|(id, entry)| (*id, entry.value)).collect();
         let keys = recent
             .keys
             .values()
-            .filter(|(key, number)| *number <= segment && key.accepted >= needed.keys_from);
-        let mut keys: Vec<IdempotencyKey> = keys.map(|(key, _)| *key).collect();
+            .filter(|entry| entry.segment <= segment && entry.value.accepted >= needed.keys_from);
+        let mut keys: Vec<IdempotencyKey> = keys.map(|entry| entry.value).collect();
         let tree = recent.tree.clone();
         drop(recent);
         ids.retain(|(_, position)| needed.positions.contains(*position));
@@ -409,8 +423,8 @@ impl Lookup {
         })?;
 
         let mut recent = self.recent.lock();
-        recent.ids.retain(|_, (_, number)| *number > segment);
-        recent.keys.retain(|_, (_, number)| *number > segment);
+        recent.ids.retain(|_, entry| entry.segment > segment);
+        recent.keys.retain(|_, entry| entry.segment > segment);
         recent.tree = Some(tree);
         recent.covered = segment;
         Ok(())
@@ -425,8 +439,8 @@ impl Lookup {
                 Leveled::default().with_l0_threshold(UNMERGED_RUNS).with_table_target_size(TABLE_BYTES),
             );
             let is_behind = tree.tables.l0_run_count() > usize::from(UNMERGED_RUNS) * 3 / 2;
-            (0..if is_behind { 3 } else { 1 })
-                .try_for_each(|_| tree.tables.compact(Arc::clone(&strategy) as _, SeqNo::MAX))
+            let steps = if is_behind { 3 } else { 1 };
+            (0..steps).try_for_each(|_| tree.tables.compact(Arc::clone(&strategy) as _, SeqNo::MAX))
         })
     }
 

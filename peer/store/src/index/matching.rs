@@ -18,7 +18,7 @@ use super::entry::{Entry, RegisterKey};
 use super::part::Part;
 use super::skipped_runs::SkippedRuns;
 use super::table::Table;
-use super::table_format::LabelRow;
+use super::table_format::{LabelRow, TableRow};
 use super::view::View;
 use crate::error::StoreError;
 use crate::filter::CursorFilter;
@@ -27,6 +27,13 @@ use crate::filter::CursorFilter;
 /// rows that are read are matched. A reader would otherwise match all labels for each of its batches (guess:
 /// as many as a scan reads rows at a time).
 const LABELS_AT_ONCE_MAX: u32 = 1024;
+
+/// The order in which a search goes through the positions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Direction {
+    Ascending,
+    Descending,
+}
 
 /// A filter whose names are resolved to registers.
 pub(crate) struct Matcher<'a> {
@@ -133,9 +140,10 @@ impl<'a> Matcher<'a> {
         }
         for indices in candidates {
             for (index, label) in indices.clone().zip(table.label_rows(indices)?) {
-                if self.matches(table, &label)?
-                    && !std::mem::replace(&mut matching.is_match[index as usize], true)
-                {
+                // A filter may name a register twice, and its labels must count only once.
+                let is_counted = &mut matching.is_match[index as usize];
+                if self.matches(table, &label)? && !*is_counted {
+                    *is_counted = true;
                     matching.rows += label.fingerprint.count;
                 }
             }
@@ -169,31 +177,36 @@ impl<'a> Matcher<'a> {
         Ok(count)
     }
 
-    /// The first `limit` matching positions in `from..=to`, ascending. With `is_backward`, the last `limit`
-    /// positions, descending.
+    /// The first `limit` matching positions in `from..=to`, in the given direction.
     pub(crate) fn find(
         &self,
         view: &View,
         (mut from, mut to): Run,
         limit: usize,
-        is_backward: bool,
+        direction: Direction,
     ) -> Result<Vec<u64>, StoreError> {
         let mut parts: Vec<&Part> = view.parts().iter().map(|part| &**part).collect();
         let mut found: Vec<u64> = Vec::new();
-        if is_backward {
+        if matches!(direction, Direction::Descending) {
             parts.reverse();
         }
         for part in parts {
             if !holds_any(part, (from, to)) {
                 continue;
             }
-            found.extend(self.find_in(part, (from, to), limit, is_backward)?);
-            found.sort_unstable_by(|one, other| if is_backward { other.cmp(one) } else { one.cmp(other) });
+            found.extend(self.find_in(part, (from, to), limit, direction)?);
+            found.sort_unstable_by(|one, other| match direction {
+                Direction::Ascending => one.cmp(other),
+                Direction::Descending => other.cmp(one),
+            });
             found.truncate(limit);
             // The search cannot stop at the limit: a replaced record lies in a later part, so other parts may
             // have positions between those found. Narrow the range instead.
             if let Some(last) = found.last().filter(|_| found.len() == limit) {
-                *if is_backward { &mut from } else { &mut to } = *last;
+                match direction {
+                    Direction::Ascending => to = *last,
+                    Direction::Descending => from = *last,
+                }
             }
         }
         Ok(found)
@@ -205,7 +218,7 @@ impl<'a> Matcher<'a> {
         part: &Part,
         (from, to): Run,
         limit: usize,
-        is_backward: bool,
+        direction: Direction,
     ) -> Result<Vec<u64>, StoreError> {
         if let Some(matching) = self.match_entries(part, (from, to)) {
             return Ok(matching.filter(|position| part.held.contains(*position)).collect());
@@ -217,10 +230,14 @@ impl<'a> Matcher<'a> {
         let mut cache = LabelCache::new(table);
         let limit = labels.as_ref().map_or(limit, |labels| limit.min(labels.rows as usize));
         let mut steps = Table::scan_steps(table.slots(from, to));
+        let mut next_step = || match direction {
+            Direction::Ascending => steps.next(),
+            Direction::Descending => steps.next_back(),
+        };
         while found.len() < limit
-            && let Some(slots) = if is_backward { steps.next_back() } else { steps.next() }
+            && let Some(slots) = next_step()
         {
-            for (row, label) in table.rows(slots)? {
+            for TableRow { row, label } in table.rows(slots)? {
                 let is_match = match &labels {
                     Some(labels) => labels.is_match[label as usize],
                     None => cache.get(label, |label| self.matches(table, label))?,
@@ -272,7 +289,7 @@ impl<'a> Matcher<'a> {
         }
         let mut cache = LabelCache::new(table);
         for slots in Table::scan_steps(table.slots(from, to)) {
-            for (row, label) in table.rows(slots)? {
+            for TableRow { row, label } in table.rows(slots)? {
                 let series_if_skipped = |label: &LabelRow| {
                     let is_skipped = self.is_numbered_with(&label.origin, label.register)
                         && !self.matches(table, label)?;

@@ -22,7 +22,7 @@ use sorcha_peer_core::types::{TxId, WallTime};
 
 use super::entry::{Entries, Entry, Label, RegisterKey, Row};
 use super::table::{Order, SegmentFacts, Table};
-use super::table_format::{LabelRow, SUM_INTERVAL, Times, Totals};
+use super::table_format::{LabelRow, SUM_INTERVAL, TableRow, Times, Totals};
 use crate::error::StoreError;
 use crate::log::segment::Segment;
 
@@ -152,7 +152,8 @@ impl Part {
     }
 
     fn keep(&mut self, Entry { row, label }: &Entry, is_set_aside: bool) {
-        if is_set_aside { &mut self.set_aside } else { &mut self.held }.insert(row.position);
+        let positions = if is_set_aside { &mut self.set_aside } else { &mut self.held };
+        positions.insert(row.position);
         self.totals.add(row, label.register.is_private);
         self.times.add(row.key.published, label.register.is_private);
     }
@@ -162,7 +163,8 @@ impl Part {
     pub(super) fn entries_mut(&mut self) -> &mut Entries {
         let Rows::Memory(rows) = &mut self.rows else { unreachable!("a sealed segment is not appended to") };
         let rows = Arc::make_mut(rows);
-        (rows.table, self.held_sums) = Default::default();
+        rows.table = OnceLock::new();
+        self.held_sums = Default::default();
         &mut rows.entries
     }
 
@@ -197,11 +199,11 @@ impl Part {
 
     /// Whether every row is held: no transaction of this part has been removed or set aside.
     pub(crate) fn is_whole(&self) -> bool {
-        self.held.len()
-            == match &self.rows {
-                Rows::Memory(rows) => rows.entries.transactions.len() as u64,
-                Rows::Sealed(table) => table.positions.len(),
-            }
+        let row_count = match &self.rows {
+            Rows::Memory(rows) => rows.entries.transactions.len() as u64,
+            Rows::Sealed(table) => table.positions.len(),
+        };
+        self.held.len() == row_count
     }
 
     /// The entries in memory, or `None` if the part is sealed.
@@ -228,7 +230,7 @@ impl Part {
     pub(crate) fn row(&self, position: u64) -> Result<Row, StoreError> {
         match &self.rows {
             Rows::Memory(rows) => Ok(memory_entry(rows, position).row),
-            Rows::Sealed(table) => Ok(table.row(table.slots(position, position).start)?.0),
+            Rows::Sealed(table) => Ok(table.row(table.slots(position, position).start)?.row),
         }
     }
 
@@ -237,7 +239,7 @@ impl Part {
         match &self.rows {
             Rows::Memory(rows) => Ok(memory_entry(rows, position).clone()),
             Rows::Sealed(table) => {
-                let (row, label) = table.row(table.slots(position, position).start)?;
+                let TableRow { row, label } = table.row(table.slots(position, position).start)?;
                 Ok(Entry { row, label: Arc::new(table.label(label)?) })
             }
         }
@@ -266,7 +268,8 @@ impl Part {
 
     /// The labels of a register; empty if the part has none of its transactions.
     pub(crate) fn labels_of(&self, register: RegisterKey) -> Result<Vec<LabelRow>, StoreError> {
-        if 0 == if register.is_private { self.totals.private_bytes } else { self.totals.open_bytes } {
+        let bytes = if register.is_private { self.totals.private_bytes } else { self.totals.open_bytes };
+        if bytes == 0 {
             return Ok(Vec::new());
         }
         self.table().label_rows(self.table().labels_of(register)?)
@@ -292,10 +295,10 @@ impl Part {
         order: Order,
         ranks: &mut Range<u32>,
         is_wanted: impl Fn(u64) -> bool,
-    ) -> Result<Option<(Row, u32)>, StoreError> {
+    ) -> Result<Option<TableRow>, StoreError> {
         for rank in ranks {
             let found = self.table().row_at(order, rank)?;
-            if is_wanted(found.0.position) {
+            if is_wanted(found.row.position) {
                 return Ok(Some(found));
             }
         }
@@ -330,7 +333,7 @@ impl Part {
         let table = self.table();
         let mut fingerprint = Fingerprint::default();
         for slot in table.slots_in(order, ranks)? {
-            let (row, _) = table.row(slot)?;
+            let row = table.row(slot)?.row;
             if self.held.contains(row.position) {
                 fingerprint.add(&row.key.id);
             }
@@ -365,7 +368,11 @@ fn memory_entry(rows: &MemoryRows, position: u64) -> &Entry {
 pub(crate) struct LabelReader(HashMap<u32, Arc<Label>>);
 
 impl LabelReader {
-    pub(crate) fn entry(&mut self, table: &Table, (row, label): (Row, u32)) -> Result<Entry, StoreError> {
+    pub(crate) fn entry(
+        &mut self,
+        table: &Table,
+        TableRow { row, label }: TableRow,
+    ) -> Result<Entry, StoreError> {
         let label = match self.0.entry(label) {
             MapEntry::Occupied(known) => Arc::clone(known.get()),
             MapEntry::Vacant(unknown) => Arc::clone(unknown.insert(Arc::new(table.label(label)?))),

@@ -225,7 +225,7 @@ impl Span {
 
 impl Slice<'_> {
     fn key_at(&self, rank: u32) -> Result<SyncKey, StoreError> {
-        Ok(self.part.table().row_at(self.order, rank)?.0.key)
+        Ok(self.part.table().row_at(self.order, rank)?.row.key)
     }
 
     /// The fingerprint of the ranks before `end`.
@@ -263,7 +263,7 @@ fn first_rows(
             }
             for _ in 0..wanted {
                 match part.next_row(order, &mut ranks, |position| part.held.contains(position))? {
-                    Some((row, _)) if last_wanted.is_none_or(|last| row.key < last) => rows.push(row),
+                    Some(next) if last_wanted.is_none_or(|last| next.row.key < last) => rows.push(next.row),
                     _ => break,
                 }
             }

@@ -19,7 +19,9 @@ use sorcha_peer_core::types::WallTime;
 use super::entry::{Entries, Label, RegisterKey, Row};
 use super::pages::{ID_BYTES, Pages};
 use super::table_builder;
-use super::table_format::{Item, LabelRow, SECTIONS, SUM_INTERVAL, Section, TableHeader, Times, Totals};
+use super::table_format::{
+    Item, LabelRow, SECTIONS, SUM_INTERVAL, Section, TableHeader, TableRow, Times, Totals,
+};
 use crate::error::{StoreError, Suspect};
 use crate::folder::Folder;
 use crate::log::name::{FileName, TABLE};
@@ -171,7 +173,7 @@ impl Table {
 /// Rows.
 impl Table {
     /// A row, and the index of its label.
-    pub(crate) fn row(&self, slot: u32) -> Result<(Row, u32), StoreError> {
+    pub(crate) fn row(&self, slot: u32) -> Result<TableRow, StoreError> {
         self.item(Section::Rows, slot)
     }
 
@@ -187,14 +189,14 @@ impl Table {
     }
 
     /// Consecutive rows, each with the index of its label.
-    pub(crate) fn rows(&self, slots: Range<u32>) -> Result<Vec<(Row, u32)>, StoreError> {
+    pub(crate) fn rows(&self, slots: Range<u32>) -> Result<Vec<TableRow>, StoreError> {
         self.items(Section::Rows, slots)
     }
 
     /// Calls `visit` for the rows of the positions `from..=to`.
     pub(crate) fn scan(&self, from: u64, to: u64, mut visit: impl FnMut(Row, u32)) -> Result<(), StoreError> {
         for slots in Self::scan_steps(self.slots(from, to)) {
-            self.rows(slots)?.into_iter().for_each(|(row, label)| visit(row, label));
+            self.rows(slots)?.into_iter().for_each(|TableRow { row, label }| visit(row, label));
         }
         Ok(())
     }
@@ -211,14 +213,14 @@ impl Table {
     }
 
     /// The row at a rank, and the index of its label.
-    pub(crate) fn row_at(&self, order: Order, rank: u32) -> Result<(Row, u32), StoreError> {
+    pub(crate) fn row_at(&self, order: Order, rank: u32) -> Result<TableRow, StoreError> {
         self.row(self.item(order.slots(), rank)?)
     }
 
     /// The first rank in `ranks` whose key is at least `key`, or `ranks.end` if there is none. The ranks must
     /// be sorted by key, so in [`Order::Register`] they must belong to one register.
     pub(crate) fn rank_of(&self, order: Order, ranks: Range<u32>, key: SyncKey) -> Result<u32, StoreError> {
-        let is_below = |rank| Ok(self.row_at(order, rank)?.0.key < key);
+        let is_below = |rank| Ok(self.row_at(order, rank)?.row.key < key);
         // Most segments lie wholly on one side of a key.
         if ranks.is_empty() || !is_below(ranks.start)? {
             return Ok(ranks.start);

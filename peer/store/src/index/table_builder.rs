@@ -14,7 +14,9 @@ use sorcha_peer_core::message::Fingerprint;
 
 use super::entry::{Entries, Entry, Label};
 use super::pages::ID_BYTES;
-use super::table_format::{Item, LabelRow, SECTIONS, SUM_INTERVAL, Section, TableHeader, Times, Totals};
+use super::table_format::{
+    Item, LabelRow, SECTIONS, SUM_INTERVAL, Section, TableHeader, TableRow, Times, Totals,
+};
 
 /// The ranges (runs) of sequence numbers are stored only if there are at most this many, or at most one for
 /// every 16 rows.
@@ -41,7 +43,9 @@ pub(super) fn build(entries: &Entries, mut header: TableHeader) -> Vec<u8> {
     keys.sort_unstable();
     keys.dedup();
 
-    sections[Section::Rows as usize] = encode(transactions.iter().map(|entry| entry.row).zip(label_of_slot));
+    let rows =
+        transactions.iter().zip(label_of_slot).map(|(entry, label)| TableRow { row: entry.row, label });
+    sections[Section::Rows as usize] = encode(rows);
     sections[Section::TimeSums as usize] = encode(sums(transactions, &by_time));
     sections[Section::ByTime as usize] = encode(by_time);
     sections[Section::RegisterSums as usize] = encode(sums(transactions, &by_register));

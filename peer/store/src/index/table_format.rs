@@ -168,11 +168,19 @@ impl Item for LabelRow {
     }
 }
 
-impl Item for (Row, u32) {
+/// A transaction's row as a table stores it.
+#[derive(Clone, Copy)]
+pub(crate) struct TableRow {
+    pub(crate) row: Row,
+    /// The index of the transaction's label among the table's labels.
+    pub(crate) label: u32,
+}
+
+impl Item for TableRow {
     const BYTES: usize = 71;
 
     fn write(&self, out: &mut Vec<u8>) {
-        let (row, label) = self;
+        let Self { row, label } = self;
         out.put_u64_le(row.position);
         out.put_u64_le(row.key.published.as_unix_ms());
         out.put_slice(row.key.id.as_bytes());
@@ -197,7 +205,7 @@ impl Item for (Row, u32) {
             bytes: bytes.get_u32_le(),
             is_reconciled: bytes.get_u8() != 0,
         };
-        (row, bytes.get_u32_le())
+        Self { row, label: bytes.get_u32_le() }
     }
 }
 

@@ -17,7 +17,7 @@ use sorcha_stopwatch::Stopwatch;
 
 use super::entry::{Entries, Entry, Label, RegisterKey, Row};
 use super::listed::ListedPositions;
-use super::matching::Matcher;
+use super::matching::{Direction, Matcher};
 use super::open_totals::{EntryChange, OpenTotal, OpenTotals, OpenTotalsCache};
 use super::pages::Pages;
 use super::part::Part;
@@ -147,8 +147,8 @@ fn a_filter_finds_and_counts_the_held_transactions_that_match_it() {
             for (from, to) in all_runs() {
                 let (mut inside, outside): (Vec<u64>, Vec<u64>) =
                     positions_of(&wanted).into_iter().partition(|position| (from..=to).contains(position));
-                for is_backward in [false, true] {
-                    let found = matcher.find(&view, (from, to), 4, is_backward).expect("readable");
+                for direction in [Direction::Ascending, Direction::Descending] {
+                    let found = matcher.find(&view, (from, to), 4, direction).expect("readable");
                     assert_eq!(found, inside[..inside.len().min(4)], "{from} to {to} of {filter:?}");
                     inside.reverse();
                 }

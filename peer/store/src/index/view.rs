@@ -30,6 +30,27 @@ const READ_GAP_BYTES_MAX: u32 = 8 * 1024;
 /// The most bytes that such a combined read covers.
 const READ_BYTES_MAX: u32 = 1024 * 1024;
 
+/// The positions of the transactions that some segments keep.
+pub(crate) struct KeptPositions {
+    pub(crate) held: RoaringTreemap,
+    pub(crate) set_aside: RoaringTreemap,
+}
+
+impl KeptPositions {
+    pub(crate) fn into_all(self) -> RoaringTreemap {
+        self.held | self.set_aside
+    }
+}
+
+/// The transactions that a register's new declarations affect, each list sorted by position.
+#[derive(Default)]
+pub(crate) struct AffectedEntries {
+    /// Held transactions that are no longer allowed.
+    pub(crate) invalid: Vec<Entry>,
+    /// Set-aside transactions that are allowed again.
+    pub(crate) valid: Vec<Entry>,
+}
+
 #[derive(Clone, Default)]
 pub(crate) struct View(Arc<Vec<Arc<Part>>>);
 
@@ -118,15 +139,14 @@ impl View {
         self.0.iter().filter(|part| segments.contains(&part.segment.name))
     }
 
-    /// Returns the held positions and the set-aside positions of these segments.
-    pub(crate) fn kept_in(&self, segments: &[FileName]) -> (RoaringTreemap, RoaringTreemap) {
+    pub(crate) fn kept_in(&self, segments: &[FileName]) -> KeptPositions {
         let mut held = RoaringTreemap::new();
         let mut set_aside = RoaringTreemap::new();
         for part in self.parts_of(segments) {
             held |= &part.held;
             set_aside |= &part.set_aside;
         }
-        (held, set_aside)
+        KeptPositions { held, set_aside }
     }
 
     /// The index of the part that keeps a position. Searches from both ends in turn, because most reads are
@@ -246,9 +266,8 @@ impl View {
         Ok(highest)
     }
 
-    /// Finds the transactions that a register's new declarations affect. Returns the held ones that are no
-    /// longer allowed, and the set-aside ones that are allowed again, each sorted by position.
-    pub(crate) fn changed_by(&self, update: &RegisterUpdate) -> Result<(Vec<Entry>, Vec<Entry>), StoreError> {
+    /// Finds the transactions that a register's new declarations affect.
+    pub(crate) fn changed_by(&self, update: &RegisterUpdate) -> Result<AffectedEntries, StoreError> {
         let mut invalid = Vec::new();
         let mut valid = Vec::new();
         for part in self.parts() {
@@ -259,19 +278,18 @@ impl View {
                 continue;
             }
             for entry in read_register(part, &labels, |position| part.keeps(position))? {
-                match (
-                    part.held.contains(entry.row.position),
-                    update.allows(&entry.label.origin, entry.number()),
-                ) {
-                    (true, false) => invalid.push(entry),
-                    (false, true) => valid.push(entry),
-                    _ => {}
+                let is_held = part.held.contains(entry.row.position);
+                let is_allowed = update.allows(&entry.label.origin, entry.number());
+                if is_held && !is_allowed {
+                    invalid.push(entry);
+                } else if !is_held && is_allowed {
+                    valid.push(entry);
                 }
             }
         }
         invalid.sort_by_key(|entry| entry.row.position);
         valid.sort_by_key(|entry| entry.row.position);
-        Ok((invalid, valid))
+        Ok(AffectedEntries { invalid, valid })
     }
 
     /// All transactions of a private register, also those that are set aside.
@@ -321,7 +339,7 @@ impl View {
         {
             let first =
                 part.next_row(Order::Time, &mut part.open_ranks()?, |position| part.held.contains(position))?;
-            let oldest = first.map_or(Times::NEVER, |(row, _)| row.key.published);
+            let oldest = first.map_or(Times::NEVER, |first| first.row.key.published);
             if oldest > part.times.oldest_open {
                 found.push((Arc::clone(part), oldest));
             }

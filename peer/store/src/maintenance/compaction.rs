@@ -53,6 +53,15 @@ enum Attempt {
     Blocked(String),
 }
 
+/// An attempt to split a file that has failed for lack of room.
+#[derive(Clone, Copy)]
+struct FailedSplit {
+    /// The file's needed bytes at that time. If they change, the split is worth another attempt.
+    needed_bytes: u64,
+    /// The free bytes that the split requires.
+    copy_bytes: u64,
+}
+
 /// Decides which segment to compact and when, and runs the compaction.
 #[derive(Default)]
 pub(super) struct Compactor {
@@ -66,9 +75,8 @@ pub(super) struct Compactor {
     undeleted: Vec<FileName>,
     /// A split that has moved the end of a file, but has not yet succeeded in truncating that file.
     pending_cut: Option<Cut>,
-    /// For each file that could not be split: its needed bytes at that time, and the free bytes that a split
-    /// requires. This avoids scanning the file again in every step.
-    failed_splits: BTreeMap<FileName, (u64, u64)>,
+    /// The files that could not be split. This avoids scanning them again in every step.
+    failed_splits: BTreeMap<FileName, FailedSplit>,
     /// A size limit for the next copy: half of the last copy, if that ran out of space although the disk
     /// reported enough, as happens under a quota.
     copy_bytes_max: Option<u64>,
@@ -156,15 +164,17 @@ impl Compactor {
             let obsolete_bytes_min =
                 if is_sealed { SEALED_OBSOLETE_BYTES_MIN } else { OPEN_OBSOLETE_BYTES_MIN };
             let is_cheap = usage.garbage_bytes() >= usage.needed_bytes / FULL_DISK_COST_MAX;
-            let has_obsolete = is_sealed && usage.obsolete_bytes > usage.needed_bytes
-                || is_full && is_cheap && usage.obsolete_bytes >= obsolete_bytes_min;
-            if !(usage.removed_bytes > 0 || usage.is_damaged || usage.names.len() > 1 || has_obsolete) {
+            let is_mostly_obsolete = is_sealed && usage.obsolete_bytes > usage.needed_bytes;
+            let relieves_full_disk = is_full && is_cheap;
+            let has_obsolete =
+                is_mostly_obsolete || (relieves_full_disk && usage.obsolete_bytes >= obsolete_bytes_min);
+            let is_worth_compacting =
+                usage.removed_bytes > 0 || usage.is_damaged || usage.names.len() > 1 || has_obsolete;
+            if !is_worth_compacting {
                 continue;
             }
-            let is_urgent = self.compacts_all
-                || usage.is_damaged
-                || is_full && is_cheap
-                || is_nearly_full && usage.garbage_bytes() >= usage.needed_bytes / 2;
+            let averts_full_disk = is_nearly_full && usage.garbage_bytes() >= usage.needed_bytes / 2;
+            let is_urgent = self.compacts_all || usage.is_damaged || relieves_full_disk || averts_full_disk;
             let seconds = if is_full { 0 } else { usage.needed_bytes / COPIED_BYTES_PER_SECOND };
             let wait = Duration::from_secs(seconds).min(WAIT_MAX).max(shared.limits.compaction_wait_min);
             let since = earlier.get(&usage.number()).copied().unwrap_or(now);
@@ -223,15 +233,19 @@ impl Compactor {
             if file.garbage_bytes() == 0 && !file.is_damaged {
                 continue;
             }
-            let known =
-                self.failed_splits.get(name).filter(|(needed_bytes, _)| *needed_bytes == file.needed_bytes);
-            if let Some((_, copy_bytes)) = known.filter(|(_, copy_bytes)| *copy_bytes > room_bytes) {
-                copy_bytes_min = copy_bytes_min.min(*copy_bytes);
+            if let Some(failed) = self.failed_splits.get(name)
+                && failed.needed_bytes == file.needed_bytes
+                && failed.copy_bytes > room_bytes
+            {
+                copy_bytes_min = copy_bytes_min.min(failed.copy_bytes);
                 continue;
             }
             let cut = Cut::find(shared, *name, room_bytes)?;
             if cut.copy_bytes > room_bytes {
-                self.failed_splits.insert(*name, (file.needed_bytes, cut.copy_bytes));
+                self.failed_splits.insert(
+                    *name,
+                    FailedSplit { needed_bytes: file.needed_bytes, copy_bytes: cut.copy_bytes },
+                );
                 copy_bytes_min = copy_bytes_min.min(cut.copy_bytes);
                 continue;
             }
@@ -417,10 +431,14 @@ mod tests {
             let usage = Usage { names: vec![name], ..segment(1, AMPLE) };
             let output = FileName { revision: 1, ..name };
             assert!(matches!(compactor.split(shared, &usage, output, 0), Ok(Attempt::Blocked(_))));
-            let (needed_bytes, room_bytes) = compactor.failed_splits[&name];
-            compactor
-                .failed_splits
-                .insert(name, (needed_bytes + removed_since, room_bytes + lacking_mib * MIB));
+            let FailedSplit { needed_bytes, copy_bytes: room_bytes } = compactor.failed_splits[&name];
+            compactor.failed_splits.insert(
+                name,
+                FailedSplit {
+                    needed_bytes: needed_bytes + removed_since,
+                    copy_bytes: room_bytes + lacking_mib * MIB,
+                },
+            );
             match compactor.split(shared, &usage, output, room_bytes).expect("no error") {
                 Attempt::Progressed => assert!(is_split),
                 Attempt::Blocked(reason) => assert!(!is_split && reason.contains("free 4 MiB"), "{reason}"),

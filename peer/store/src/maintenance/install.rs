@@ -37,15 +37,17 @@ pub(super) fn install(
         .collect();
     loop {
         let view = shared.view();
-        let (mut held, mut set_aside) = view.kept_in(old);
+        let mut kept = view.kept_in(old);
         // Building a part may read its whole table, so do it without the lock, which would block the writer.
         let parts = new
             .iter()
-            .map(|(segment, table)| Part::sealed(Arc::clone(segment), table, &mut held, &mut set_aside))
+            .map(|(segment, table)| {
+                Part::sealed(Arc::clone(segment), table, &mut kept.held, &mut kept.set_aside)
+            })
             .collect::<Result<_, _>>()?;
         let mut contents = shared.contents.lock();
         if contents.view.replace(&view, old, parts) {
-            under_lock(&mut contents, &view, held | set_aside);
+            under_lock(&mut contents, &view, kept.into_all());
             drop(contents);
             shared.tasks.next_generation();
             return Ok(());

@@ -130,9 +130,10 @@ impl Maintenance {
             };
             *self.shared.counters.compaction_obstacle.lock() = Some(fault.to_string());
             // Log only the first of consecutive failures.
-            if !std::mem::replace(&mut has_failed, true) && !self.shared.tasks.is_closed() {
+            if !has_failed && !self.shared.tasks.is_closed() {
                 tracing::warn!(error = %fault, "the store could not index or compact its log: trying again");
             }
+            has_failed = true;
             self.compactor.compacts_all = false;
             damage_in_a_row = 0;
             next_pass = Instant::now() + RETRY_INTERVAL;
@@ -146,7 +147,8 @@ impl Maintenance {
         loop {
             let mut requests = self.shared.tasks.take(next_pass.min(self.file_watch.next_check));
             let is_closed = self.shared.tasks.is_closed();
-            let is_asked = std::mem::replace(&mut self.last_request, requests.number) != requests.number;
+            let is_asked = self.last_request != requests.number;
+            self.last_request = requests.number;
             if requests.checks_files || self.file_watch.next_check <= Instant::now() {
                 requests.suspects.extend(self.file_watch.check(&self.shared, self.snapshot_segment));
                 requests.suspects.extend(self.repairer.postponed());
@@ -187,7 +189,9 @@ impl Maintenance {
             Err(_) => true,
             Ok(()) => self.shared.counters.compaction_obstacle.lock().is_some(),
         };
-        Ok(due?.into_iter().chain(waits_for_room.then(|| Instant::now() + RETRY_INTERVAL)).min())
+        let compaction_due = due?;
+        let retry_due = waits_for_room.then(|| Instant::now() + RETRY_INTERVAL);
+        Ok([compaction_due, retry_due].into_iter().flatten().min())
     }
 
     fn write_snapshot(&mut self) -> Result<(), StoreError> {

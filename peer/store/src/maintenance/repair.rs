@@ -139,8 +139,7 @@ fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> 
     // The old table knows the ids of the lost transactions, so it is read before the new one takes its name.
     let table = scanned.build_table();
     let view = shared.view();
-    let (held, set_aside) = view.kept_in(&[name]);
-    for position in (held | set_aside) - &table.positions {
+    for position in view.kept_in(&[name]).into_all() - &table.positions {
         if let Some(Ok(row)) = view.part_at(position).map(|part| part.row(position)) {
             findings.add_id(name, &row);
         }
@@ -192,7 +191,7 @@ fn rebuild_lookup(shared: &Shared) -> Result<(), StoreError> {
     let (view, open) = shared.view_and_open_segment();
     let new = old.empty_copy(path.clone());
     let filled =
-        catch_up(&new, &view, (open.number - 1, open.number), &shared.limits, shared.needed_in_lookup());
+        catch_up(&new, &view, open.number - 1, open.number, &shared.limits, shared.needed_in_lookup());
     filled.inspect_err(|_| drop(std::fs::remove_dir_all(&path)))?;
     {
         // The lock keeps the writer from adding entries to the old lookup during the swap.

@@ -31,9 +31,9 @@ type CopiedRecords<'a> = (View, &'a RoaringTreemap, BTreeSet<IdempotencyKey>);
 /// deletes the inputs.
 pub(super) fn rewrite(shared: &Shared, inputs: &[FileName], name: FileName) -> Result<(), StoreError> {
     let view = shared.view();
-    let (held, set_aside) = view.kept_in(inputs);
+    let positions = view.kept_in(inputs).into_all();
     let keys = read_needed_keys(shared, &view, inputs)?;
-    write_copy(shared, name, (view, &(held | set_aside), keys), |table| {
+    write_copy(shared, name, (view, &positions, keys), |table| {
         install(shared, inputs, Some((name, table)), |_, _, _| ())
     })
 }

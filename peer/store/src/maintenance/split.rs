@@ -84,12 +84,11 @@ impl Cut {
                 Scanned::GroupBegin(_) | Scanned::Damage(_) => (None, 0),
             };
             needed_bytes += bytes;
-            ends.extend(
-                extent
-                    .map(|extent| u64::from(extent.end()))
-                    .filter(|end| *end < length)
-                    .map(|end| (end, needed_bytes)),
-            );
+            if let Some(end) = extent.map(|extent| u64::from(extent.end()))
+                && end < length
+            {
+                ends.push((end, needed_bytes));
+            }
         })?;
         let cut_at = |(offset, before): &(u64, u64)| Self {
             name,

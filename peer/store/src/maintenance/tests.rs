@@ -9,7 +9,7 @@ use super::repair::{Repairer, recount_private_totals};
 use super::rewrite::{read_needed_keys, rewrite};
 use super::{IDLE_INTERVAL, Maintenance, RETRY_INTERVAL};
 use crate::error::Suspect;
-use crate::index::lookup::Needed;
+use crate::index::lookup::{Needed, Search};
 use crate::log::frame::Kind;
 use crate::log::name::{FileName, SEGMENT, TABLE};
 use crate::log::record::TransactionRecord;
@@ -101,7 +101,7 @@ fn each_rebuild_of_the_lookup_replaces_its_folder_and_keeps_the_open_segment() {
         assert_eq!((lookup.covered(), lookup.recent_len(), store.list_files().lookups.len()), (1, 2, 1));
         for position in [1, 13] {
             assert_eq!(
-                lookup.position_of(&open_record(position).envelope.id(), true).expect("readable"),
+                lookup.position_of(&open_record(position).envelope.id(), Search::All).expect("readable"),
                 Some(position)
             );
         }

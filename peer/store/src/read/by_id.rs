@@ -14,14 +14,15 @@ use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::CHUNK_BYTES;
 
 use crate::error::StoreError;
+use crate::index::lookup::Search;
 use crate::log::record::{Transaction, digest_key};
 use crate::shared::Shared;
 use crate::types::{StoredChunk, StoredTransaction};
 
 /// Reads a transaction, unless it is set aside.
 fn read_held(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreError> {
-    let Some((view, entry, false)) = shared.find(id, true)? else { return Ok(None) };
-    Ok(view.read(&[entry.row.position])?.pop())
+    let Some(found) = shared.find_held(id)? else { return Ok(None) };
+    found.read()
 }
 
 /// Like [`read_held`], but fails instead of returning `None` if the disk has lost the transaction and it is
@@ -44,7 +45,7 @@ pub(crate) fn read_for_peer(
     let lookup = shared.lookup();
     let hints = ids.iter().zip(&found).map(|(id, found)| match found {
         Some(_) => Ok(None),
-        None => lookup.position_of(id, true),
+        None => lookup.position_of(id, Search::All),
     });
     let looked_up = read_at_hints(shared, ids, hints.collect::<Result<_, _>>()?, body_bytes_max)?;
     for (found, looked_up) in found.iter_mut().zip(looked_up).filter(|(found, _)| found.is_none()) {
@@ -95,8 +96,8 @@ pub(crate) fn read_chunk(shared: &Shared, id: &TxId, index: u32) -> Result<Optio
 
 /// Whether a transaction is held, and in which private register. Reads only the indices.
 pub(crate) fn read_presence(shared: &Shared, id: &TxId) -> Result<StoredAs, StoreError> {
-    let held = shared.find(id, true)?.filter(|(_, _, is_set_aside)| !is_set_aside);
-    Ok(held.map_or(StoredAs::Absent, |(_, entry, _)| StoredAs::of(entry.private_register())))
+    let held = shared.find_held(id)?;
+    Ok(held.map_or(StoredAs::Absent, |found| StoredAs::of(found.entry.private_register())))
 }
 
 /// Reads a transaction of this peer that was set aside and so has returned to the outbox, with its whole
@@ -105,9 +106,11 @@ pub(crate) fn read_returned(
     shared: &Shared,
     id: &TxId,
 ) -> Result<Option<(Arc<Envelope>, Bytes)>, StoreError> {
-    let Some((view, entry, true)) = shared.find(id, true)? else { return Ok(None) };
-    let is_in_outbox = shared.contents.lock().state.outbox.contains(entry.row.position);
-    let Some(transaction) = view.read(&[entry.row.position])?.pop().filter(|_| is_in_outbox) else {
+    let Some(found) = shared.find(id, Search::All)?.filter(|found| found.is_set_aside) else {
+        return Ok(None);
+    };
+    let is_in_outbox = shared.contents.lock().state.outbox.contains(found.position());
+    let Some(transaction) = found.read()?.filter(|_| is_in_outbox) else {
         return Ok(None);
     };
     Ok(transaction.read_body(0, u64::MAX)?.map(|body| (transaction.envelope, body)))
@@ -129,9 +132,9 @@ pub(crate) fn find_ids_with_prefix(shared: &Shared, prefix: &[u8]) -> Result<Vec
 
 /// The transaction that was accepted under an idempotency key, unless the key has expired.
 pub(crate) fn find_idempotency_key(shared: &Shared, key: &str) -> Result<Option<TxId>, StoreError> {
-    let found = shared.lookup().find_key(&digest_key(key), true)?;
+    let found = shared.lookup().find_key(&digest_key(key), Search::All)?;
     let Some(key) = found.filter(|key| key.accepted >= shared.keys_from()) else { return Ok(None) };
     // The key of a lost transaction no longer counts, so that a retry submits it again.
     let was_lost = shared.contents.lock().state.positions.lost.contains(key.position);
-    Ok((!was_lost || shared.find(&key.id, true)?.is_some()).then_some(key.id))
+    Ok((!was_lost || shared.find(&key.id, Search::All)?.is_some()).then_some(key.id))
 }

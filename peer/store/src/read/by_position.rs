@@ -8,7 +8,7 @@ use sorcha_peer_core::delivery::SkippedNumbers;
 
 use crate::error::StoreError;
 use crate::filter::CursorFilter;
-use crate::index::matching::Matcher;
+use crate::index::matching::{Direction, Matcher};
 use crate::index::view::View;
 use crate::shared::Shared;
 use crate::state::positions::{after, up_to};
@@ -91,9 +91,11 @@ pub(crate) fn read_items(shared: &Shared, position: u64, limit: usize) -> Result
 /// than `limit` positions can be covered; the caller then reads without a filter.
 pub(crate) fn read_filtered(
     shared: &Shared,
-    (position, end_max): (u64, u64),
+    position: u64,
+    end_max: u64,
     limit: usize,
-    (filter, with_numbers): (&CursorFilter, bool),
+    filter: &CursorFilter,
+    with_numbers: bool,
 ) -> Result<Option<FilteredLog>, StoreError> {
     let contents = shared.contents.lock();
     let from = position + 1;
@@ -117,7 +119,7 @@ pub(crate) fn read_filtered(
     }
     let matcher = Matcher::wide(filter, |name| state.registers.id_of(name));
     drop(contents);
-    let positions = matcher.find(&view, (from, to), limit, false)?;
+    let positions = matcher.find(&view, (from, to), limit, Direction::Ascending)?;
     if positions.len() == limit {
         to = positions[limit - 1];
     }
@@ -137,7 +139,7 @@ pub(crate) fn read_last_matching(
     let view = contents.view.clone();
     let matcher = Matcher::wide(filter, |name| contents.state.registers.id_of(name));
     drop(contents);
-    let mut positions = matcher.find(&view, (0, position), limit, true)?;
+    let mut positions = matcher.find(&view, (0, position), limit, Direction::Descending)?;
     positions.reverse();
     read(&view, &positions)
 }

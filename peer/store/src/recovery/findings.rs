@@ -18,6 +18,7 @@ use crate::damaged_copies::{self, Loss};
 use crate::folder::Folder;
 use crate::index::entry::Row;
 use crate::index::table::Table;
+use crate::index::table_format::TableRow;
 use crate::log::change::{LossRecord, LostId};
 use crate::log::name::{FileName, SEGMENT};
 use crate::report::{Fault, FaultKind, LISTED_MAX, LostTransaction, describe_lost};
@@ -96,7 +97,7 @@ impl Findings {
     /// Reads the ids of damaged transactions from the old table of their segment, as far as that is intact.
     pub(crate) fn add_ids(&mut self, segment: FileName, table: &Table, positions: &RoaringTreemap) {
         for position in positions.iter().take(LOST_IDS_MAX) {
-            if let Ok((row, _)) = table.row(table.slots(position, position).start) {
+            if let Ok(TableRow { row, .. }) = table.row(table.slots(position, position).start) {
                 self.add_id(segment, &row);
             }
         }

@@ -26,7 +26,8 @@ pub(crate) fn path_of(folder: &Folder, number: u64) -> PathBuf {
 pub(crate) fn catch_up(
     lookup: &Lookup,
     view: &View,
-    (last_segment, open_segment): (u64, u64),
+    last_segment: u64,
+    open_segment: u64,
     limits: &Limits,
     needed: Needed,
 ) -> Result<(), StoreError> {

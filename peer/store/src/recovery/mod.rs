@@ -85,7 +85,7 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     let mut last_scanned = None;
     for (name, length) in &listing.segments {
         if name.number < snapshot_segment {
-            tables.push((*name, open_table(folder, listing, (*name, *length), rescan, replay.findings)?));
+            tables.push((*name, open_table(folder, listing, *name, *length, rescan, replay.findings)?));
             continue;
         }
         let scanned = replay.replay_segment(*name, *length)?;
@@ -210,7 +210,8 @@ fn read_snapshot(
 fn open_table(
     folder: &Arc<Folder>,
     listing: &Listing,
-    (name, length): (FileName, u64),
+    name: FileName,
+    length: u64,
     rescan: &Rescan,
     findings: &mut Findings,
 ) -> Result<Table, StoreError> {

@@ -79,9 +79,11 @@ pub(super) struct Replay<'a> {
     previous_bytes: Option<u64>,
     /// An upper bound on the transactions in the damaged or missing bytes since the last known position.
     missing_max: u64,
-    /// The offset of the group that is being read, and the head before that group. Positions up to that head
-    /// were synced. The head is set to `u64::MAX` after a segment whose end cannot be an interrupted write.
-    group: (u64, u64),
+    /// The offset at which the group that is being read begins.
+    group_offset: u64,
+    /// The positions up to this one were synced. It is the head before the group that is being read, or
+    /// `u64::MAX` after a segment whose end cannot be an interrupted write.
+    synced_head: u64,
     /// The moves whose new record lacks its body, certificate or signature.
     incomplete_moves: Vec<Move>,
     continues_last_segment: bool,
@@ -97,7 +99,8 @@ impl<'a> Replay<'a> {
         let first =
             listing.segments.keys().next().map(|name| name.number).or(listing.tail.map(|tail| tail.segment));
         let is_rewritten = listing.segments.keys().any(|name| name.revision > 0);
-        let has_history = snapshot.is_some() || first.is_none_or(|first| first <= 1) && !is_rewritten;
+        let has_whole_log = first.is_none_or(|first| first <= 1) && !is_rewritten;
+        let has_history = snapshot.is_some() || has_whole_log;
         if !has_history {
             findings.add_unknown_loss(
                 FaultKind::Database,
@@ -110,7 +113,8 @@ impl<'a> Replay<'a> {
             folder,
             outlines: &listing.outlines,
             outline: None,
-            group: (0, state.positions.head),
+            group_offset: 0,
+            synced_head: state.positions.head,
             state,
             tail: listing.tail,
             has_history,
@@ -130,11 +134,11 @@ impl<'a> Replay<'a> {
         length: u64,
     ) -> Result<ScannedSegment, StoreError> {
         self.note_missing_segments(name.number);
-        self.group = (0, self.state.positions.head);
+        self.begin_group(0);
         let mut damage_end = 0;
         let mut moves = Vec::new();
         let scanned = scan_segment(self.folder, name, length, |scanned| match scanned {
-            Scanned::GroupBegin(at) => self.group = (*at, self.state.positions.head),
+            Scanned::GroupBegin(at) => self.begin_group(*at),
             Scanned::Damage(range) => {
                 self.missing_max += (range.end - range.start).div_ceil(RECORD_BYTES_MIN);
                 damage_end = range.end;
@@ -170,7 +174,7 @@ impl<'a> Replay<'a> {
         let tail = self.tail.filter(|tail| tail.segment >= name.number);
         let is_last = Some(name) == self.last_segment && tail.is_none_or(|tail| tail.segment == name.number);
         let synced_bytes =
-            if is_last { self.group.0.max(tail.map_or(0, |tail| tail.segment_bytes)) } else { length };
+            if is_last { self.group_offset.max(tail.map_or(0, |tail| tail.segment_bytes)) } else { length };
         // Damage in synced bytes is certain. Damage after them may be a write that a crash has interrupted.
         let (certain, doubtful): (Vec<_>, Vec<_>) =
             scanned.damage.iter().cloned().partition(|range| range.start < synced_bytes || has_read_errors);
@@ -187,7 +191,7 @@ impl<'a> Replay<'a> {
             self.note_truncation(name.number, length, tail.segment_bytes);
         }
         if !is_last || has_read_errors {
-            self.group.1 = u64::MAX;
+            self.synced_head = u64::MAX;
         }
         let is_only_end_damaged = doubtful.iter().all(|range| range.start == scanned.intact_bytes);
         self.continues_last_segment = is_last
@@ -197,6 +201,12 @@ impl<'a> Replay<'a> {
             && synced_bytes <= length
             && scanned.incomplete.is_empty();
         Ok(scanned)
+    }
+
+    /// Notes that a group begins at this offset, which proves that all earlier records were synced.
+    fn begin_group(&mut self, offset: u64) {
+        self.group_offset = offset;
+        self.synced_head = self.state.positions.head;
     }
 
     /// Applies a state change. The records that begin a segment or a run of the peer also state the last
@@ -316,14 +326,14 @@ impl<'a> Replay<'a> {
         }
         positions.raise_head(last);
         // The damage lies before the current group, so the claimed positions were synced.
-        if damage_end <= self.group.0 {
-            self.group.1 = last;
+        if damage_end <= self.group_offset {
+            self.synced_head = last;
         }
     }
 
     /// Checks the end of the log against `tail`, and returns the rebuilt state.
     pub(super) fn finish(mut self) -> (State, Ending) {
-        let mut confirmed_head = self.group.1;
+        let mut confirmed_head = self.synced_head;
         match self.tail {
             Some(tail) => {
                 self.note_missing_segments(tail.segment + 1);

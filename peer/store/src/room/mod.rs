@@ -251,29 +251,31 @@ impl Room {
     /// Makes room for a write of `bytes`, and releases the reserve if the free space is too small. This never
     /// refuses: the caller must have decided that the write is allowed.
     pub(crate) fn lend(&self, bytes: u64) -> Loan<'_> {
-        self.begin_loan(bytes, false)
+        self.begin_loan(bytes, Borrower::Write)
     }
 
     /// As [`Self::lend`], for one compaction at a time. The caller keeps the loan until it has deleted the
     /// old files.
     pub(crate) fn lend_to_compaction(&self, bytes: u64) -> Loan<'_> {
-        self.begin_loan(bytes, true)
+        self.begin_loan(bytes, Borrower::Compaction)
     }
 
-    fn begin_loan(&self, bytes: u64, is_compaction: bool) -> Loan<'_> {
+    fn begin_loan(&self, bytes: u64, borrower: Borrower) -> Loan<'_> {
         let mut account = self.account.lock();
         account.lent_bytes += bytes + SLACK_BYTES;
         if let Some(space) = self.measure(&mut account) {
-            if is_compaction {
+            let mut needed_bytes = account.lent_bytes;
+            if borrower == Borrower::Compaction {
                 let available_bytes = account.available_bytes(space);
                 account.compaction = Some(RunningCompaction { bytes, available_bytes });
+                // The size of a compaction is only an estimate, so it counts twice here.
+                needed_bytes += bytes;
             }
-            // The size of a compaction is only an estimate, so it counts twice here.
-            if space.free_bytes < account.lent_bytes + if is_compaction { bytes } else { 0 } {
+            if space.free_bytes < needed_bytes {
                 account.file.resize(0);
             }
         }
-        Loan { room: self, bytes, is_compaction }
+        Loan { room: self, bytes, borrower }
     }
 
     /// Resizes the placeholder file to the wanted reserve, as far as the disk allows. Does nothing during a
@@ -293,19 +295,28 @@ impl Room {
     }
 }
 
+/// What a loan is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Borrower {
+    /// A write whose bytes stay in the store.
+    Write,
+    /// A compaction, whose copy replaces older files.
+    Compaction,
+}
+
 /// Room for a write that is under way. The reserve is filled again when the last loan is dropped.
 #[must_use]
 pub(crate) struct Loan<'a> {
     room: &'a Room,
     bytes: u64,
-    is_compaction: bool,
+    borrower: Borrower,
 }
 
 impl Drop for Loan<'_> {
     fn drop(&mut self) {
         let mut account = self.room.account.lock();
         account.lent_bytes -= self.bytes + SLACK_BYTES;
-        if self.is_compaction {
+        if self.borrower == Borrower::Compaction {
             account.compaction = None;
         } else {
             account.store_bytes += self.bytes;

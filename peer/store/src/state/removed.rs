@@ -25,6 +25,15 @@ use crate::log::range_record::RangesRecord;
 /// has fewer).
 const LABELS_MAX: usize = 8192;
 
+/// The origin and the register of removed transactions.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LabelKey {
+    origin: PeerId,
+    /// The register's name, which an open and a private register may share.
+    register: String,
+    is_private: bool,
+}
+
 /// The highest position and the latest publication time among the removed transactions of one label.
 #[derive(Default)]
 struct LastRemoved {
@@ -34,8 +43,7 @@ struct LastRemoved {
 
 #[derive(Default)]
 pub(crate) struct Removed {
-    /// The key is the origin, the register's name, and whether the register is private.
-    last_positions: BTreeMap<(PeerId, String, bool), LastRemoved>,
+    last_positions: BTreeMap<LabelKey, LastRemoved>,
     /// The last removed position whose label is unknown; 0 if there is none.
     last_unknown: u64,
     /// The highest removed number of each origin in each private register.
@@ -55,12 +63,13 @@ impl Removed {
         position: u64,
         published_unix_ms: u64,
     ) {
-        let last = self.last_positions.entry((origin, register.to_owned(), is_private)).or_default();
+        let key = LabelKey { origin, register: register.to_owned(), is_private };
+        let last = self.last_positions.entry(key).or_default();
         last.position = last.position.max(position);
         last.published_unix_ms = last.published_unix_ms.max(published_unix_ms);
         if self.last_positions.len() > LABELS_MAX {
             let mut positions: Vec<u64> = self.last_positions.values().map(|last| last.position).collect();
-            let median = *positions.select_nth_unstable(LABELS_MAX / 2).1;
+            let (_, &mut median, _) = positions.select_nth_unstable(LABELS_MAX / 2);
             self.last_positions.retain(|_, last| last.position > median);
             self.add_unknown(median);
         }
@@ -129,10 +138,10 @@ impl Removed {
 
     /// The labels in their stored form. The last entry has no origin, and stands for the unknown labels.
     pub(crate) fn labels(&self) -> Vec<RemovedLabel> {
-        let known = self.last_positions.iter().map(|((origin, register, is_private), last)| RemovedLabel {
-            origin: origin.as_bytes().to_vec(),
-            register: register.clone(),
-            is_private: *is_private,
+        let known = self.last_positions.iter().map(|(key, last)| RemovedLabel {
+            origin: key.origin.as_bytes().to_vec(),
+            register: key.register.clone(),
+            is_private: key.is_private,
             position: last.position,
             published_unix_ms: last.published_unix_ms,
         });
@@ -160,17 +169,17 @@ impl Removed {
 
     /// For each origin and open register, when the latest removed transaction was published.
     pub(crate) fn last_open(&self) -> Vec<(PeerId, RegisterId, WallTime)> {
-        let open = self.last_positions.iter().filter(|((_, _, is_private), _)| !is_private);
-        open.map(|((origin, register, _), last)| {
-            (*origin, RegisterId::of_open(register), WallTime::from_unix_ms(last.published_unix_ms))
+        let open = self.last_positions.iter().filter(|(key, _)| !key.is_private);
+        open.map(|(key, last)| {
+            (key.origin, RegisterId::of_open(&key.register), WallTime::from_unix_ms(last.published_unix_ms))
         })
         .collect()
     }
 
     /// The names of the open registers from which a transaction of this origin was removed.
     pub(crate) fn open_registers_of(&self, origin: PeerId) -> Vec<String> {
-        let own = self.last_positions.keys().filter(|(peer, _, is_private)| *peer == origin && !is_private);
-        own.map(|(_, register, _)| register.clone()).collect()
+        let own = self.last_positions.keys().filter(|key| key.origin == origin && !key.is_private);
+        own.map(|key| key.register.clone()).collect()
     }
 
     /// Whether a transaction that matches a filter may have been removed at or after `from`.
@@ -184,13 +193,13 @@ impl Removed {
         filter: &CursorFilter,
         is_private_name: impl Fn(&str) -> bool,
     ) -> bool {
-        let matches = |(origin, register, is_private): &(PeerId, String, bool)| {
+        let matches = |LabelKey { origin, register, is_private }: &LabelKey| {
             let is_named = || filter.registers.contains(register) && *is_private == is_private_name(register);
             filter.matches_origin(origin)
                 && (filter.matches_all_registers() || is_named() || matches_any(&filter.patterns, register))
         };
         self.last_unknown >= from.max(1)
-            || self.last_positions.iter().any(|(labels, last)| last.position >= from && matches(labels))
+            || self.last_positions.iter().any(|(key, last)| last.position >= from && matches(key))
     }
 }
 

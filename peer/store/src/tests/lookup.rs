@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::faulty_disk::temporary_directory;
 use super::*;
-use crate::index::lookup::{Lookup, Needed};
+use crate::index::lookup::{Lookup, Needed, Search};
 use crate::log::record::IdempotencyKey;
 use crate::room::{DiskSpace, Room};
 
@@ -28,7 +28,7 @@ fn assert_reopens_with(directory: &Path, count: u64) {
     let lookup = open_lookup(directory);
     assert_eq!(lookup.covered(), count);
     for number in 1..=count {
-        assert_eq!(lookup.position_of(&small(number).0.id(), true).expect("readable"), Some(number));
+        assert_eq!(lookup.position_of(&small(number).0.id(), Search::All).expect("readable"), Some(number));
     }
 }
 
@@ -76,11 +76,11 @@ fn needed_from(first: u64) -> Needed {
 }
 
 #[track_caller]
-fn assert_finds_from(lookup: &Lookup, in_tree: bool, first: u64) {
+fn assert_finds_from(lookup: &Lookup, search: Search, first: u64) {
     for key in (1..=5).map(numbered_key) {
         let is_found = key.position >= first;
-        assert_eq!(lookup.find_key(&key.digest, in_tree).expect("readable"), is_found.then_some(key));
-        assert_eq!(lookup.position_of(&key.id, in_tree).expect("readable"), is_found.then_some(key.position));
+        assert_eq!(lookup.find_key(&key.digest, search).expect("readable"), is_found.then_some(key));
+        assert_eq!(lookup.position_of(&key.id, search).expect("readable"), is_found.then_some(key.position));
     }
 }
 
@@ -92,16 +92,16 @@ fn runs_and_merges_keep_only_the_ids_and_keys_that_are_needed() {
     assert_eq!((lookup.recent_len(), lookup.tree_len()), (10, 0));
     let copy = lookup.empty_copy(directory.path().join("copy"));
     copy.add_later(&lookup, 2);
-    assert_finds_from(&copy, true, 3);
+    assert_finds_from(&copy, Search::All, 3);
 
     lookup.write_run(3, &needed_from(2)).expect("written");
     // One more entry says which segments the tree covers.
     assert_eq!((lookup.recent_len(), lookup.tree_len(), lookup.covered()), (4, 5, 3));
-    assert_finds_from(&lookup, true, 2);
-    assert_finds_from(&lookup, false, 4);
+    assert_finds_from(&lookup, Search::All, 2);
+    assert_finds_from(&lookup, Search::Recent, 4);
     lookup.write_run(5, &needed_from(2)).expect("written");
     lookup.merge_all(needed_from(4), 4).expect("merged");
-    assert_finds_from(&lookup, true, 4);
+    assert_finds_from(&lookup, Search::All, 4);
 }
 
 #[test]

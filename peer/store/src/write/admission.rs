@@ -49,11 +49,11 @@ fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> 
 /// Returns one entry for each request: the reason for its refusal, or `None` if it is admitted. All requests
 /// of one purpose are refused together, so that a small one cannot overtake an earlier large one.
 pub(super) fn find_refusals(shared: &Shared, requests: &[Request]) -> Vec<Option<StoreFault>> {
-    let purposes: Vec<_> = requests.iter().map(|(operation, _)| find_purpose(shared, operation)).collect();
+    let purposes: Vec<_> = requests.iter().map(|request| find_purpose(shared, &request.operation)).collect();
     let mut refusals = vec![None; requests.len()];
     for purpose in [Purpose::Transactions, Purpose::Records] {
         let indices = (0..requests.len()).filter(|index| purposes[*index] == Some(purpose));
-        let bytes = indices.clone().map(|index| requests[index].0.bytes() as u64).sum();
+        let bytes = indices.clone().map(|index| requests[index].operation.bytes() as u64).sum();
         if let Err(error) = shared.folder.room.check(purpose, bytes) {
             indices.for_each(|index| refusals[index] = Some(error.to_fault()));
         }
@@ -97,13 +97,8 @@ mod tests {
         let identity = CursorIdentity::default();
         let requests =
             [(identity, 8 << 20), (identity.deleted(), 1), (identity, 1)].map(|(identity, bytes)| {
-                (
-                    WriteOperation::ChangeCursor(
-                        "c".repeat(bytes),
-                        Box::new(CursorReplica::empty(identity).into()),
-                    ),
-                    None,
-                )
+                let change = Box::new(CursorReplica::empty(identity).into());
+                Request { operation: WriteOperation::ChangeCursor("c".repeat(bytes), change), reply: None }
             });
         assert!(find_refusals(&shared, &requests).iter().map(Option::is_some).eq([true, false, true]));
     }

@@ -38,7 +38,7 @@ impl CursorPlanner<'_> {
     fn find(&self, name: &str) -> Result<Option<Cursor>, StoreFault> {
         let contents = self.shared.contents.lock();
         let stored = &contents.state.cursors;
-        let planned = &self.group.cursors;
+        let planned = &self.group.footprint.cursors;
         let found = planned.get(name).or_else(|| stored.get(name)).cloned();
         let count = || stored.len() + planned.keys().filter(|name| stored.get(name).is_none()).count();
         if found.is_none() && count() >= CURSORS_MAX {
@@ -62,7 +62,7 @@ impl CursorPlanner<'_> {
         if before != Some(&cursor) {
             let has_new_filter = before.is_none_or(|before| before.filter != cursor.filter);
             self.group.add_change(Change::SaveCursor(cursor.to_record(name, has_new_filter)));
-            self.group.cursors.insert(name.to_owned(), cursor);
+            self.group.footprint.cursors.insert(name.to_owned(), cursor);
         }
     }
 
@@ -92,7 +92,7 @@ impl CursorPlanner<'_> {
     pub(super) fn change(&mut self, name: &str, change: &CursorChange) -> Result<bool, StoreFault> {
         let CursorChange { update, start, positions, exported_to } = change;
         let stored = self.shared.contents.lock().state.cursors.replica(name).cloned();
-        let present = self.group.replicas.get(name).cloned().or(stored);
+        let present = self.group.footprint.replicas.get(name).cloned().or(stored);
         let identity = present.as_ref().map(|replica| replica.identity);
         if identity > Some(update.identity) {
             return Ok(false);
@@ -161,7 +161,7 @@ impl CursorPlanner<'_> {
                 self.group.add_change(Change::MergeReplica(record.clone()));
             }
             self.group.add_change(Change::MergeReplica(record));
-            self.group.replicas.insert(name.to_owned(), Arc::clone(&merged));
+            self.group.footprint.replicas.insert(name.to_owned(), Arc::clone(&merged));
         }
         merged
     }

@@ -1,7 +1,7 @@
 //! The writer thread. It takes a *group* of operations from the queue, refuses those that the disk has no
 //! room for (`admission`), and *plans* the others, which means turning them into records (`plan`,
 //! `retention`). It appends the records with one write and one sync (`appender`), applies them to the store's
-//! contents (`group`), and only then answers the callers.
+//! contents (`publish`), and only then answers the callers.
 //!
 //! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds
 //! the store as it was.
@@ -9,8 +9,10 @@
 mod admission;
 pub(crate) mod appender;
 mod cursors;
+mod footprint;
 mod group;
 mod plan;
+mod publish;
 pub(crate) mod retention;
 mod returns;
 
@@ -26,6 +28,7 @@ use self::admission::{CompactionReminder, find_refusals};
 use self::appender::Appender;
 use self::group::Group;
 use self::plan::Planner;
+use self::publish::publish;
 use crate::error::StoreError;
 use crate::log::record::Record;
 use crate::operation::{Outcome, Reply, WriteOperation};
@@ -83,8 +86,8 @@ impl Writer {
         let mut group = self.begin_group();
         let mut replies = Replies::with_capacity(requests.len());
         group.records.reserve(requests.len());
-        group.ids.reserve(requests.len());
-        for ((operation, reply), refusal) in requests.into_iter().zip(refusals) {
+        group.footprint.ids.reserve(requests.len());
+        for (Request { operation, reply }, refusal) in requests.into_iter().zip(refusals) {
             let is_alone =
                 refusal.is_none() && self.shared.limits.needs_own_segment(operation.bytes() as u64);
             if is_alone || group.conflicts_with(&operation) {
@@ -94,7 +97,7 @@ impl Writer {
             let mut outcome = match (&operation, refusal) {
                 (_, Some(fault)) => Err(fault),
                 (WriteOperation::Seal, _) => {
-                    self.seal().map(|()| Outcome::default()).map_err(|error| error.to_fault())
+                    self.seal().map(|()| Outcome::Done).map_err(|error| error.to_fault())
                 }
                 _ => self.plan(&operation, &mut group),
             };
@@ -136,9 +139,12 @@ impl Writer {
         let mut fault = None;
         if !group.records.is_empty() {
             let room = Arc::clone(&self.shared.folder.room);
-            let sizes = group.records.iter().map(Record::estimate_bytes);
-            let (bytes, largest) =
-                sizes.fold((0, 0), |(sum, largest), bytes| (sum + bytes, bytes.max(largest)));
+            let mut bytes = 0;
+            let mut largest = 0;
+            for record_bytes in group.records.iter().map(Record::estimate_bytes) {
+                bytes += record_bytes;
+                largest = largest.max(record_bytes);
+            }
             if self.shared.limits.needs_own_segment(largest) && self.appender.has_entries() {
                 self.try_to_seal();
             }
@@ -147,7 +153,10 @@ impl Writer {
             let generation = self.shared.tasks.generation();
             match self.appender.commit(&self.shared, &group.records) {
                 Ok(written) => {
-                    group.publish(&self.shared, &written);
+                    publish(&self.shared, &group, &written);
+                    // The records may keep files of the log open, so release them before the callers
+                    // continue.
+                    drop(group);
                     self.appender.write_tail(&self.shared);
                     let counters = &self.shared.counters;
                     counters.commits.fetch_add(1, Ordering::Relaxed);

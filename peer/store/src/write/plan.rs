@@ -23,7 +23,8 @@ use super::group::Group;
 use super::{retention, returns};
 use crate::error::StoreError;
 use crate::index::entry::Entry;
-use crate::index::view::View;
+use crate::index::lookup::Search;
+use crate::index::view::{AffectedEntries, View};
 use crate::log::change::{Change, PeerRecord, PositionSet, RegisterChange};
 use crate::log::record::{
     IdempotencyKey, KeyDigest, Placement, Record, StoredBody, Transaction, digest_key, key_accepted_at,
@@ -31,17 +32,13 @@ use crate::log::record::{
 use crate::log::register_record::RegisterRecord;
 use crate::operation::{Outcome, WriteOperation};
 use crate::room::Purpose;
-use crate::shared::Shared;
+use crate::shared::{Located, Shared};
 use crate::state::erasures;
 use crate::types::Source;
 
 /// The outer error is a failure of the disk. The inner result is the outcome of the operation, or its
 /// refusal.
 type Planned = Result<Result<Outcome, StoreFault>, StoreError>;
-
-fn stored_at(position: u64) -> Outcome {
-    Outcome { position, ..Outcome::default() }
-}
 
 pub(super) struct Planner<'a> {
     pub(super) shared: &'a Shared,
@@ -53,8 +50,7 @@ pub(super) struct Planner<'a> {
 
 impl Planner<'_> {
     pub(super) fn plan(&mut self, operation: &WriteOperation) -> Planned {
-        let mut outcome = Outcome::default();
-        match operation {
+        let outcome = match operation {
             WriteOperation::Persist { envelope, body, source, received } => {
                 return self.persist(envelope, Some(body), source, *received);
             }
@@ -63,21 +59,25 @@ impl Planner<'_> {
             }
             WriteOperation::Replace(envelope) => return self.replace(envelope),
             WriteOperation::Acknowledge { name, state, filter } => {
-                return Ok(self.cursors().acknowledge(name, state, filter.as_ref()).map(|()| outcome));
+                return Ok(self.cursors().acknowledge(name, state, filter.as_ref()).map(|()| Outcome::Done));
             }
             WriteOperation::ChangeCursor(name, change) => {
-                return Ok(self.cursors().change(name, change).map(|existed| Outcome { existed, ..outcome }));
+                return Ok(self.cursors().change(name, change).map(Outcome::applied_if));
             }
+            WriteOperation::DeleteCursor(name) => Outcome::applied_if(self.cursors().delete(name)),
             WriteOperation::Erase { erasure, received } => {
-                outcome.existed = self.erase(erasure, *received)?;
+                Outcome::Erased { had_body: self.erase(erasure, *received)? }
             }
             WriteOperation::TakeBack(found) => {
-                outcome.existed = returns::take_back(self.shared, self.group, found)?;
+                Outcome::applied_if(returns::take_back(self.shared, self.group, found)?)
             }
-            WriteOperation::ListOutbox(limit) => outcome.outbox = self.list_outbox(*limit)?,
-            WriteOperation::RemoveFromOutbox(keys) => self.remove_from_outbox(keys)?,
+            WriteOperation::ListOutbox(limit) => Outcome::Outbox(self.list_outbox(*limit)?),
+            WriteOperation::RemoveFromOutbox(keys) => {
+                self.remove_from_outbox(keys)?;
+                Outcome::Done
+            }
             WriteOperation::ApplyRetention { limits, private } => {
-                outcome.retention = retention::plan_step(self.shared, self.group, limits, private)?;
+                Outcome::Retention(retention::plan_step(self.shared, self.group, limits, private)?)
             }
             WriteOperation::SaveRegister { update, own } => {
                 match update.participation {
@@ -87,14 +87,22 @@ impl Planner<'_> {
                     Participation::Suspended => self.save_register(update, None)?,
                     Participation::Declared | Participation::Resumed => self.save_register(update, *own)?,
                 }
-                outcome.position = self.group.head;
+                Outcome::Position(self.group.head)
             }
-            WriteOperation::DeleteCursor(name) => outcome.existed = self.cursors().delete(name),
-            WriteOperation::SaveRecord(record) => self.save_peer(record),
-            WriteOperation::DeleteRecord(peer) => self.delete_peer(*peer),
-            WriteOperation::Append(records) => self.append(records)?,
+            WriteOperation::SaveRecord(record) => {
+                self.save_peer(record);
+                Outcome::Done
+            }
+            WriteOperation::DeleteRecord(peer) => {
+                self.delete_peer(*peer);
+                Outcome::Done
+            }
+            WriteOperation::Append(records) => {
+                self.append(records)?;
+                Outcome::Done
+            }
             WriteOperation::Seal => unreachable!("the writer seals a segment itself"),
-        }
+        };
         Ok(Ok(outcome))
     }
 
@@ -110,18 +118,19 @@ impl Planner<'_> {
         let id = envelope.id();
         let accepted = key_accepted_at(envelope.header(), received);
         // A new transaction is nearly always younger than everything in the sealed segments. Its id then
-        // needs to be looked up only in memory. The flag in the result says whether a stored transaction is
-        // set aside.
-        let position = match self.shared.find(&id, envelope.header().published <= self.newest_sealed)? {
-            Some((_, _, true)) => {
+        // needs to be looked up only in memory.
+        let may_be_sealed = envelope.header().published <= self.newest_sealed;
+        let search = if may_be_sealed { Search::All } else { Search::Recent };
+        let position = match self.shared.find(&id, search)? {
+            Some(found) if found.is_set_aside => {
                 let reason = format!(
                     "transaction {id} is set aside, because its origin may not write to its register"
                 );
                 return Ok(Err(StoreFault::Refused(reason)));
             }
-            Some((view, entry, false)) => {
-                let position = entry.row.position;
-                self.replace_if_later(&view, entry, envelope)?;
+            Some(found) => {
+                let position = found.position();
+                self.replace_if_later(found, envelope)?;
                 if let Some(digest) = self.new_key(source, &id, accepted)? {
                     let key = IdempotencyKey { digest, accepted, id, position };
                     self.group.records.push(Record::IdempotencyKey(key));
@@ -146,7 +155,7 @@ impl Planner<'_> {
                 position
             }
         };
-        Ok(Ok(stored_at(position)))
+        Ok(Ok(Outcome::Position(position)))
     }
 
     /// Returns the digest of the source's idempotency key, if the key should be stored. `None`: the source
@@ -160,19 +169,21 @@ impl Planner<'_> {
         id: &TxId,
         accepted: WallTime,
     ) -> Result<Option<KeyDigest>, StoreError> {
-        let Some(digest) = Some(source.idempotency_key()).filter(|key| !key.is_empty()).map(digest_key)
-        else {
+        let key = source.idempotency_key();
+        if key.is_empty() {
             return Ok(None);
-        };
+        }
+        let digest = digest_key(key);
         if !source.is_client() && accepted < self.shared.keys_from() {
             return Ok(None);
         }
-        let earlier = self.shared.lookup().find_key(&digest, !source.is_client())?.filter(|earlier| {
+        let search = if source.is_client() { Search::Recent } else { Search::All };
+        let earlier = self.shared.lookup().find_key(&digest, search)?.filter(|earlier| {
             let state = &self.shared.contents.lock().state;
             accepted.as_unix_ms().saturating_sub(earlier.accepted.as_unix_ms()) < state.key_age_ms
                 && !state.positions.lost.contains(earlier.position)
         });
-        let is_new = earlier.is_none() && self.group.keys.insert(digest);
+        let is_new = earlier.is_none() && self.group.footprint.keys.insert(digest);
         // The key belongs to another transaction, either a stored one or an earlier one of this group.
         let is_overtaken = !is_new && earlier.is_none_or(|earlier| earlier.id != *id);
         self.shared.counters.overtaken_keys.fetch_add(is_overtaken.into(), Ordering::Relaxed);
@@ -182,26 +193,22 @@ impl Planner<'_> {
     /// Replaces the envelope of a stored transaction by that of a later publication.
     fn replace(&mut self, envelope: &Arc<Envelope>) -> Planned {
         let id = envelope.id();
-        let Some((view, entry, false)) = self.shared.find(&id, true)? else {
+        let Some(found) = self.shared.find_held(&id)? else {
             return Ok(Err(StoreFault::Refused(format!("transaction {id} is no longer in the store"))));
         };
-        let position = entry.row.position;
-        self.replace_if_later(&view, entry, envelope)?;
-        Ok(Ok(stored_at(position)))
+        let position = found.position();
+        self.replace_if_later(found, envelope)?;
+        Ok(Ok(Outcome::Position(position)))
     }
 
     /// Writes a transaction again at its position if this envelope is of a later publication.
-    fn replace_if_later(
-        &mut self,
-        view: &View,
-        entry: Entry,
-        envelope: &Arc<Envelope>,
-    ) -> Result<(), StoreError> {
-        if envelope.key() > entry.row.key
-            && let Some(stored) = view.read(&[entry.row.position])?.pop()
+    fn replace_if_later(&mut self, found: Located, envelope: &Arc<Envelope>) -> Result<(), StoreError> {
+        if envelope.key() > found.entry.row.key
+            && let Some(stored) = found.read()?
         {
-            self.admit_copies(entry.row.bytes.into())?;
-            self.group.add_transaction(Transaction { envelope: Arc::clone(envelope), ..stored }, Some(entry));
+            self.admit_copies(found.entry.row.bytes.into())?;
+            self.group
+                .add_transaction(Transaction { envelope: Arc::clone(envelope), ..stored }, Some(found.entry));
         }
         Ok(())
     }
@@ -219,13 +226,13 @@ impl Planner<'_> {
     fn erase(&mut self, signed: &SignedErasure, received: WallTime) -> Result<bool, StoreError> {
         let mut replaced = Vec::new();
         for id in erased_ids(signed).collect::<BTreeSet<TxId>>() {
-            if let Some((view, entry, is_set_aside)) = self.shared.find(&id, true)?
-                && entry.private_register() == Some(signed.erasure.register)
-                && let Some(stored) = view.read(&[entry.row.position])?.pop()
+            if let Some(found) = self.shared.find(&id, Search::All)?
+                && found.entry.private_register() == Some(signed.erasure.register)
+                && let Some(stored) = found.read()?
                 && !matches!(stored.body, StoredBody::Erased)
             {
-                let placement = Placement { is_set_aside, ..Placement::default() };
-                replaced.push((Transaction { body: StoredBody::Erased, placement, ..stored }, entry));
+                let placement = Placement { is_set_aside: found.is_set_aside, ..Placement::default() };
+                replaced.push((Transaction { body: StoredBody::Erased, placement, ..stored }, found.entry));
             }
         }
         if !self.shared.contents.lock().state.erasures.has(signed) {
@@ -267,19 +274,20 @@ impl Planner<'_> {
         let mut positions = RoaringTreemap::new();
         let mut deleted = Vec::new();
         for key in keys {
-            if let Some((_, entry, is_set_aside)) = self.shared.find(&key.id, true)?
-                && entry.row.key == *key
-                && self.shared.contents.lock().state.outbox.contains(entry.row.position)
-                && positions.insert(entry.row.position)
-                && is_set_aside
-            {
-                deleted.push(entry);
+            let Some(found) = self.shared.find(&key.id, Search::All)? else { continue };
+            let is_in_outbox = self.shared.contents.lock().state.outbox.contains(found.position());
+            if found.entry.row.key != *key || !is_in_outbox {
+                continue;
+            }
+            let is_first_mention = positions.insert(found.position());
+            if is_first_mention && found.is_set_aside {
+                deleted.push(found.entry);
             }
         }
         if !positions.is_empty() {
             self.group.add_change(Change::LeaveOutbox((&positions).into()));
             self.group.is_closed |= !deleted.is_empty();
-            self.group.unindexed.extend(deleted);
+            self.group.index.unindexed.extend(deleted);
         }
         Ok(())
     }
@@ -294,7 +302,8 @@ impl Planner<'_> {
         let view = contents.view.clone();
         let is_empty = contents.private.get(update.id).is_empty();
         drop(contents);
-        let (invalid, valid) = if is_empty { Default::default() } else { view.changed_by(update)? };
+        let AffectedEntries { invalid, valid } =
+            if is_empty { AffectedEntries::default() } else { view.changed_by(update)? };
         self.restore(&view, valid)?;
         if self.group.is_unfinished {
             return Ok(());
@@ -312,9 +321,9 @@ impl Planner<'_> {
         // Written twice, so that one flipped bit cannot bring back a removed member.
         self.group.add_change(change.clone());
         self.group.add_change(change);
-        self.group.set_aside.extend(invalid);
-        self.group.registers.insert(update.id);
-        self.group.saved_registers.insert(update.id);
+        self.group.index.set_aside.extend(invalid);
+        self.group.footprint.registers.insert(update.id);
+        self.group.footprint.saved_registers.insert(update.id);
         Ok(())
     }
 
@@ -333,7 +342,7 @@ impl Planner<'_> {
         self.group.add_change(saved.clone());
         self.group.add_change(saved);
         self.group.add_change(Change::LeaveOutbox(positions));
-        self.group.unindexed.extend(entries);
+        self.group.index.unindexed.extend(entries);
         self.group.is_closed = true;
         Ok(())
     }
@@ -372,19 +381,19 @@ impl Planner<'_> {
     /// ignored once the store has `KNOWN_MEMBERS_MAX` records.
     fn save_peer(&mut self, new: &SignedRecord) {
         let state = &self.shared.contents.lock().state;
-        let has_room = state.peer_count() + self.group.peers.len() < KNOWN_MEMBERS_MAX;
+        let has_room = state.peer_count() + self.group.footprint.peers.len() < KNOWN_MEMBERS_MAX;
         if state.peer(&new.peer).map_or(has_room, |known| new.record.is_newer_than(&known.record)) {
             let peer = new.peer.as_bytes().to_vec();
             let record = sorcha_peer_wire::encode_record_bytes(new).to_vec();
             self.group.add_change(Change::SavePeer(PeerRecord { peer, record }));
-            self.group.peers.insert(new.peer);
+            self.group.footprint.peers.insert(new.peer);
         }
     }
 
     fn delete_peer(&mut self, peer: PeerId) {
         if self.shared.contents.lock().state.peer(&peer).is_some() {
             self.group.add_change(Change::DeletePeer(peer.as_bytes().to_vec()));
-            self.group.peers.insert(peer);
+            self.group.footprint.peers.insert(peer);
         }
     }
 
@@ -401,7 +410,7 @@ impl Planner<'_> {
                 moved.extend(view.part_at(*from).map(|part| part.entry(*from)).transpose()?);
             }
         }
-        self.group.unindexed.extend(moved);
+        self.group.index.unindexed.extend(moved);
         self.group.records.extend_from_slice(records);
         self.group.is_closed = !records.is_empty();
         Ok(())

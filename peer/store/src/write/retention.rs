@@ -22,10 +22,10 @@ use sorcha_peer_cursors::{EvictedRanges, RemovedRange};
 
 use super::group::Group;
 use crate::error::StoreError;
-use crate::index::entry::{Entry, Label, RegisterKey, Row};
+use crate::index::entry::{Entry, Label, RegisterKey};
 use crate::index::part::{LabelReader, Part, first_key_at};
 use crate::index::table::{Order, Table};
-use crate::index::table_format::Times;
+use crate::index::table_format::{TableRow, Times};
 use crate::index::view::View;
 use crate::log::change::{Change, Removal};
 use crate::log::range_record::RangesRecord;
@@ -108,9 +108,9 @@ pub(super) fn plan_step(
         numbers: removed.numbers(),
         ranges: Some(record_ranges(&view, &held, shared.is_partial)),
     })));
-    group.unindexed = expired;
-    group.oldest_private = oldest_private;
-    group.expired = step.removed;
+    group.index.unindexed = expired;
+    group.index.oldest_private = oldest_private;
+    group.index.expired = step.removed;
     group.is_closed = true;
     Ok(step)
 }
@@ -180,8 +180,8 @@ struct Candidates<'a> {
     part: &'a Part,
     /// The ranks after `next`, in the order of publication. `None` until the part is first read.
     ranks: Option<Range<u32>>,
-    /// The oldest remaining candidate: its row, and the index of its label.
-    next: Option<(Row, u32)>,
+    /// The oldest remaining candidate.
+    next: Option<TableRow>,
     labels: LabelReader,
 }
 
@@ -218,7 +218,7 @@ fn find_open(
             // The floor has a resolution of one millisecond, so it moves past all transactions of this
             // millisecond.
             step.floor = step.floor.max(WallTime::from_unix_ms(key.published.as_unix_ms() + 1));
-            bytes -= u64::from(found.0.bytes);
+            bytes -= u64::from(found.row.bytes);
             expired.push(candidates.labels.entry(part.table(), found)?);
         }
         let ranks = match &mut candidates.ranks {
@@ -228,7 +228,7 @@ fn find_open(
         candidates.next = part.next_row(Order::Time, ranks, |position| {
             part.held.contains(position) && !outbox.contains(position)
         })?;
-        if let Some((row, _)) = candidates.next {
+        if let Some(TableRow { row, .. }) = candidates.next {
             parts.insert((row.key, index), candidates);
         }
     }
@@ -261,8 +261,8 @@ fn find_private(
             ranks.start = part.table().rank_of(Order::Register, ranks.clone(), first_key_at(times.start))?;
         }
         while let Some(found) = part.next_row(Order::Register, &mut ranks, |position| part.keeps(position))? {
-            let published = found.0.key.published;
-            let is_in_outbox = outbox.contains(found.0.position);
+            let published = found.row.key.published;
+            let is_in_outbox = outbox.contains(found.row.position);
             if published < times.end && !is_in_outbox && step.expired.len() < limit {
                 step.expired.push(labels.entry(part.table(), found)?);
                 continue;

@@ -10,6 +10,7 @@ use sorcha_peer_core::types::TxId;
 
 use super::group::Group;
 use crate::error::StoreError;
+use crate::index::lookup::Search;
 use crate::log::change::LossRecord;
 use crate::log::record::{Placement, StoredBody, Transaction};
 use crate::shared::Shared;
@@ -23,7 +24,7 @@ pub(super) fn find_lost_position(shared: &Shared, id: &TxId) -> Result<Option<u6
     }
     drop(contents);
     // The lookup may still know the transactions of a segment that was lost with its table.
-    let hint = shared.lookup().position_of(id, true)?;
+    let hint = shared.lookup().position_of(id, Search::All)?;
     Ok(hint.filter(|position| shared.contents.lock().state.losses.missing.contains(*position)))
 }
 
@@ -42,8 +43,9 @@ pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction)
     let id = found.envelope.id();
     let header = found.envelope.header();
     let lost_at = found.position;
-    let is_stored = shared.find(&id, true)?.is_some();
-    let stored_key = found.key.map(|digest| shared.lookup().find_key(&digest, true)).transpose()?.flatten();
+    let is_stored = shared.find(&id, Search::All)?.is_some();
+    let stored_key =
+        found.key.map(|digest| shared.lookup().find_key(&digest, Search::All)).transpose()?.flatten();
     let state = &shared.contents.lock().state;
     let is_missing = state.losses.missing.contains(lost_at);
     if is_stored {

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use super::appender::{Appender, Written};
 use super::group::Group;
+use super::publish::publish;
 use crate::folder::Folder;
 use crate::limits::Limits;
 use crate::log::change::Change;
@@ -68,7 +69,7 @@ impl ManualStore {
 
     fn commit(&mut self, records: Vec<Record>) -> Written {
         let written = self.appender.commit(&self.shared, &records).expect("durable");
-        Group { records, ..Group::default() }.publish(&self.shared, &written);
+        publish(&self.shared, &Group { records, ..Group::default() }, &written);
         self.appender.write_tail(&self.shared);
         written
     }
@@ -171,7 +172,7 @@ fn an_operation_conflicts_only_with_a_group_that_concerns_it() {
     assert!(!group.conflicts_with(&WriteOperation::Seal));
     group.add_transaction(open_record(1), None);
     assert_eq!(conflicts(&group), [true, true, false, false, false]);
-    group.saved_registers.extend(register);
+    group.footprint.saved_registers.extend(register);
     assert_eq!(conflicts(&group), [true, true, true, true, false]);
     group.is_closed = true;
     assert_eq!(conflicts(&group), [true; 5]);
@@ -189,12 +190,12 @@ fn subscribers_are_woken_and_served_from_memory_only_for_new_transactions() {
 
     store.add([3, 4].map(open_record));
     assert_eq!((shared.damage.returned(), is_in_memory(4)), (2, false));
-    Group { is_closed: true, ..Group::default() }.publish(&shared, &Written::default());
+    publish(&shared, &Group { is_closed: true, ..Group::default() }, &Written::default());
     assert!(!head.has_changed().expect("open"));
 
     store.add([open_record(5), private_record(6, true)]);
     assert!(head.has_changed().expect("open"));
     assert_eq!([5, 6].map(is_in_memory), [true, false]);
-    Group { is_closed: true, ..Group::default() }.publish(&shared, &Written::default());
+    publish(&shared, &Group { is_closed: true, ..Group::default() }, &Written::default());
     assert!(!is_in_memory(5), "such a group may have changed any transaction");
 }

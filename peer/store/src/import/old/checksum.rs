@@ -15,15 +15,22 @@ struct ChecksumField {
 /// The field's key and its eight bytes.
 const FIELD_BYTES: usize = 9;
 
-/// Whether a row matches its checksum for `place`. Returns `None` if the row has no checksum.
-pub(super) fn verify(row: &[u8], place: u64) -> Option<bool> {
-    match ChecksumField::decode(row) {
-        Ok(ChecksumField { checksum: None }) => None,
-        Ok(ChecksumField { checksum: Some(checksum) }) => {
-            let rest = row.len().checked_sub(FIELD_BYTES).map(|end| &row[..end]);
-            Some(rest.is_some_and(|rest| compute(rest, place) == checksum))
-        }
-        Err(_) => Some(false),
+/// What the check of a row has found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowCheck {
+    Intact,
+    Damaged,
+    /// The row has no checksum, so the check cannot tell.
+    NoChecksum,
+}
+
+/// Compares a row with its checksum for `place`.
+pub(super) fn verify(row: &[u8], place: u64) -> RowCheck {
+    let Ok(field) = ChecksumField::decode(row) else { return RowCheck::Damaged };
+    let Some(checksum) = field.checksum else { return RowCheck::NoChecksum };
+    match row.len().checked_sub(FIELD_BYTES) {
+        Some(end) if compute(&row[..end], place) == checksum => RowCheck::Intact,
+        _ => RowCheck::Damaged,
     }
 }
 

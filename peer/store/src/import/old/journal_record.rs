@@ -116,7 +116,7 @@ impl PersistRecord {
 /// Decodes the record of another peer, and verifies its checksum where it has one.
 pub(super) fn read_peer(row: &[u8]) -> Option<SignedRecord> {
     let record = sorcha_peer_wire::decode_record_bytes(Bytes::copy_from_slice(row)).ok();
-    record.filter(|_| checksum::verify(row, 0) != Some(false))
+    record.filter(|_| checksum::verify(row, 0) != checksum::RowCheck::Damaged)
 }
 
 /// Decodes the operations of a group, with `None` in place of each that cannot be read. If a transaction

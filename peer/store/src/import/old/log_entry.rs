@@ -50,15 +50,19 @@ impl LogEntry {
     pub(super) fn read(position: u64, row: &[u8]) -> Option<(Self, Header)> {
         let entry = Self::decode(Bytes::copy_from_slice(row)).ok()?;
         let header = sorcha_peer_wire::decode_header(entry.signed.clone()).ok()?;
-        (entry.checksum.is_none() || checksum::verify(row, position) == Some(true)).then_some((entry, header))
+        let is_usable =
+            entry.checksum.is_none() || checksum::verify(row, position) == checksum::RowCheck::Intact;
+        is_usable.then_some((entry, header))
     }
 
     /// Assembles the transaction from this entry, its certificate and its body. Returns `None` if the body
     /// does not match the header. If the row has no checksum, the signature is verified too.
     pub(super) fn verify(
         self,
-        (position, header): (u64, Header),
-        (certificate, body): (Bytes, Bytes),
+        position: u64,
+        header: Header,
+        certificate: Bytes,
+        body: Bytes,
         signatures: &SignatureCache,
     ) -> Option<OldTransaction> {
         let body = Body::new(body);

@@ -11,7 +11,7 @@ mod overlay;
 mod page_scan;
 pub(crate) mod schema;
 pub(crate) mod tables;
-mod transactions;
+pub(crate) mod transactions;
 
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read as _};
@@ -31,6 +31,7 @@ use self::schema::{
     DATABASE_FILE, FORMAT_MAX, FORMAT_MIN, IDEMPOTENCY_KEYS, JOURNAL_FILE, META, META_FORMAT,
 };
 use self::tables::{OldState, attempt};
+use self::transactions::ReadPoint;
 use crate::error::{OpenError, catch_panic, is_unreadable};
 use crate::log::record::{IdempotencyKey, Placement, digest_key};
 use crate::recovery::findings::Findings;
@@ -57,9 +58,23 @@ impl Drop for SuspectDatabase {
     }
 }
 
+/// What [`open_tables`] has found.
+enum Tables {
+    /// The database is only the marker that stands beside a store of the current format.
+    Marker,
+    Readable {
+        database: SuspectDatabase,
+        format: u64,
+        state: Box<OldState>,
+    },
+    /// The tables cannot be read, for this reason. The raw pages may still have rows.
+    Damaged(String),
+}
+
+/// An old store that is open for reading.
 pub(crate) struct OldStore {
     pub(crate) file: PathBuf,
-    /// Of both files.
+    /// The size of the database and the journal together.
     pub(crate) bytes: u64,
     pub(crate) format: u64,
     pub(crate) state: OldState,
@@ -96,16 +111,16 @@ impl OldStore {
             Err(error) => return Err(refuse_file(&directory.join(JOURNAL_FILE), &error)),
         };
         let (database, format, state, pages) = match open_tables(&file, &mut findings)? {
-            Ok((_, FORMAT, _)) => return Ok(None),
-            Ok((database, format, mut state)) => {
+            Tables::Marker => return Ok(None),
+            Tables::Readable { database, format, mut state } => {
                 if metadata.len() <= VERIFIED_BYTES_MAX && !was_open(&file) && !has_valid_checksums(&file) {
                     findings.add_fault(FaultKind::Database, "a page does not match its checksum".to_owned());
                     // The rows of the outbox have no checksums of their own.
                     state.summary.is_outbox_lost = true;
                 }
-                (database, format, state, None)
+                (database, format, *state, None)
             }
-            Err(detail) => {
+            Tables::Damaged(detail) => {
                 let pages = PageScan::read(&file, true).map_err(failed)?;
                 if pages.is_empty()
                     && journal::read_groups(&journal, None, 0).is_empty()
@@ -155,18 +170,17 @@ impl OldStore {
         format!("{store:?} {group} {} {} {}", summary.incarnation, summary.head, self.journal.len())
     }
 
-    /// Calls `visit` for the intact transactions after a position, ascending, and notes the others in
-    /// `findings`. Its last argument tells whether damage has been found so far. `skipped` is the number of
-    /// transactions up to `after`.
+    /// Calls `visit` for the intact transactions after `start`, ascending, and notes the others in
+    /// `findings`. Its last argument tells whether damage has been found so far.
     pub(crate) fn visit_transactions(
         &mut self,
-        (after, skipped): (u64, u64),
+        start: ReadPoint,
         mut visit: impl FnMut(OldTransaction, Placement, bool) -> Result<(), OpenError>,
     ) -> Result<(), OpenError> {
         let Self { file, state, findings, database, pages, .. } = self;
         let tables = database.0.as_ref().map(|(snapshot, _)| snapshot);
         let mut reader = transactions::Reader::new(tables, state, findings);
-        let Some(intact) = reader.visit_intact((after, skipped), &mut visit)? else { return Ok(()) };
+        let Some(intact) = reader.visit_intact(start, &mut visit)? else { return Ok(()) };
         let pages = match pages {
             Some(pages) => pages,
             None => pages.insert(PageScan::read(file, false).map_err(|error| refuse_file(file, &error))?),
@@ -218,15 +232,12 @@ fn refuse_file(file: &Path, error: &io::Error) -> OpenError {
     }
 }
 
-/// Opens a database without changing its file, and reads its format and its state. The inner error is damage,
-/// the outer one a refusal.
-fn open_tables(
-    file: &Path,
-    findings: &mut Findings,
-) -> Result<Result<(SuspectDatabase, u64, OldState), String>, OpenError> {
+/// Opens a database without changing its file, and reads its format and its state. Fails if the file must not
+/// be imported, or cannot be read at all.
+fn open_tables(file: &Path, findings: &mut Findings) -> Result<Tables, OpenError> {
     let overlay = File::open(file).and_then(OverlayFile::new).map_err(|error| refuse_file(file, &error))?;
     if redb::StorageBackend::len(&overlay).is_ok_and(|length| length == 0) {
-        return Ok(Err("it is empty".to_owned()));
+        return Ok(Tables::Damaged("it is empty".to_owned()));
     }
     let hides_errors = Arc::clone(&overlay.hides_errors);
     let opened = catch_panic(|| {
@@ -242,8 +253,8 @@ fn open_tables(
                 "its file format is version {version}, which only older programs read"
             )));
         }
-        Ok(Err(error)) => return Ok(Err(error.to_string())),
-        Err(panic) => return Ok(Err(panic)),
+        Ok(Err(error)) => return Ok(Tables::Damaged(error.to_string())),
+        Err(panic) => return Ok(Tables::Damaged(panic)),
     };
     // The file can be read as a whole, so further errors are those of single pages.
     hides_errors.store(true, Ordering::Relaxed);
@@ -265,7 +276,7 @@ fn open_tables(
         ))
     };
     match format {
-        Err(detail) => Ok(Err(detail)),
+        Err(detail) => Ok(Tables::Damaged(detail)),
         Ok(0) => Err(foreign("it is a database of another program".to_owned())),
         Ok(found) if found > FORMAT => {
             Err(refuse(found, &format!("up to {FORMAT}: run the newer sorcha-peer that wrote it")))
@@ -274,8 +285,11 @@ fn open_tables(
             found,
             &format!("{FORMAT_MIN} to {FORMAT}: run sorcha-peer 0.1.0 on it once, which migrates it"),
         )),
-        Ok(FORMAT) => Ok(Ok((database, FORMAT, OldState::default()))),
-        Ok(found) => Ok(OldState::from_tables(snapshot, findings).map(|state| (database, found, state))),
+        Ok(FORMAT) => Ok(Tables::Marker),
+        Ok(format) => match OldState::from_tables(snapshot, findings) {
+            Ok(state) => Ok(Tables::Readable { database, format, state: Box::new(state) }),
+            Err(detail) => Ok(Tables::Damaged(detail)),
+        },
     }
 }
 

@@ -102,7 +102,7 @@ fn leaf_rows(
 /// Decodes the row of a register; `None`: it is damaged.
 pub(super) fn read_register(key: &[u8], row: &[u8]) -> Option<RegisterRecord> {
     let record = RegisterRecord::decode(row).ok().filter(|record| record.id[..] == *key);
-    record.filter(|_| checksum::verify(row, 0) == Some(true))
+    record.filter(|_| checksum::verify(row, 0) == checksum::RowCheck::Intact)
 }
 
 fn number(bytes: &[u8]) -> Option<u64> {
@@ -263,7 +263,7 @@ impl PageScan {
             let (entry, header) = LogEntry::read(position, &self.read_value(location)?)?;
             let certificate = self.certificates.get(&entry.certificate[..])?.clone();
             let body = entry.body.clone().or_else(|| self.read_segments(position, header.body_bytes))?;
-            entry.verify((position, header), (certificate, body), signatures)
+            entry.verify(position, header, certificate, body, signatures)
         };
         let versions = self.log[self.log.partition_point(|(other, _)| *other < position)..].iter();
         versions

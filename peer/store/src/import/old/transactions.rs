@@ -37,6 +37,15 @@ type LogRow = (u64, Vec<u8>);
 /// Receives each transaction. The last argument says whether damage has been found so far.
 type Visit<'v> = dyn FnMut(OldTransaction, Placement, bool) -> Result<(), OpenError> + 'v;
 
+/// How far the log has been read.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ReadPoint {
+    /// Reading continues after this position.
+    pub(crate) after: u64,
+    /// The number of transactions up to `after`.
+    pub(crate) count: u64,
+}
+
 pub(super) struct Reader<'a> {
     /// `None` if the database does not open.
     tables: Option<&'a ReadTransaction>,
@@ -56,31 +65,29 @@ impl<'a> Reader<'a> {
         Self { tables, state, findings, signatures: SignatureCache::default(), certificates: HashMap::new() }
     }
 
-    /// Visits the transactions after the position `after`, until it meets damage. `count` is the number of
-    /// transactions up to `after`. Returns `None` at the end of the log. At damage, returns the new `after`
-    /// and `count`, from which `visit_damaged` continues.
+    /// Visits the transactions after `point`, until it meets damage. Returns the point from which
+    /// `visit_damaged` continues, or `None` at the end of the log.
     pub(super) fn visit_intact(
         &mut self,
-        (mut after, mut count): (u64, u64),
+        mut point: ReadPoint,
         visit: &mut Visit<'_>,
-    ) -> Result<Option<(u64, u64)>, OpenError> {
-        let Some(tables) = self.tables else { return Ok(Some((after, count))) };
+    ) -> Result<Option<ReadPoint>, OpenError> {
+        let Some(tables) = self.tables else { return Ok(Some(point)) };
         loop {
-            let Ok(Some(rows)) = attempt(|| read_batch(tables, after, self.state.summary.head)) else {
-                return Ok(Some((after, count)));
+            let Ok(Some(rows)) = attempt(|| read_batch(tables, point.after, self.state.summary.head)) else {
+                return Ok(Some(point));
             };
             if rows.is_empty() {
-                self.check_count(count);
+                self.check_count(point.count);
                 return Ok(None);
             }
             for (position, row) in rows {
                 let Some(transaction) = self.read_row(tables, position, &row) else {
-                    return Ok(Some((after, count)));
+                    return Ok(Some(point));
                 };
                 let placement = self.placement(&transaction);
                 visit(transaction, placement, self.findings.has_damage())?;
-                after = position;
-                count += 1;
+                point = ReadPoint { after: position, count: point.count + 1 };
             }
         }
     }
@@ -95,11 +102,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Visits the transactions after the position `after` in a damaged store, and reports those that cannot
-    /// be read. `count` is the number of transactions up to `after`.
+    /// Visits the transactions after a point in a damaged store, and reports those that cannot be read.
     pub(super) fn visit_damaged(
         &mut self,
-        (after, mut count): (u64, u64),
+        ReadPoint { after, mut count }: ReadPoint,
         pages: &PageScan,
         visit: &mut Visit<'_>,
     ) -> Result<(), OpenError> {
@@ -131,8 +137,8 @@ impl<'a> Reader<'a> {
             };
             // An old page may show a transaction that retention has removed since. If the index of ids is
             // intact, skip the positions that the database does not know.
-            let is_known = indexed.contains(position) || held.contains(position);
-            let is_known = is_known || position <= self.state.summary.head && matches!(row, Some((_, Ok(_))));
+            let has_readable_row = position <= self.state.summary.head && matches!(row, Some((_, Ok(_))));
+            let is_known = indexed.contains(position) || held.contains(position) || has_readable_row;
             if !is_known && has_ids {
                 continue;
             }
@@ -205,7 +211,7 @@ impl<'a> Reader<'a> {
         let (entry, header) = LogEntry::read(position, row)?;
         let certificate = self.read_certificate(tables, &entry.certificate)?;
         let body = entry.body.clone().or_else(|| attempt(|| read_body(tables, position)).ok())?;
-        entry.verify((position, header), (certificate, body), &self.signatures)
+        entry.verify(position, header, certificate, body, &self.signatures)
     }
 
     fn read_certificate(&mut self, tables: &ReadTransaction, digest: &[u8]) -> Option<Bytes> {

@@ -10,6 +10,7 @@ use crate::import::old::schema::{
     META_FLOOR, META_HEAD, META_LABELLED, META_OUTBOX_LOST, META_PRIVATE_BYTES, PEER_RECORDS, REMOVED_LABELS,
     SET_ASIDE_LOG,
 };
+use crate::import::old::transactions::ReadPoint;
 use crate::import::{needed_bytes, open_old};
 use crate::tests::faulty_disk::{Image, PAGE_BYTES};
 use crate::tests::{OWN, private, record};
@@ -20,7 +21,7 @@ fn read_old(image: &Image) -> (OpenedStore, Vec<u64>) {
     let directory = image.restore();
     let mut numbers = Vec::new();
     let mut opened = open_old(directory.path()).expect("readable").expect("an old store");
-    let visited = opened.visit_transactions((0, 0), |transaction, _, _| {
+    let visited = opened.visit_transactions(ReadPoint::default(), |transaction, _, _| {
         numbers.push(transaction.position - START);
         Ok(())
     });

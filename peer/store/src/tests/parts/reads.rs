@@ -23,7 +23,7 @@ fn a_filtered_read_ends_with_its_run_and_covers_at_least_its_limit() {
     shared.contents.lock().state.positions.begin_run(5, 10);
     let filter = CursorFilter { registers: vec!["invoices".to_owned()], ..CursorFilter::default() };
     for (position, limit, end) in [(0, 1, Some(5)), (2, 3, Some(5)), (2, 4, None), (5, 1, None)] {
-        let log = read_filtered(&shared, (position, 10), limit, (&filter, false)).expect("readable");
+        let log = read_filtered(&shared, position, 10, limit, &filter, false).expect("readable");
         assert_eq!(log.map(|log| log.to), end, "{limit} after {position}");
     }
 }

@@ -71,12 +71,19 @@ fn a_rebuilt_lookup_gets_long_runs_of_sealed_segments_and_merges_them() {
     let shared = &store.shared;
     // The last and the open segment; then the covered segment, and the entries in memory and in the tree.
     let cases = [((1, 3), (0, 22, 0)), ((3, 2), (0, 48, 0)), ((3, 3), (2, 24, 25)), ((3, 4), (3, 0, 49))];
-    for (number, (segments, expected)) in (1..).zip(cases) {
+    for (number, ((last_segment, open_segment), expected)) in (1..).zip(cases) {
         let lookup = shared.lookup().empty_copy(path_of(&shared.folder, number));
         // The second call finds nothing that the lookup lacks.
-        for segments in [segments, (expected.0, segments.1)] {
-            catch_up(&lookup, &shared.view(), segments, &shared.limits, shared.needed_in_lookup())
-                .expect("added");
+        for last_segment in [last_segment, expected.0] {
+            catch_up(
+                &lookup,
+                &shared.view(),
+                last_segment,
+                open_segment,
+                &shared.limits,
+                shared.needed_in_lookup(),
+            )
+            .expect("added");
             assert_eq!((lookup.covered(), lookup.recent_len(), lookup.tree_len()), expected);
         }
     }
@@ -135,6 +142,43 @@ fn only_a_repair_takes_back_an_accepted_loss_and_it_deletes_only_the_copy_that_i
     assert!(salvaged.notes.concat().starts_with("recovered 1 of"), "{:?}", salvaged.notes);
     assert_eq!(copies.map(|copy| copy.exists()), [false, true]);
     assert!(*store.head().borrow() > 5 && !store.has_assigned(5), "the positions jump as at a start");
+}
+
+/// Copies the first segment into `damaged/`, as an administrator does, and returns the path of the copy.
+fn supply_first_segment(store: &ManualStore) -> PathBuf {
+    let kept = store.directory.path().join(DAMAGED_DIRECTORY);
+    std::fs::create_dir(&kept).expect("created");
+    let copy = kept.join(store.name(1).with_extension(SEGMENT));
+    std::fs::copy(store.path(1, SEGMENT), &copy).expect("copied");
+    copy
+}
+
+#[test]
+fn a_peer_keeps_a_copy_from_which_a_repair_can_still_recover_an_accepted_loss() {
+    let mut stopped = ManualStore::with_sealed(&[3, 1]);
+    stopped.apply(Change::Lose((&set_of([2, 3])).into()));
+    stopped.apply(LossRecord { settled: (&set_of([2])).into(), ..LossRecord::default() }.into());
+    let copy = supply_first_segment(&stopped);
+    let store = open_idle(stopped.directory.path());
+    salvage(&store.shared, Salvager::Peer);
+    assert_eq!((store.stats().damaged_missing, copy.exists()), (0, true));
+    let salvaged = salvage(&store.shared, Salvager::Repair);
+    store.close();
+    assert_eq!((salvaged.positions, copy.exists()), (set_of([2]), false));
+}
+
+#[test]
+fn a_damaged_segment_with_an_outdated_table_does_not_replace_its_intact_copy() {
+    let mut stopped = ManualStore::with_sealed(&[3, 1]);
+    // This writes the tables, which the damage then outdates.
+    inspect(&stopped, false, None);
+    supply_first_segment(&stopped);
+    stopped.damage(2);
+    stopped.apply(Change::Lose((&set_of([2])).into()));
+    let store = open_idle(stopped.directory.path());
+    salvage(&store.shared, Salvager::Peer);
+    assert_eq!((store.stats().transactions, store.stats().damaged_missing), (4, 0));
+    store.close();
 }
 
 #[test]

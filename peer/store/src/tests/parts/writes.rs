@@ -47,7 +47,7 @@ fn an_accepted_loss_is_taken_back_unless_retention_would_have_removed_it() {
         (99, false, false, "never lost"),
     ] {
         let outcome = store.shared.write(take_back(position, is_only_copy)).expect("durable");
-        assert_eq!(outcome.existed, is_taken, "{case}");
+        assert_eq!(outcome.is_applied(), is_taken, "{case}");
     }
     assert_eq!((store.stats().damaged_missing, list_outbox(&store).len()), (0, 1));
     store.close();
