@@ -3,8 +3,8 @@
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::peer::Solo;
 use crate::programs;
 
 /// Preloaded library that overrides `clock_gettime`. It adds the seconds stored in the file `$CLOCK_FILE`,
@@ -41,61 +41,59 @@ pub fn compile_library(source: &str, library: &Path) -> anyhow::Result<()> {
     programs::run(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(library).arg(file))?.ok().map(drop)
 }
 
-/// Writes the file that [`LIBRARY`] reads. It changes in place, because running programs have mapped it.
-pub fn write_offset(file: &Path, seconds: i64) -> anyhow::Result<()> {
-    let file = std::fs::File::options().create(true).truncate(false).write(true).open(file)?;
-    Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)
-}
-
-/// An adjustable wall clock shared by several processes.
+/// An adjustable wall clock that several processes can share. Its clones are the same clock.
+#[derive(Debug, Clone)]
 pub struct Clock {
+    library: PathBuf,
     file: PathBuf,
-    /// A wrapper script that runs `sorcha-peer` with this clock.
-    pub program: PathBuf,
+    ahead_seconds: Arc<Mutex<i64>>,
 }
 
 impl Clock {
-    /// Creates a clock with offset 0 and keeps its files in `folder`.
+    /// Creates a clock that shows the machine's time, and keeps its files in `folder`.
     pub fn make(folder: &Path) -> anyhow::Result<Self> {
-        let path = |name: &str| folder.join(name);
-        let clock = Self { file: path("clock"), program: path("sorcha-peer") };
+        let library = folder.join("clock.so");
+        compile_library(LIBRARY, &library)?;
+        Self::with_library(&library, folder)
+    }
+
+    /// As [`Self::make`], with a compiled library that contains [`LIBRARY`].
+    pub fn with_library(library: &Path, folder: &Path) -> anyhow::Result<Self> {
+        let clock =
+            Self { library: library.to_owned(), file: folder.join("clock"), ahead_seconds: Arc::default() };
         clock.set(0)?;
-        compile_library(LIBRARY, &path("clock.so"))?;
-        let program = programs::directory().join("sorcha-peer");
-        let script = format!(
-            "#!/bin/sh\nCLOCK_FILE='{}' LD_PRELOAD='{}' exec '{}' \"$@\"\n",
-            clock.file.display(),
-            path("clock.so").display(),
-            program.display()
-        );
-        std::fs::write(path("script"), script)?;
-        // Another process writes the program. A child that another test forks would inherit the open file,
-        // and make it "busy".
-        let mut install = Command::new("install");
-        programs::run(install.arg(path("script")).arg(&clock.program))?.ok()?;
         Ok(clock)
+    }
+
+    /// The environment variables that give a program this clock.
+    pub fn variables(&self) -> [(&'static str, String); 2] {
+        [("LD_PRELOAD", self.library.display().to_string()), ("CLOCK_FILE", self.file.display().to_string())]
+    }
+
+    /// How many seconds this clock is ahead of the machine's.
+    pub fn ahead_seconds(&self) -> i64 {
+        *self.lock()
     }
 
     /// Sets how many seconds this clock is ahead of the machine's.
     pub fn set(&self, seconds: i64) -> anyhow::Result<()> {
-        write_offset(&self.file, seconds)
+        self.update(|_| seconds)
     }
 
-    /// Creates a CA and issues certificates for these peers, using this clock's time.
-    pub fn certify(&self, peers: &[&Solo]) -> anyhow::Result<()> {
-        let ca = self.file.with_file_name("ca");
-        let certify = || {
-            let mut command = programs::command_of(&self.program);
-            command.arg("cert");
-            command
-        };
-        programs::run(certify().args(["create-ca", "--trust-domain", "solo.test", "--out"]).arg(&ca))?
-            .ok()?;
-        for peer in peers {
-            let mut issue = certify();
-            issue.args(["issue", "--uri", &peer.uri(), "--ca"]).arg(&ca);
-            programs::run(issue.arg("--out").arg(peer.path().join("tls")))?.ok()?;
-        }
-        Ok(())
+    /// Moves the clock forward, or back if `seconds` is negative.
+    pub fn shift(&self, seconds: i64) -> anyhow::Result<()> {
+        self.update(|ahead_seconds| ahead_seconds + seconds)
+    }
+
+    fn update(&self, change: impl FnOnce(i64) -> i64) -> anyhow::Result<()> {
+        let mut ahead_seconds = self.lock();
+        *ahead_seconds = change(*ahead_seconds);
+        // The file changes in place, because running programs have mapped it.
+        let file = std::fs::File::options().create(true).truncate(false).write(true).open(&self.file)?;
+        Ok(file.write_all_at(&ahead_seconds.to_ne_bytes(), 0)?)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, i64> {
+        self.ahead_seconds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

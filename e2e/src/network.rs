@@ -1,43 +1,28 @@
 //! A network in local mode: `sorcha-operator local` over a manifest in a temporary directory.
 
-use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::process::kill;
 use crate::programs::{self, ProgramOutput};
+use crate::supervisor::{Endpoint, Supervisor, SupervisorFiles};
 use crate::{plain, wait};
 
 /// Timeout for a network to link up with a debug build on a busy machine: a base, plus an allowance per peer.
 const READY: Duration = Duration::from_secs(60);
 const READY_PER_PEER: Duration = Duration::from_secs(1);
+/// Timeout for the supervisor to stop all its peers and end.
+const END: Duration = Duration::from_secs(30);
 
 /// A running supervisor with its peers; dropping it stops them.
 pub struct Network {
+    supervisor: Supervisor,
     directory: tempfile::TempDir,
-    supervisor: Child,
-    events: Arc<Mutex<Vec<Value>>>,
     patience: Duration,
-}
-
-/// One peer's entry in `endpoints.json`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Endpoint {
-    /// Peer name.
-    pub name: String,
-    /// Process id.
-    pub pid: i32,
-    /// Local API.
-    pub api: String,
-    /// Metrics and health.
-    pub admin: String,
-    /// State, certificates, log.
-    pub directory: PathBuf,
 }
 
 /// A minimal manifest.
@@ -47,32 +32,9 @@ pub fn manifest(name: &str, replicas: u32) -> String {
     )
 }
 
-/// Starts a supervisor for the `network.yaml` in `directory`. Returns the process and its growing list of
-/// events.
-fn supervise(directory: &Path) -> anyhow::Result<(Child, Arc<Mutex<Vec<Value>>>)> {
-    let mut supervisor = programs::command("sorcha-operator")
-        .args(["local", "--output", "json", "--file"])
-        .arg(directory.join("network.yaml"))
-        .arg("--state-dir")
-        .arg(directory.join("state"))
-        .arg("--peer-binary")
-        .arg(programs::directory().join("sorcha-peer"))
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(std::fs::File::create(directory.join("supervisor.err"))?)
-        .spawn()
-        .context("sorcha-operator could not be started")?;
-    let events = Arc::new(Mutex::new(Vec::new()));
-    let lines = BufReader::new(supervisor.stdout.take().context("stdout is piped")?).lines();
-    let sink = Arc::clone(&events);
-    std::thread::spawn(move || {
-        for line in lines.map_while(Result::ok) {
-            if let Ok(event) = serde_json::from_str(&line) {
-                sink.lock().expect("no holder panics").push(event);
-            }
-        }
-    });
-    Ok((supervisor, events))
+/// Starts a supervisor for the `network.yaml` in `directory`.
+fn supervise(directory: &Path) -> anyhow::Result<Supervisor> {
+    Supervisor::spawn(programs::command("sorcha-operator"), &SupervisorFiles::in_directory(directory))
 }
 
 impl Network {
@@ -89,8 +51,8 @@ impl Network {
     }
 
     fn start_within(directory: tempfile::TempDir, patience: Duration) -> anyhow::Result<Self> {
-        let (supervisor, events) = supervise(directory.path())?;
-        let mut network = Self { directory, supervisor, events, patience };
+        let supervisor = supervise(directory.path())?;
+        let mut network = Self { supervisor, directory, patience };
         network.await_event("ready")?;
         Ok(network)
     }
@@ -101,39 +63,20 @@ impl Network {
         meanwhile: impl FnOnce(&[Endpoint]) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let peers = self.endpoints()?;
-        self.signal(Signal::TERM);
-        self.await_end()?;
+        self.supervisor.process.stop_within(END)?;
         meanwhile(&peers)?;
-        (self.supervisor, self.events) = supervise(self.directory.path())?;
+        self.supervisor = supervise(self.directory.path())?;
         self.await_event("ready").map(drop)
     }
 
     /// Waits until the supervisor has reported an event of this name.
     pub fn await_event(&mut self, name: &str) -> anyhow::Result<Value> {
-        let events = Arc::clone(&self.events);
-        let found = wait::until(&format!("event '{name}'"), self.patience, || {
-            let events = events.lock().expect("no holder panics");
-            let found = events.iter().find(|event| event["event"] == name).cloned();
-            if found.is_none()
-                && let Ok(Some(status)) = self.supervisor.try_wait()
-            {
-                return Some(Err(status));
-            }
-            found.map(Ok)
-        });
-        match found {
-            Ok(Ok(event)) => Ok(event),
-            Ok(Err(status)) => {
-                anyhow::bail!("the supervisor ended with {status}: {}", self.supervisor_stderr())
-            }
-            Err(error) => Err(error.context(self.supervisor_stderr())),
-        }
+        self.supervisor.await_event(name, self.patience)
     }
 
     /// All events of this name that the supervisor has reported, oldest first.
     pub fn events(&self, name: &str) -> Vec<Value> {
-        let events = self.events.lock().expect("no holder panics");
-        events.iter().filter(|event| event["event"] == name).cloned().collect()
+        self.supervisor.events(name)
     }
 
     /// The host and port of the network's dashboard.
@@ -144,7 +87,7 @@ impl Network {
 
     /// Everything that the supervisor wrote to standard error.
     pub fn supervisor_stderr(&self) -> String {
-        std::fs::read_to_string(self.path().join("supervisor.err")).unwrap_or_default()
+        self.supervisor.process.log()
     }
 
     /// The test's directory.
@@ -157,38 +100,14 @@ impl Network {
         self.path().join("network.yaml")
     }
 
-    /// Finds `endpoints.json` in the state directory or one of its subdirectories.
+    /// The supervisor's `endpoints.json`.
     pub fn endpoints_file(&self) -> anyhow::Result<PathBuf> {
-        let state = self.path().join("state");
-        let direct = state.join("endpoints.json");
-        if direct.is_file() {
-            return Ok(direct);
-        }
-        for entry in std::fs::read_dir(&state)? {
-            let file = entry?.path().join("endpoints.json");
-            if file.is_file() {
-                return Ok(file);
-            }
-        }
-        anyhow::bail!("no endpoints.json below {}", state.display())
+        self.supervisor.endpoints_file()
     }
 
     /// All peers.
     pub fn endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
-        let value: Value = serde_json::from_slice(&std::fs::read(self.endpoints_file()?)?)?;
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        Ok(value["peers"]
-            .as_array()
-            .context("endpoints.json lists peers")?
-            .iter()
-            .map(|peer| Endpoint {
-                name: text(&peer["name"]),
-                pid: peer["pid"].as_i64().unwrap_or_default() as i32,
-                api: text(&peer["api"]),
-                admin: text(&peer["admin"]),
-                directory: text(&peer["directory"]).into(),
-            })
-            .collect())
+        self.supervisor.endpoints()
     }
 
     /// The peer whose name ends with `end`, such as `-3`.
@@ -285,10 +204,9 @@ impl Network {
 
     /// Stops the network and checks that all stores are intact and hold the same transactions. Returns their
     /// count.
-    pub fn stop_and_compare(mut self) -> anyhow::Result<u64> {
+    pub fn stop_and_compare(self) -> anyhow::Result<u64> {
         let peers = self.endpoints()?;
-        self.signal(Signal::TERM);
-        self.await_end()?;
+        self.supervisor.process.stop_within(END)?;
         let mut found: Vec<(u64, String)> = Vec::new();
         for peer in &peers {
             let state = peer.directory.join("state");
@@ -303,32 +221,19 @@ impl Network {
 
     /// Sends a signal to the supervisor.
     pub fn signal(&self, signal: Signal) {
-        kill(self.supervisor.id().cast_signed(), signal);
+        self.supervisor.process.signal(signal);
     }
 
     /// Waits until the supervisor has exited.
     pub fn await_end(&mut self) -> anyhow::Result<std::process::ExitStatus> {
-        wait::until("the supervisor ends", Duration::from_secs(30), || {
-            self.supervisor.try_wait().ok().flatten()
-        })
-    }
-}
-
-/// Sends a signal to a process. Ignores a process that has already exited.
-pub fn kill(pid: i32, signal: Signal) {
-    if let Some(pid) = Pid::from_raw(pid) {
-        let _gone = rustix::process::kill_process(pid, signal);
+        self.supervisor.process.await_end_within(END)
     }
 }
 
 impl Drop for Network {
     fn drop(&mut self) {
-        if matches!(self.supervisor.try_wait(), Ok(None)) {
-            self.signal(Signal::TERM);
-            if self.await_end().is_err() {
-                drop(self.supervisor.kill());
-                drop(self.supervisor.wait());
-            }
+        if self.supervisor.process.stop_within(END).is_err() {
+            self.supervisor.process.kill();
         }
         for (pid, _) in programs::processes_in(self.path()) {
             kill(pid, Signal::KILL);

@@ -9,14 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::process::Child;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kube::core::WatchEvent;
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::lab::Host;
@@ -24,6 +23,7 @@ use crate::object_cache::ObjectCache;
 pub use crate::pod_files::address_of;
 use crate::pod_files::{self, text};
 use crate::pod_peer::{self, probe_readiness};
+use crate::process::Process;
 use crate::rest::{Rest, path, runtime};
 
 /// Name prefix of the namespaces in which real peers run.
@@ -127,7 +127,7 @@ struct Work {
 /// A pod and the state of its process.
 struct Pod {
     object: Value,
-    process: Option<Child>,
+    process: Option<Process>,
     /// End of the termination grace period.
     deadline: Option<Instant>,
     /// Time of the next check.
@@ -409,18 +409,17 @@ impl Work {
         let (namespace, name) = key;
         let address = address_of(namespace, name);
         let at = self.directory.join(namespace).join(name);
-        if let Some(process) = &mut pod.process {
-            let Some(status) = process.try_wait()? else {
+        if let Some(process) = &pod.process {
+            let Some(status) = process.exit_status() else {
                 let get_cached = |resource, name: &str| self.cache.get(resource, namespace, name);
                 pod_files::write(&self.rest, get_cached, &at, &pod.object)?;
                 return Ok(pod.record_probe(probe_readiness(address)));
             };
+            let log_text = process.log();
             pod.process = None;
             let [first, longest] = RESTART;
             let wait = first.saturating_mul(1 << pod.restarts.min(10)).min(longest);
             pod.restarts += 1;
-            let log = at.join("peer.log");
-            let log_text = std::fs::read_to_string(log).unwrap_or_default();
             let last_log_line = log_text.lines().next_back().unwrap_or_default().to_owned();
             let code = status.code().unwrap_or(137);
             let ended = Ended { code, last_log_line, began: pod.running_since.take(), at: now() };
@@ -438,18 +437,16 @@ impl Work {
 
     /// Stops the pod's process, then deletes the pod.
     fn end(&self, (namespace, name): &Key, pod: &mut Pod) -> anyhow::Result<()> {
-        if let Some(process) = &mut pod.process
-            && process.try_wait()?.is_none()
+        if let Some(process) = &pod.process
+            && process.exit_status().is_none()
         {
             let grace = pod.object["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(30);
             match pod.deadline {
                 None => {
-                    if let Some(pid) = Pid::from_raw(process.id().cast_signed()) {
-                        let _gone = rustix::process::kill_process(pid, Signal::TERM);
-                    }
+                    process.signal(Signal::TERM);
                     pod.deadline = Some(Instant::now() + Duration::from_secs(grace));
                 }
-                Some(deadline) if deadline < Instant::now() => process.kill()?,
+                Some(deadline) if deadline < Instant::now() => process.signal(Signal::KILL),
                 Some(_) => {}
             }
             return Ok(());
@@ -458,15 +455,6 @@ impl Work {
             "gracePeriodSeconds": 0, "preconditions": { "uid": pod.object["metadata"]["uid"] },
         });
         self.rest.delete(&path("pods", namespace, name), &options)?.ok().map(drop)
-    }
-}
-
-impl Drop for Pod {
-    fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            drop(process.kill());
-            drop(process.wait());
-        }
     }
 }
 

@@ -1,16 +1,15 @@
 //! A machine of a network without an operator, on a host of a [`lab`](crate::lab), and the commands that
 //! people type there.
 
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::lab::Host;
-use crate::network::kill;
+use crate::peer_program::PeerProgram;
+use crate::process::{Log, Process};
 use crate::programs::{self, ProgramOutput};
 use crate::wait;
 
@@ -25,32 +24,37 @@ pub struct Office {
     pub host: Host,
     /// Holds `peer.yaml`, `state`, and the output in `out` and `err`.
     pub directory: tempfile::TempDir,
-    /// `sorcha-peer`, perhaps by another clock.
-    pub program: PathBuf,
+    /// The program of the peer and of typed commands. Both run on [`Self::host`].
+    pub program: PeerProgram,
     /// Environment variables of the peer.
     pub environment: Vec<(&'static str, String)>,
     /// The peer, while it runs.
-    pub peer: Option<Child>,
+    pub peer: Option<Process>,
 }
 
 impl Office {
     /// Types a command that starts a peer, which then runs.
     pub fn start(name: &str, host: Host, arguments: &[&str]) -> anyhow::Result<Self> {
-        Self::start_program(&programs::directory().join("sorcha-peer"), name, host, arguments)
+        Self::start_program(&PeerProgram::current(), name, host, arguments)
     }
 
     /// As [`Self::start`], with another program.
-    pub fn start_program(program: &Path, name: &str, host: Host, arguments: &[&str]) -> anyhow::Result<Self> {
+    pub fn start_program(
+        program: &PeerProgram,
+        name: &str,
+        host: Host,
+        arguments: &[&str],
+    ) -> anyhow::Result<Self> {
         let mut office = Self::prepare(program, name, host)?;
         office.install(arguments)?;
         Ok(office)
     }
 
     /// A machine with an empty disk, for [`Self::install`].
-    pub fn prepare(program: &Path, name: &str, host: Host) -> anyhow::Result<Self> {
+    pub fn prepare(program: &PeerProgram, name: &str, host: Host) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("sorcha-office-").tempdir()?;
         let name = name.to_owned();
-        let program = program.to_owned();
+        let program = program.clone();
         Ok(Self { name, host, directory, program, environment: Vec::new(), peer: None })
     }
 
@@ -65,7 +69,6 @@ impl Office {
 
     /// Starts the peer again, after it has stopped it if it runs.
     pub fn restart(&mut self) -> anyhow::Result<()> {
-        self.stop()?;
         self.run(&["run", "--config", &self.path("peer.yaml")])
     }
 
@@ -110,15 +113,22 @@ impl Office {
         self.directory.path().join(name).display().to_string()
     }
 
-    /// Starts the peer with these arguments, and waits until it answers.
+    /// Stops the peer if it runs, starts it with these arguments, and waits until it answers.
     pub fn run(&mut self, arguments: &[&str]) -> anyhow::Result<()> {
-        let log = |name| std::fs::File::options().create(true).append(true).open(self.path(name));
-        let mut command = self.host.run(programs::command_of(&self.program).args(arguments));
+        self.stop()?;
+        let mut command = self.command(arguments);
         command.envs(self.environment.iter().cloned());
-        self.peer = Some(command.stdin(Stdio::null()).stdout(log("out")?).stderr(log("err")?).spawn()?);
-        wait::until(&format!("{} answers", self.name), SOON, || self.status())
-            .with_context(|| format!("{}{}", self.output("out"), self.output("err")))?;
+        let log = Log::Split { output: self.path("out").into(), errors: self.path("err").into() };
+        let peer = Process::spawn(&mut command, &log)?;
+        peer.await_ready(&format!("{} answers", self.name), SOON, || self.status())?;
+        self.peer = Some(peer);
         Ok(())
+    }
+
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = self.program.clone().on(&self.host).command();
+        command.args(arguments);
+        command
     }
 
     /// What the peer has written to `out` or `err`.
@@ -128,16 +138,15 @@ impl Office {
 
     /// Stops the peer in order.
     pub fn stop(&mut self) -> anyhow::Result<()> {
-        if let Some(mut peer) = self.peer.take() {
-            kill(peer.id().cast_signed(), Signal::TERM);
-            peer.wait()?;
+        if let Some(peer) = self.peer.take() {
+            peer.stop_within(SOON)?;
         }
         Ok(())
     }
 
     /// A command that asks the running peer.
     pub fn cli(&self, arguments: &[&str]) -> anyhow::Result<ProgramOutput> {
-        programs::run(&mut self.host.run(programs::command_of(&self.program).args(arguments)))
+        programs::run(&mut self.command(arguments))
     }
 
     /// A command that reads the configuration.

@@ -2,20 +2,19 @@
 //!
 //! This module starts, observes and stops the process; the tests choose the permissions.
 
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use anyhow::Context as _;
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::chart::Start;
 use crate::plain;
-use crate::ports::free_ports;
+use crate::ports::{self, free_ports};
+use crate::process::{Log, Process};
 use crate::programs;
-use crate::wait;
 
 /// Timeout for the operator to exit after SIGTERM.
 const END: Duration = Duration::from_secs(20);
@@ -46,8 +45,9 @@ pub struct Setup {
 
 /// A running operator; dropping it kills it.
 pub struct Operator {
-    child: Child,
-    directory: tempfile::TempDir,
+    process: Process,
+    /// Holds the kubeconfig and the log.
+    _directory: tempfile::TempDir,
     port: u16,
     enrolment: u16,
 }
@@ -64,11 +64,10 @@ impl Operator {
         let kubeconfig = directory.path().join("kubeconfig");
         std::fs::write(&kubeconfig, setup.kubeconfig())?;
         let [port, free, _] = free_ports()?;
-        let is_free = TcpListener::bind(("127.0.0.1", setup.enrolment)).is_ok();
+        let is_free = ports::is_free(Ipv4Addr::LOCALHOST, setup.enrolment);
         let enrolment = if is_free { setup.enrolment } else { free };
         let at = |port: u16| format!("127.0.0.1:{port}");
-        let log = std::fs::File::create(directory.path().join("operator.log"))?;
-        let child = command
+        command
             .args(&setup.start.args)
             .args(["--metrics-address", &format!("127.0.0.1:{port}"), "--log-format", "text"])
             .args(["--enrolment-address", &at(enrolment), "--enrolment-server", &at(setup.enrolment)])
@@ -76,23 +75,19 @@ impl Operator {
             .args(&setup.args)
             .envs(setup.start.environment.iter().map(|(name, value)| (name, value)))
             .envs(setup.start.pod_name.iter().map(|name| (name, &setup.pod)))
-            .env("KUBECONFIG", &kubeconfig)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .context("sorcha-operator could not be started")?;
-        Ok(Self { child, directory, port, enrolment })
+            .env("KUBECONFIG", &kubeconfig);
+        let process = Process::spawn(&mut command, &Log::Combined(directory.path().join("operator.log")))?;
+        Ok(Self { process, _directory: directory, port, enrolment })
     }
 
     /// Process id.
     pub fn pid(&self) -> i32 {
-        self.child.id().cast_signed()
+        self.process.pid()
     }
 
     /// The operator's whole log.
     pub fn log(&self) -> String {
-        std::fs::read_to_string(self.directory.path().join("operator.log")).unwrap_or_default()
+        self.process.log()
     }
 
     /// The last 30 lines of the log.
@@ -119,22 +114,17 @@ impl Operator {
 
     /// The exit status, if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().ok().flatten()
+        self.process.exit_status()
     }
 
     /// Sends it a signal.
     pub fn signal(&self, signal: Signal) {
-        if let Some(pid) = Pid::from_raw(self.pid()) {
-            // It may have exited already.
-            let _gone = rustix::process::kill_process(pid, signal);
-        }
+        self.process.signal(signal);
     }
 
     /// Sends SIGTERM, as a kubelet does, and waits for the exit.
-    pub fn stop(mut self) -> anyhow::Result<ExitStatus> {
-        self.signal(Signal::TERM);
-        wait::until("the operator ends", END, || self.child.try_wait().ok().flatten())
-            .with_context(|| self.log_tail())
+    pub fn stop(self) -> anyhow::Result<ExitStatus> {
+        self.process.stop_within(END)
     }
 
     /// Current and peak resident memory, in bytes.
@@ -151,8 +141,6 @@ impl Drop for Operator {
             use std::io::Write as _;
             drop(writeln!(std::io::stderr(), "operator {}:\n{}", self.pid(), self.log_tail()));
         }
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }
 

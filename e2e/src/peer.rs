@@ -1,18 +1,17 @@
-//! A standalone peer process, with certificates made by `sorcha-peer cert` as a user would make them.
+//! The files of a standalone peer, with certificates made by `sorcha-peer cert` as a user would make them.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use rustix::process::Signal;
 
+use crate::clock::Clock;
 use crate::lab::Host;
-use crate::network;
+use crate::peer_program::PeerProgram;
 use crate::ports::free_ports;
+use crate::process::{Log, Process};
 use crate::programs::{self, ProgramOutput};
-use crate::wait;
 
 /// A directory with a CA, a certificate and a configuration file for one peer.
 pub struct Solo {
@@ -20,10 +19,7 @@ pub struct Solo {
     trust_domain: String,
     name: String,
     ports: [u16; 3],
-    /// The lab host that it runs on, if any.
-    machine: Option<Host>,
-    /// The binary to run: the one under test, or an earlier version.
-    program: PathBuf,
+    program: PeerProgram,
     /// Environment variables of its process.
     environment: Vec<(String, String)>,
 }
@@ -56,8 +52,7 @@ impl Solo {
             trust_domain: trust_domain.to_owned(),
             name: name.to_owned(),
             ports: free_ports()?,
-            machine: None,
-            program: programs::directory().join("sorcha-peer"),
+            program: PeerProgram::current(),
             environment: Vec::new(),
         };
         solo.configure("")?;
@@ -75,7 +70,7 @@ impl Solo {
     /// Moves the peer to a lab host, where it listens on all addresses. Its API uses a Unix socket, which the
     /// test can reach from outside the namespace.
     pub fn on(mut self, machine: Host) -> anyhow::Result<Self> {
-        self.machine = Some(machine);
+        self.program.host = Some(machine);
         self.configure("")?;
         Ok(self)
     }
@@ -83,8 +78,20 @@ impl Solo {
     /// Runs the peer with another binary.
     #[must_use]
     pub fn by(mut self, program: &Path) -> Self {
-        program.clone_into(&mut self.program);
+        program.clone_into(&mut self.program.path);
         self
+    }
+
+    /// Runs the peer by another wall clock.
+    #[must_use]
+    pub fn with_clock(mut self, clock: &Clock) -> Self {
+        self.program.clock = Some(clock.clone());
+        self
+    }
+
+    /// The peer's wall clock, unless it has the true time.
+    pub fn clock(&self) -> Option<&Clock> {
+        self.program.clock.as_ref()
     }
 
     /// Sets the environment variables for later starts.
@@ -94,7 +101,7 @@ impl Solo {
 
     /// The lab host that the peer runs on.
     pub fn machine(&self) -> anyhow::Result<&Host> {
-        self.machine.as_ref().context("this peer runs on no machine of a lab")
+        self.program.host.as_ref().context("this peer runs on no machine of a lab")
     }
 
     /// The test's directory.
@@ -109,7 +116,7 @@ impl Solo {
 
     /// `listen.peer`.
     pub fn peer_address(&self) -> String {
-        if self.machine.is_some() {
+        if self.program.host.is_some() {
             return "[::]:7450".to_owned();
         }
         format!("127.0.0.1:{}", self.ports[0])
@@ -117,7 +124,7 @@ impl Solo {
 
     /// `listen.api`.
     pub fn api(&self) -> String {
-        if self.machine.is_some() {
+        if self.program.host.is_some() {
             return format!("unix:{}/api.sock", self.path().display());
         }
         format!("127.0.0.1:{}", self.ports[1])
@@ -195,42 +202,35 @@ impl Solo {
     }
 
     /// Starts the peer; its log goes to `peer.log`.
-    pub fn spawn(&self) -> anyhow::Result<Running> {
-        let log = std::fs::File::options().create(true).append(true).open(self.log_file())?;
-        let mut command = programs::command_of(&self.program);
+    pub fn spawn(&self) -> anyhow::Result<Process> {
+        let mut command = self.program.command();
         command.arg("run").arg("--config").arg(self.config_file());
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        if let Some(machine) = &self.machine {
-            command = machine.run(&command);
-        }
-        let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
-        Ok(Running { log: self.log_file(), child })
+        Process::spawn(&mut command, &Log::Combined(self.log_file()))
     }
 
     /// Starts the peer and waits until it answers.
-    pub fn start(&self) -> anyhow::Result<Running> {
-        let mut running = self.spawn()?;
-        wait::until("the peer answers", Duration::from_secs(60), || {
-            if let Ok(Some(status)) = running.child.try_wait() {
-                return Some(Err(anyhow::anyhow!("it ended with {status}: {}", self.log())));
-            }
+    pub fn start(&self) -> anyhow::Result<Process> {
+        let process = self.spawn()?;
+        process.await_ready("the peer answers", Duration::from_secs(60), || {
             // This is much cheaper than the command, which starts a program.
-            if self.machine.is_none() {
+            if self.program.host.is_none() {
                 TcpStream::connect(self.api()).ok()?;
             }
-            self.cli(&["status", "-o", "json"]).ok().filter(|output| output.code == Some(0)).map(|_| Ok(()))
-        })??;
-        Ok(running)
+            self.cli(&["status", "-o", "json"]).ok().filter(|output| output.code == Some(0))
+        })?;
+        Ok(process)
     }
 
-    /// Starts a peer that is expected to fail at startup, and returns its exit code and log.
+    /// Starts a peer that is expected to fail at startup. Returns its exit code and the log of that start.
     pub fn refused(&self) -> anyhow::Result<(Option<i32>, String)> {
-        let mut running = self.spawn()?;
-        let status = running.await_end()?;
-        Ok((status.code(), self.log()))
+        let process = self.spawn()?;
+        let status = process.await_end()?;
+        Ok((status.code(), process.log()))
     }
 
-    fn log_file(&self) -> PathBuf {
+    /// The file to which all of the peer's processes log.
+    pub fn log_file(&self) -> PathBuf {
         self.directory.path().join("peer.log")
     }
 
@@ -252,37 +252,5 @@ impl Solo {
     /// Submits a text.
     pub fn submit(&self, text: &str) -> anyhow::Result<ProgramOutput> {
         self.cli(&["submit", "--text", text, "-o", "json"])
-    }
-}
-
-/// A peer process; dropping it kills it.
-pub struct Running {
-    log: PathBuf,
-    child: Child,
-}
-
-impl Running {
-    /// Process id.
-    pub fn pid(&self) -> i32 {
-        self.child.id().cast_signed()
-    }
-
-    /// Sends SIGTERM and waits for the exit.
-    pub fn stop(mut self) -> anyhow::Result<ExitStatus> {
-        network::kill(self.pid(), Signal::TERM);
-        self.await_end()
-    }
-
-    /// Waits for the process to exit.
-    pub fn await_end(&mut self) -> anyhow::Result<ExitStatus> {
-        wait::until("the peer ends", Duration::from_secs(20), || self.child.try_wait().ok().flatten())
-            .with_context(|| std::fs::read_to_string(&self.log).unwrap_or_default())
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }

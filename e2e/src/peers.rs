@@ -5,7 +5,11 @@ use std::path::Path;
 use anyhow::Context as _;
 
 use crate::client::await_answer;
-use crate::peer::{Running, Solo};
+use crate::clock::Clock;
+use crate::peer::Solo;
+use crate::peer_program::PeerProgram;
+use crate::process::Process;
+use crate::programs;
 
 /// Prepares peers that bootstrap from one another.
 pub fn prepare(names: &[&str]) -> anyhow::Result<Vec<Solo>> {
@@ -20,6 +24,21 @@ pub fn prepare(names: &[&str]) -> anyhow::Result<Vec<Solo>> {
 /// As [`prepare`], for a test that gives each peer a variable.
 pub fn network<const N: usize>(names: [&str; N]) -> anyhow::Result<[Solo; N]> {
     prepare(&names)?.try_into().ok().context("each name has its peer")
+}
+
+/// Gives these peers certificates of a new CA, all dated by this clock.
+pub fn certify(clock: &Clock, peers: &[&Solo]) -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let ca = folder.path().join("ca");
+    let program = PeerProgram::current().with_clock(clock);
+    let create = ["cert", "create-ca", "--trust-domain", "solo.test", "--out"];
+    programs::run(program.command().args(create).arg(&ca))?.ok()?;
+    for peer in peers {
+        let mut issue = program.command();
+        issue.args(["cert", "issue", "--uri", &peer.uri(), "--ca"]).arg(&ca);
+        programs::run(issue.arg("--out").arg(peer.path().join("tls")))?.ok()?;
+    }
+    Ok(())
 }
 
 /// The line of a configuration file by which a peer contacts these.
@@ -52,14 +71,14 @@ pub fn configure_serving(
 }
 
 /// Starts peers, and waits until each is linked to all others.
-pub fn start_all<'a>(peers: impl IntoIterator<Item = &'a Solo> + Clone) -> anyhow::Result<Vec<Running>> {
+pub fn start_all<'a>(peers: impl IntoIterator<Item = &'a Solo> + Clone) -> anyhow::Result<Vec<Process>> {
     let running = peers.clone().into_iter().map(Solo::start).collect::<anyhow::Result<_>>()?;
     await_linked(peers)?;
     Ok(running)
 }
 
 /// As [`start_all`], for a test that gives each process a variable.
-pub fn start_linked<const N: usize>(peers: [&Solo; N]) -> anyhow::Result<[Running; N]> {
+pub fn start_linked<const N: usize>(peers: [&Solo; N]) -> anyhow::Result<[Process; N]> {
     start_all(peers)?.try_into().ok().context("each peer runs")
 }
 

@@ -2,23 +2,22 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::lab::Host;
+use crate::peer_program::PeerProgram;
 use crate::pod_files::{address_of, text};
-use crate::programs;
+use crate::process::{Log, Process};
 
 /// Starts the peer of a pod whose files are in `at`.
-pub(crate) fn spawn(at: &Path, pod: &Value, host: Option<&Host>) -> anyhow::Result<Child> {
+pub(crate) fn spawn(at: &Path, pod: &Value, host: Option<&Host>) -> anyhow::Result<Process> {
     let namespace = &text(&pod["metadata"]["namespace"]);
     let name = &text(&pod["metadata"]["name"]);
     let address = address_of(namespace, name);
     let config = std::fs::read_to_string(at.join("config/peer.yaml"))?;
-    let log = std::fs::File::options().create(true).append(true).open(at.join("peer.log"))?;
-    let mut command = programs::command("sorcha-peer");
+    let mut command = PeerProgram { host: host.cloned(), ..PeerProgram::current() }.command();
     // A peer that enrols keeps its certificate on its volume.
     if config.contains("enrolment: /run/sorcha/tls") {
         command.env("SORCHA_TLS_ENROLMENT", at.join("tls"));
@@ -34,32 +33,29 @@ pub(crate) fn spawn(at: &Path, pod: &Value, host: Option<&Host>) -> anyhow::Resu
     if containers.into_iter().any(|container| text(&container["image"]).contains("broken")) {
         command.env("SORCHA_LOG_LEVEL", "broken");
     }
-    if let Some(host) = host {
-        command = host.run(command.env("SORCHA_ADVERTISE", advertised(name, pod)));
+    if host.is_some() {
+        command.env("SORCHA_ADVERTISE", advertised(name, pod));
     } else {
         command.env("SORCHA_ADVERTISE", format!("{address}:7450"));
         command.env("SORCHA_BOOTSTRAP_ADDRESSES", seeds(namespace, &config));
     }
-    let process = command
+    command
         .args(["run", "--config"])
         .arg(at.join("config/peer.yaml"))
         .env("SORCHA_NAME", name)
         .env("SORCHA_LISTEN_PEER", format!("{address}:7450"))
         .env("SORCHA_LISTEN_API", format!("{address}:7451"))
         .env("SORCHA_LISTEN_ADMIN", format!("{address}:7452"))
-        .env("SORCHA_STATE_DIRECTORY", at.join("state"))
-        .env("SORCHA_EXIT_WITH_STDIN", "1")
-        .stdin(Stdio::piped())
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()?;
-    Ok(process)
+        .env("SORCHA_STATE_DIRECTORY", at.join("state"));
+    Process::spawn_tied(&mut command, &Log::Combined(at.join("peer.log")))
 }
 
 /// The addresses in a pod's environment, expanded as by a kubelet.
 fn advertised(name: &str, pod: &Value) -> String {
     let mut variables = pod["spec"]["containers"][0]["env"].as_array().into_iter().flatten();
-    let addresses = variables.find(|it| it["name"] == "SORCHA_ADVERTISE").map(|it| text(&it["value"]));
+    let addresses = variables
+        .find(|variable| variable["name"] == "SORCHA_ADVERTISE")
+        .map(|variable| text(&variable["value"]));
     let ordinal = name.rsplit('-').next().unwrap_or_default();
     addresses.unwrap_or_default().replace("$(SORCHA_NAME)", name).replace("$(PEER_ORDINAL)", ordinal)
 }

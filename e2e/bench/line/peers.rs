@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use parking_lot::Mutex;
 use sorcha_e2e::lab::Host;
 use sorcha_e2e::office::{Office, SOON};
+use sorcha_e2e::peer_program::PeerProgram;
 use sorcha_e2e::plain::{self, Connection};
 use sorcha_e2e::shops::{PRIVATE_REGISTER, Setup, await_path, find_peer};
 use sorcha_e2e::wait;
@@ -38,7 +39,7 @@ pub(crate) struct Peers {
 impl Peers {
     pub(crate) fn start(case: &Case, options: &Options, sites: &Sites) -> Result<Self> {
         let start = |name: &str, host: &Host, arguments: &[&str]| -> Result<Office> {
-            let mut machine = Office::prepare(&options.peer_program(), name, host.clone())?;
+            let mut machine = Office::prepare(&PeerProgram::at(&options.peer_program()), name, host.clone())?;
             machine.directory = tempfile::TempDir::with_prefix_in("sorcha-line-", &options.directory)?;
             machine.environment = Setup::default().environment;
             machine.environment.extend(case.transport.map(|name| ("SORCHA_LINKS_RUNGS", name.to_owned())));

@@ -19,6 +19,7 @@ use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
+use sorcha_e2e::ports::free_port;
 use sorcha_pki::applications::ApplicationRoot;
 use sorcha_pki::certificates_from_pem;
 use sorcha_service_accounts::testing::TokenSigner;
@@ -27,7 +28,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::client;
-use crate::crowd::{Crowd, Place, free_ports};
+use crate::crowd::{Crowd, Place};
 use crate::figures::quantile;
 
 const AUDIENCE: &str = "sorcha.org/bench/bench";
@@ -74,8 +75,7 @@ struct Connection {
 
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let crowd = Crowd::prepare(place, 2)?;
-    // The first three are those of the crowd.
-    let ports = free_ports(place.host, 6)?.split_off(3);
+    let ports = [free_port(place.host)?, free_port(place.host)?, free_port(place.host)?];
     let addresses: Vec<String> = ports.iter().map(|port| format!("{}:{port}", place.host)).collect();
     let loopback = Endpoint { address: format!("127.0.0.1:{}", ports[2]), tls: None };
     let directory = place.directory.join("applications");

@@ -9,6 +9,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
+use sorcha_e2e::ports::free_port;
+use sorcha_e2e::process::{Log, Process};
 use sorcha_pki::{Authority, IssueRequest, SpiffeId, files};
 
 use crate::client::{self, Client};
@@ -21,9 +23,6 @@ const NETWORK: &str = "bench";
 const AUTHORITY: &str = "ca";
 /// The default bootstrap peers: the first ones.
 const BOOTSTRAP: std::ops::Range<usize> = 0..3;
-/// The range in which free ports are searched.
-const PORTS_FROM: u16 = 20_000;
-const PORTS_TO: u16 = 32_000;
 /// Timeout for a peer to start serving, even as one of a thousand on a busy machine.
 const SERVES_WITHIN: Duration = Duration::from_secs(180);
 
@@ -66,8 +65,8 @@ impl Crowd {
         let now = Timestamp::now();
         let authority = Authority::generate(DOMAIN, now, SignedDuration::from_hours(24))?;
         files::write_authority(&place.directory.join(AUTHORITY), &authority)?;
-        let mut ports = free_ports(place.host, peers + 1)?;
-        let admin = ports.pop().context("one more than peers")?;
+        let ports = (0..peers).map(|_| free_port(place.host)).collect::<Result<Vec<u16>>>()?;
+        let admin = free_port(Ipv4Addr::LOCALHOST)?;
         let address = |peer: usize| format!("{}:{}", place.host, ports[peer]);
         let mut directories = Vec::new();
         for peer in 0..peers {
@@ -165,15 +164,19 @@ impl Crowd {
         );
         let directory = &self.directories[peer];
         let mut command = Command::new(&self.program);
-        command.arg("run").arg("--config").arg(config_of(directory)).env("SORCHA_EXIT_WITH_STDIN", "1");
-        Ok(Running { child: spawn(command)?, socket: socket(directory) })
+        command.arg("run").arg("--config").arg(config_of(directory));
+        Ok(Running {
+            process: Process::spawn_tied(&mut command, &Log::Inherited)?,
+            socket: socket(directory),
+        })
     }
 
     /// Runs some peers in one process.
     pub(crate) fn host(&self, peers: std::ops::Range<usize>) -> Result<Host> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("host").args(&self.directories[peers]);
-        let mut child = spawn(command)?;
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut child = command.spawn().context("a host of peers does not start")?;
         let stdin = child.stdin.take().context("piped")?;
         let stdout = child.stdout.take().context("piped")?;
         Ok(Host { child, stdin, stdout: BufReader::new(stdout) })
@@ -188,7 +191,7 @@ impl Crowd {
 /// A peer of the real program; killed when dropped.
 #[derive(Debug)]
 pub(crate) struct Running {
-    child: Child,
+    process: Process,
     socket: PathBuf,
 }
 
@@ -200,28 +203,19 @@ impl Running {
 
     /// The process id.
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.pid().cast_unsigned()
     }
 
     /// Ends the peer with SIGKILL, and waits until it is gone.
-    pub(crate) fn kill(&mut self) -> Result<()> {
-        self.child.kill()?;
-        self.child.wait()?;
-        Ok(())
+    pub(crate) fn kill(&self) {
+        self.process.kill();
     }
 
     /// Stops the peer gracefully.
-    pub(crate) fn stop(mut self) -> Result<()> {
-        drop(self.child.stdin.take());
-        ensure!(self.child.wait()?.success(), "the peer does not end well");
+    pub(crate) fn stop(self) -> Result<()> {
+        self.process.close_input();
+        ensure!(self.process.await_end_within(SERVES_WITHIN)?.success(), "the peer does not end well");
         Ok(())
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _gone = self.child.kill();
-        let _status = self.child.wait();
     }
 }
 
@@ -255,15 +249,6 @@ impl Drop for Host {
     }
 }
 
-fn spawn(mut command: Command) -> Result<Child> {
-    let program = command.get_program().to_string_lossy().into_owned();
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .with_context(|| format!("{program} does not start"))
-}
-
 /// The configuration in a peer's directory.
 pub(crate) fn config_of(directory: &Path) -> PathBuf {
     directory.join("peer.yaml")
@@ -277,19 +262,4 @@ pub(crate) fn state_of(directory: &Path) -> PathBuf {
 /// The API's socket in a peer's directory.
 pub(crate) fn socket(directory: &Path) -> PathBuf {
     directory.join("api")
-}
-
-/// Finds free ports below the ephemeral range (`ip_local_port_range`, from 32,768), so that none is taken as
-/// a source port while thousands of links are opened.
-pub(crate) fn free_ports(host: Ipv4Addr, count: usize) -> Result<Vec<u16>> {
-    let ports: Vec<u16> = (PORTS_FROM..PORTS_TO)
-        .filter(|port| std::net::TcpListener::bind((host, *port)).is_ok())
-        .take(count)
-        .collect();
-    ensure!(
-        ports.len() == count,
-        "{} of {count} ports from {PORTS_FROM} to {PORTS_TO} are free",
-        ports.len()
-    );
-    Ok(ports)
 }

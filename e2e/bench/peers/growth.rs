@@ -202,7 +202,7 @@ impl<'a> Origin<'a> {
 
     /// Returns the time from the start of the new process to its first answer.
     async fn kill_and_start(&mut self) -> Result<Duration> {
-        self.process.kill()?;
+        self.process.kill();
         let began = Instant::now();
         self.process = self.crowd.start(ORIGIN)?;
         self.client = await_serving(&self.process).await?;

@@ -19,8 +19,8 @@ use serde_json::Value;
 pub use network::{ClusterNetwork, Pod};
 pub use traffic::{Traffic, TrafficReport};
 
-use crate::network::kill;
 use crate::plain::{Answer, request};
+use crate::process::kill;
 use crate::programs::{self, ProgramOutput};
 
 /// The Helm release name.

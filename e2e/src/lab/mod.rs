@@ -7,7 +7,7 @@
 //! let alice = home.lan.host()?;                       // behind it
 //! let carrier = lab.public.gateway(Ports::Random)?;
 //! let flat = carrier.lan.gateway(Ports::Kept)?;       // a NAT behind a NAT
-//! alice.command("sorcha-peer").arg("run").spawn()?;
+//! let peer = Solo::prepare("alice")?.on(alice)?;      // a peer on that host
 //! ```
 //!
 //! Dropping the lab removes its namespaces and kills their processes. The next test removes what a killed

@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::network::kill;
+use crate::process::kill;
 
 /// Prefix of namespace names. The id of the creating process and a counter follow.
 const PREFIX: &str = "sorcha-lab-";

@@ -1,61 +1,45 @@
 //! Real servers on machines of a lab: coturn (STUN), miniupnpd (port mapping), dnsmasq (DNS) and squid (HTTP
 //! proxy).
 
-use std::io::Read as _;
 use std::net::{IpAddr, Ipv4Addr, TcpStream, UdpSocket};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use rustix::process::Signal;
 
 use super::gateway::Gateway;
 use super::net::{BRIDGE, Host, UPLINK};
-use crate::{network, wait};
+use crate::process::{Log, Process};
 
-/// A program that runs until this is dropped.
+/// A server that runs until this is dropped.
 #[derive(Debug)]
 pub struct Running {
-    child: Child,
+    process: Process,
     directory: tempfile::TempDir,
 }
 
 impl Running {
     fn start(mut command: Command, directory: tempfile::TempDir) -> anyhow::Result<Self> {
-        let log = std::fs::File::create(directory.path().join("log"))?;
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).current_dir(directory.path());
-        let child = command.spawn().with_context(|| format!("{command:?} does not start"))?;
-        Ok(Self { child, directory })
+        let log = Log::Combined(directory.path().join("log"));
+        let process = Process::spawn(command.current_dir(directory.path()), &log)?;
+        Ok(Self { process, directory })
     }
 
     /// The program's output so far.
     pub fn log(&self) -> String {
-        let mut text = String::new();
-        let file = std::fs::File::open(self.directory.path().join("log"));
-        let _unreadable = file.and_then(|mut file| file.read_to_string(&mut text));
-        text
+        self.process.log()
     }
 
-    fn await_answer(mut self, description: &str, mut answers: impl FnMut() -> bool) -> anyhow::Result<Self> {
-        wait::until(description, Duration::from_secs(60), || {
-            if let Ok(Some(status)) = self.child.try_wait() {
-                return Some(Err(anyhow::anyhow!("it ended with {status}")));
-            }
-            answers().then_some(Ok(()))
-        })
-        .flatten()
-        .with_context(|| self.log())?;
+    fn await_answer(self, description: &str, mut answers: impl FnMut() -> bool) -> anyhow::Result<Self> {
+        self.process.await_ready(description, Duration::from_secs(60), || answers().then_some(()))?;
         Ok(self)
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        network::kill(self.child.id().cast_signed(), Signal::TERM);
-        let ended = || self.child.try_wait().is_ok_and(|status| status.is_some()).then_some(());
-        let _in_time = wait::until("it ends", Duration::from_secs(3), ended);
-        let _gone = self.child.kill();
-        let _status = self.child.wait();
+        // A server that takes longer is killed when its process is dropped.
+        let _in_time = self.process.stop_within(Duration::from_secs(3));
     }
 }
 

@@ -8,6 +8,7 @@ use anyhow::anyhow;
 
 use crate::lab::{Gateway, Host, Lab, Lines, Ports};
 use crate::office::Office;
+use crate::peer_program::PeerProgram;
 use crate::programs;
 
 /// The LAN of every shop. Its hosts get the addresses from 192.168.1.2 on.
@@ -98,7 +99,7 @@ impl Setup {
     }
 
     fn start(&self, name: &str, host: Host, arguments: &[&str]) -> anyhow::Result<Office> {
-        let mut machine = Office::prepare(&self.program, name, host)?;
+        let mut machine = Office::prepare(&PeerProgram::at(&self.program), name, host)?;
         machine.environment.clone_from(&self.environment);
         machine.install(arguments)?;
         Ok(machine)

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use rustix::process::Signal;
-use sorcha_e2e::network::{Network, kill};
+use sorcha_e2e::network::Network;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::{plain, programs, wait};
 
 const SOON: Duration = Duration::from_secs(60);

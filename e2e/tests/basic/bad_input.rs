@@ -1,14 +1,14 @@
 //! Faults in a peer's environment: each gives a clear message and a documented exit code, and loses no data.
 
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
 use sorcha_e2e::client::await_log;
-use sorcha_e2e::network::kill;
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::{load, plain, programs, skip, store_files, wait};
 
@@ -26,9 +26,9 @@ fn check_refused(solo: &Solo, code: i32, expected: &[&str]) -> anyhow::Result<()
 #[test]
 fn a_sound_peer_starts_answers_and_stops_on_sigterm_within_its_deadline() -> anyhow::Result<()> {
     let solo = Solo::prepare("sound")?;
-    let mut running = solo.start()?;
+    let running = solo.start()?;
     solo.submit("alone")?.ok()?;
-    kill(running.pid(), Signal::TERM);
+    running.signal(Signal::TERM);
     let status = running.await_end()?;
     assert!(status.success(), "{status}: {}", solo.log());
     Ok(())
@@ -380,20 +380,16 @@ fn a_state_directory_in_quotes_is_the_one_that_was_meant() -> anyhow::Result<()>
     let left = solo.path().join(&variable);
     std::fs::create_dir_all(left.parent().expect("it has some above it"))?;
     std::fs::rename(&state, &left)?;
-    let log = std::fs::File::create(solo.path().join("peer.log"))?;
-    let mut child = peer(&["run", "--config"])
-        .env("SORCHA_STATE_DIRECTORY", &variable)
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()?;
-    let held = wait::until("the transaction", Duration::from_secs(20), || {
+    let mut command = peer(&["run", "--config"]);
+    command.env("SORCHA_STATE_DIRECTORY", &variable);
+    let process = Process::spawn(&mut command, &Log::Combined(solo.log_file()))?;
+    let held = process.await_ready("the transaction", Duration::from_secs(20), || {
         let output = solo.cli(&["tail", "--no-follow", "--raw"]).ok()?;
         (output.code == Some(0)).then(|| output.text())
-    });
-    child.kill()?;
-    child.wait()?;
-    assert_eq!(held?.trim(), "kept", "{}", solo.log());
-    assert!(solo.log().contains("move that directory to"), "{}", solo.log());
+    })?;
+    process.kill();
+    assert_eq!(held.trim(), "kept", "{}", process.log());
+    assert!(process.log().contains("move that directory to"), "{}", process.log());
     assert!(!solo.state().exists(), "nothing else was made");
     Ok(())
 }
@@ -401,13 +397,12 @@ fn a_state_directory_in_quotes_is_the_one_that_was_meant() -> anyhow::Result<()>
 #[test]
 fn a_peer_opens_as_many_files_as_the_system_grants_it() -> anyhow::Result<()> {
     let solo = Solo::prepare("alice")?;
-    let limited = solo.path().join("limited");
-    let program = programs::directory().join("sorcha-peer");
+    let mut limited = programs::command_of(Path::new("sh"));
     // A low soft limit, as systemd and shells set. Lower than their 1,024, which may also be the hard limit.
-    std::fs::write(&limited, format!("#!/bin/sh\nulimit -Sn 200\nexec '{}' \"$@\"\n", program.display()))?;
-    std::fs::set_permissions(&limited, std::fs::Permissions::from_mode(0o755))?;
-    let solo = solo.by(&limited);
-    let _running = solo.start()?;
+    limited.args(["-c", r#"ulimit -Sn 200; exec "$0" run --config "$1""#]);
+    limited.arg(programs::directory().join("sorcha-peer")).arg(solo.config_file());
+    let process = Process::spawn(&mut limited, &Log::Combined(solo.log_file()))?;
+    process.await_ready("the peer answers", Duration::from_secs(60), || solo.status().ok())?;
     let connections: Vec<TcpStream> =
         (0..300).map(|_| TcpStream::connect(solo.api())).collect::<Result<_, _>>()?;
     let health = plain::request(&solo.admin(), "GET", "/healthz", None, b"", Duration::from_secs(5))?;

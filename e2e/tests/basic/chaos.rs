@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use rustix::process::Signal;
-use sorcha_e2e::network::{Endpoint, Network, kill};
+use sorcha_e2e::network::Network;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::small_disk::SmallDisk;
+use sorcha_e2e::supervisor::Endpoint;
 use sorcha_e2e::{figure, load, plain, skip, wait};
 
 /// Timeout for all transactions to reach all peers, with a debug build on a busy machine.

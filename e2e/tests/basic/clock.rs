@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::certify;
 use sorcha_e2e::{plain, wait};
 
 /// Several heartbeat intervals, with a margin for a busy machine.
@@ -23,7 +24,7 @@ fn a_peer_reports_its_wrong_clock_until_it_is_set() -> anyhow::Result<()> {
     let clock = Clock::make(folder.path())?;
     let first = Solo::prepare("first")?;
     let second = first.beside("second")?;
-    let late = first.beside("late")?.by(&clock.program);
+    let late = first.beside("late")?.with_clock(&clock);
     let settings = format!(
         "discovery: {{heartbeatInterval: 1s}}\nbootstrap: {{addresses: ['{}']}}\n",
         first.peer_address()
@@ -33,7 +34,7 @@ fn a_peer_reports_its_wrong_clock_until_it_is_set() -> anyhow::Result<()> {
     }
     // Backdate the certificates: to a clock that is behind, new ones would not be valid yet.
     clock.set(-24 * 3600)?;
-    clock.certify(&[&first, &second, &late])?;
+    certify(&clock, &[&first, &second, &late])?;
     clock.set(-600)?;
     let _running = [first.start()?, second.start()?, late.start()?];
     wait::until("all are linked", SOON, || {

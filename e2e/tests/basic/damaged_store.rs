@@ -6,9 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
-use sorcha_e2e::network::{Network, kill};
+use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::store_files::{cut_at, find_in_log, flip_bit, last_segment};
 use sorcha_e2e::{programs, wait};
 

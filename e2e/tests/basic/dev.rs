@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use sorcha_e2e::client::SOON;
-use sorcha_e2e::network::kill;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{needs, plain, programs, skip, wait};
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use rustix::process::Signal;
-use sorcha_e2e::network::{Network, kill, manifest};
+use sorcha_e2e::network::{Network, manifest};
+use sorcha_e2e::process::kill;
 use sorcha_e2e::{programs, store_files, wait};
 
 const SOON: Duration = Duration::from_secs(60);

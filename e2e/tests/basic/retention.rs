@@ -6,6 +6,7 @@ use anyhow::ensure;
 use sorcha_e2e::client::await_empty_outbox;
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::certify;
 use sorcha_e2e::wait;
 
 const SOON: Duration = Duration::from_secs(60);
@@ -21,16 +22,16 @@ fn a_peer_that_was_away_longer_than_retention_reports_the_missed_transactions() 
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let first = Solo::prepare("first")?;
-    let second = first.beside("second")?.by(&clock.program);
-    let away = first.beside("away")?.by(&clock.program);
-    let first = first.by(&clock.program);
+    let second = first.beside("second")?.with_clock(&clock);
+    let away = first.beside("away")?.with_clock(&clock);
+    let first = first.with_clock(&clock);
     for peer in [&first, &second, &away] {
         let address = first.peer_address();
         peer.configure(&format!("bootstrap: {{addresses: ['{address}']}}\nretention: {{bytes: 1Mi}}\n"))?;
     }
     // An hour passes in an instant: what is younger than a minute is never removed.
     clock.set(-3600)?;
-    clock.certify(&[&first, &second, &away])?;
+    certify(&clock, &[&first, &second, &away])?;
     let _running = [first.start()?, second.start()?];
     let running = away.start()?;
     first.submit("before")?.ok()?;

@@ -5,16 +5,15 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use rustix::process::Signal;
 use serde_json::Value;
 use sorcha_e2e::figure;
-use sorcha_e2e::network::kill;
+use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::{image, ports, skip, wait};
+use sorcha_e2e::{image, ports, skip};
 
 /// User and group that the images name.
 const NOBODY: u32 = 65_532;
@@ -140,16 +139,6 @@ fn the_image_of_the_operator_holds_nothing_else_and_runs_as_nobody() -> anyhow::
     Ok(())
 }
 
-/// A peer that runs in a root; dropping it kills it.
-struct Peer(Child);
-
-impl Drop for Peer {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 #[test]
 fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() -> anyhow::Result<()> {
     let test = "the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody";
@@ -169,17 +158,14 @@ fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() ->
     );
     std::fs::write(root.path().join("var/lib/sorcha/peer.yaml"), text)?;
     let began = Instant::now();
-    let log = std::fs::File::create(root.directory.path().join("log"))?;
     let mut command = root.command(&["run", "--config", "/var/lib/sorcha/peer.yaml"])?;
-    let mut running = Peer(command.stdout(log.try_clone()?).stderr(log).spawn()?);
-    let story = || std::fs::read_to_string(root.directory.path().join("log")).unwrap_or_default();
-    let status = wait::until("the peer answers", READY, || {
+    let process = Process::spawn(&mut command, &Log::Combined(root.directory.path().join("log")))?;
+    process.await_ready("the peer answers", READY, || {
         let output = root.run(&["--api", &api, "status", "-o", "json"]).ok()?;
         output.ok().ok()?.json().ok()
-    });
-    status.with_context(story)?;
+    })?;
     figure(test, &format!("answers {:.2} s after its start", began.elapsed().as_secs_f64()))?;
-    let owner = std::fs::metadata(format!("/proc/{}", running.0.id()))?.uid();
+    let owner = std::fs::metadata(format!("/proc/{}", process.pid()))?.uid();
     ensure!(owner == NOBODY, "the peer runs as user {owner}");
     let kept = std::fs::metadata(root.path().join("var/lib/sorcha/state"))?.uid();
     ensure!(kept == NOBODY, "its state is user {kept}'s");
@@ -189,9 +175,7 @@ fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() ->
     let read = root.run(&["--api", &api, "tail", "--from", "earliest", "--count", "1", "-o", "json"])?;
     ensure!(read.ok()?.json()?["id"] == receipt["id"], "another transaction is read");
 
-    kill(running.0.id().cast_signed(), Signal::TERM);
-    let ended = wait::until("the peer ends", READY, || running.0.try_wait().ok().flatten());
-    let ended = ended.with_context(story)?;
-    ensure!(ended.code() == Some(0), "it ends with {ended}: {}", story());
+    let ended = process.stop_within(READY)?;
+    ensure!(ended.code() == Some(0), "it ends with {ended}: {}", process.log());
     Ok(())
 }

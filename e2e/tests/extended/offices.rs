@@ -1,15 +1,14 @@
 //! Networks without an operator, as people create them: `init`, `invite` and `join` on machines behind real
 //! NATs.
 
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use rustix::process::Signal;
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::{self, Lab, Ports};
-use sorcha_e2e::network::kill;
 use sorcha_e2e::office::{Office, SOON, await_everywhere, await_mesh};
+use sorcha_e2e::peer_program::PeerProgram;
+use sorcha_e2e::supervisor::{Supervisor, SupervisorFiles};
 use sorcha_e2e::{figure, plain, programs, skip, wait};
 use sorcha_stopwatch::Stopwatch;
 
@@ -174,9 +173,7 @@ fn a_stolen_laptop_is_out_within_seconds() -> anyhow::Result<()> {
     wait::until("the laptop says why", SOON, fault).with_context(|| format!("{:?}", laptop.status()))?;
     berlin.await_state("laptop", "removed")?;
     // A restart does not help it, and the others go on.
-    laptop.stop()?;
-    let config = laptop.path("peer.yaml");
-    laptop.run(&["run", "--config", &config])?;
+    laptop.restart()?;
     await_everywhere(&[&office, &berlin], "without it")?;
     ensure!(laptop.links() == 0);
     figure("offices::laptop", &format!("out everywhere after {took:.1?}"))
@@ -238,7 +235,8 @@ fn a_network_needs_no_person_while_its_offices_come_and_go_for_months() -> anyho
     let began = Instant::now();
     let clock = Clock::make(folder.path())?;
     let init = ["init", "acme", "--name", "office"];
-    let mut offices = vec![Office::start_program(&clock.program, "office", lab.public.host()?, &init)?];
+    let program = PeerProgram::current().with_clock(&clock);
+    let mut offices = vec![Office::start_program(&program, "office", lab.public.host()?, &init)?];
     for name in ["paris", "berlin", "oslo", "rome"] {
         let office = offices[0].admit(name, lab.public.host()?)?;
         offices.push(office);
@@ -253,10 +251,7 @@ fn a_network_needs_no_person_while_its_offices_come_and_go_for_months() -> anyho
         for (index, office) in offices.iter_mut().enumerate() {
             match (is_away(index, step), office.peer.is_some()) {
                 (true, true) => office.stop()?,
-                (false, false) => {
-                    let config = office.path("peer.yaml");
-                    office.run(&["run", "--config", &config])?;
-                }
+                (false, false) => office.restart()?,
                 _ => {}
             }
         }
@@ -294,19 +289,13 @@ fn a_network_can_move_to_an_operator() -> anyhow::Result<()> {
                     spec:\n  replicas: 2\n  networkId: acme\n  tls: {trustDomain: acme}\n  \
                     bootstrap: {addresses: ['127.0.0.1:7450']}\n";
     std::fs::write(office.path("network.yaml"), manifest)?;
-    let mut operator = programs::command("sorcha-operator");
-    operator.args(["local", "--file", &office.path("network.yaml"), "--state-dir", &office.path("operator")]);
-    operator.arg("--peer-binary").arg(programs::directory().join("sorcha-peer"));
-    let log = std::fs::File::create(office.path("operator.log"))?;
-    let mut operator =
-        office.host.run(&operator).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
-    let linked = wait::until("the operator's peers are linked to the office", SOON, || {
+    let directory = office.directory.path();
+    let files =
+        SupervisorFiles { state: directory.join("operator"), ..SupervisorFiles::in_directory(directory) };
+    let supervisor = Supervisor::spawn(office.host.run(&programs::command("sorcha-operator")), &files)?;
+    supervisor.process.await_ready("the operator's peers are linked to the office", SOON, || {
         (office.links() == 2).then_some(())
-    });
-    let held = linked
-        .with_context(|| office.output("operator.log"))
-        .and_then(|()| office.cli(&["submit", "--text", "from after", "--ack", "2", "--wait", "20s"])?.ok());
-    kill(operator.id().cast_signed(), Signal::TERM);
-    operator.wait()?;
-    held.map(drop)
+    })?;
+    office.cli(&["submit", "--text", "from after", "--ack", "2", "--wait", "20s"])?.ok()?;
+    supervisor.process.stop_within(SOON).map(drop)
 }

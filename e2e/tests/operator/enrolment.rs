@@ -16,8 +16,8 @@ use rcgen::{
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::enrolment::{Answer, Ask, Proof, good_request, send, send_burst, signing_request};
-use sorcha_e2e::network::kill;
 use sorcha_e2e::operator::Operator;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::{programs, wait};
 
 use crate::peers::{await_all_held, cli, names, network, status};

@@ -7,9 +7,11 @@ use std::time::Instant;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::node::address_of;
-use sorcha_e2e::{plain, programs, wait};
+use sorcha_e2e::peer_program::PeerProgram;
+use sorcha_e2e::process::{Log, Process};
+use sorcha_e2e::{plain, programs};
 
-use crate::enrolment::{authority, bring_authority, ended, enrolled, files, join_token, read, rotate};
+use crate::enrolment::{authority, bring_authority, ended, enrolled, files, join_token, rotate};
 use crate::quiet::print_figure;
 use sorcha_e2e::space::{SOON, Space, on_newest_server};
 
@@ -17,7 +19,7 @@ use sorcha_e2e::space::{SOON, Space, on_newest_server};
 struct Laptop {
     directory: PathBuf,
     address: String,
-    process: Option<std::process::Child>,
+    process: Option<Process>,
 }
 
 impl Laptop {
@@ -43,33 +45,24 @@ impl Laptop {
     }
 
     fn start(&mut self) -> anyhow::Result<()> {
-        let log = std::fs::File::options().create(true).append(true).open(self.directory.join("log"))?;
-        let mut command = programs::command("sorcha-peer");
-        command.args(["run", "--config", &self.config()]).stdout(log.try_clone()?).stderr(log);
-        self.process = Some(command.spawn()?);
+        self.kill();
+        let mut command = PeerProgram::current().command();
+        command.args(["run", "--config", &self.config()]);
+        self.process = Some(Process::spawn(&mut command, &Log::Combined(self.directory.join("log")))?);
         Ok(())
     }
 
-    fn stop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            drop(process.kill());
-            drop(process.wait());
-        }
+    fn kill(&mut self) {
+        self.process = None;
     }
 
     fn await_linked(&self, to: u64) -> anyhow::Result<()> {
-        wait::until("the laptop is linked to all", SOON, || {
+        let process = self.process.as_ref().context("the laptop runs")?;
+        process.await_ready("the laptop is linked to all", SOON, || {
             let (code, body) = plain::ask(&format!("{}:7451", self.address), "/v1/status")?;
             let status: Value = serde_json::from_str(&body).ok().filter(|_| code == 200)?;
             (status["peersLinked"] == to).then_some(())
         })
-        .with_context(|| read(&self.directory.join("log")))
-    }
-}
-
-impl Drop for Laptop {
-    fn drop(&mut self) {
-        self.stop();
     }
 }
 
@@ -92,7 +85,7 @@ fn peers_from_outside_join_and_come_back_after_weeks() -> anyhow::Result<()> {
         for (number, days_ago) in [(1, 7), (2, 45)] {
             // Simulate an absence of `days_ago` days: restore the certificate and roots of that time, then
             // rotate the root.
-            laptop.stop();
+            laptop.kill();
             let away = ended(&old, "laptop-1", days_ago - 30)?;
             for file in ["tls.crt", "tls.key", "ca.crt"] {
                 let at = laptop.directory.join("tls").join(file);

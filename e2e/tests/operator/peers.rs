@@ -10,8 +10,8 @@ use anyhow::Context as _;
 use jiff::{SignedDuration, Timestamp};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use sorcha_e2e::network::kill;
 use sorcha_e2e::node::{ALWAYS_READY, address_of};
+use sorcha_e2e::process::kill;
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{plain, wait};
 

@@ -21,6 +21,8 @@ pub(crate) fn idle() -> Duration {
 const TROUBLED_REQUESTS_MAX: usize = 60;
 
 /// Fails if the operator sends more requests in 20 s than retries with backoff explain.
+///
+/// The whole window must pass: no earlier observation shows that a hot loop will not begin later in it.
 pub(crate) fn is_bounded(space: &Space<'_>, when: &str) -> anyhow::Result<Rate> {
     let since = Timestamp::now();
     let window = Duration::from_secs(20);

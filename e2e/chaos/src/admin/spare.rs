@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use serde_json::Value;
 use sorcha_e2e::client::SOON;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::programs::ProgramOutput;
-use sorcha_e2e::wait;
-use sorcha_e2e::worker::Worker;
 
 use super::terminal::Terminal;
 
@@ -18,7 +17,7 @@ const API: &str = "127.0.0.1:7451";
 pub(super) struct SpareMachine<'a> {
     terminal: Terminal<'a>,
     folder: &'a Path,
-    peer: Option<Worker>,
+    peer: Option<Process>,
 }
 
 impl<'a> SpareMachine<'a> {
@@ -40,8 +39,11 @@ impl<'a> SpareMachine<'a> {
         if output.code != Some(0) {
             return Ok(output);
         }
-        self.peer = Some(self.terminal.world.start_on_spare(&["run", &config])?);
-        wait::until("the spare peer answers", SOON, || self.get("/v1/status").is_object().then_some(()))?;
+        let peer = self.terminal.world.start_on_spare(&["run", &config])?;
+        peer.await_ready("the spare peer answers", SOON, || {
+            self.get("/v1/status").is_object().then_some(())
+        })?;
+        self.peer = Some(peer);
         self.run(&["backup", "restore", location, "--api", API, "-o", "json"])
     }
 

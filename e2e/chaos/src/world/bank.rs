@@ -6,24 +6,19 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::Result;
 use serde_json::{Value, json};
-use sorcha_e2e::client::items;
+use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::Host;
 use sorcha_e2e::programs;
-use sorcha_e2e::worker::Worker;
+use sorcha_e2e::supervisor::{Supervisor, SupervisorFiles};
 
-use super::clock::Clock;
 use super::commands;
 use super::layout::Layout;
 use crate::cast::{Firm, IDEMPOTENCY_KEYS, Peer, RETENTION, Register};
 
-const OPERATOR: &str = r#"manifest=$1 root=$2 launcher=$3 events=$4
-exec "$0" local --output json --file "$manifest" --state-dir "$root" --peer-binary "$launcher" >>"$events" 2>"$root/operator.log""#;
-
 pub(super) struct BankNetwork {
     manifest: Mutex<Value>,
     manifest_file: PathBuf,
-    endpoints_file: PathBuf,
-    _operator: Worker,
+    supervisor: Supervisor,
 }
 
 impl BankNetwork {
@@ -49,23 +44,26 @@ impl BankNetwork {
         });
         let manifest_file = layout.root.join("bank.yaml");
         save_manifest(&manifest_file, &manifest)?;
-        let mut operator = commands::on_host(host, "sh");
+        let mut operator = commands::on_host(host, programs::directory().join("sorcha-operator"));
         operator.envs(clock.variables());
-        operator.args(["-c", OPERATOR]).arg(programs::directory().join("sorcha-operator"));
-        operator.args([&manifest_file, &layout.root, &layout.launcher(), &layout.events()]);
+        let files = SupervisorFiles {
+            manifest: manifest_file.clone(),
+            state: layout.root.clone(),
+            peer_program: layout.launcher(),
+            events: layout.events(),
+            errors: layout.root.join("operator.log"),
+        };
         Ok(Self {
             manifest: Mutex::new(manifest),
             manifest_file,
-            endpoints_file: layout.firm(Firm::Bank).join("endpoints.json"),
-            _operator: Worker::start(&operator)?,
+            supervisor: Supervisor::spawn(operator, &files)?,
         })
     }
 
     /// The peers that the operator runs, including those that are leaving.
     pub(super) fn peers(&self) -> Vec<Peer> {
-        let file = fs::read(&self.endpoints_file).unwrap_or_default();
-        let endpoints: Value = serde_json::from_slice(&file).unwrap_or_default();
-        items(&endpoints["peers"]).iter().filter_map(|peer| Peer::named(peer["name"].as_str()?)).collect()
+        let endpoints = self.supervisor.endpoints().unwrap_or_default();
+        endpoints.iter().filter_map(|endpoint| Peer::named(&endpoint.name)).collect()
     }
 
     pub(super) fn manifest(&self) -> Value {

@@ -11,18 +11,18 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
 use sorcha_e2e::client::SOON;
+use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::Host;
 use sorcha_e2e::plain::{self, Answer};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::wait;
 
-use super::clock::Clock;
 use super::commands::{self, peer_program};
 use super::disk::Disk;
 use super::events::read_log_tail;
 use super::layout::Layout;
 use super::line::Line;
-use super::process::PeerProcess;
+use super::supervised::SupervisedPeer;
 use crate::cast::{Firm, IDEMPOTENCY_KEYS, Peer, RETENTION};
 use crate::journal::{Event, Impairment, Journal};
 
@@ -41,7 +41,7 @@ pub(crate) struct Machine {
     journal: Journal,
     /// How many mishaps and actions keep the peer down.
     stops: Mutex<usize>,
-    pub(super) process: PeerProcess,
+    pub(super) process: SupervisedPeer,
     pub(super) line: Line,
     pub(super) disk: Disk,
     pub(super) clock: Clock,
@@ -55,10 +55,10 @@ impl Machine {
             layout: layout.clone(),
             journal: journal.clone(),
             stops: Mutex::new(0),
-            process: PeerProcess { peer, layout: layout.clone() },
+            process: SupervisedPeer { peer, layout: layout.clone() },
             line: Line::connect(peer, host)?,
             disk: Disk::mount(layout.machine(peer).join("state"))?,
-            clock: Clock::create(layout, &layout.machine(peer))?,
+            clock: Clock::with_library(&layout.library(), &layout.machine(peer))?,
         };
         machine.install(&peer_program())?;
         machine.write_environment()?;

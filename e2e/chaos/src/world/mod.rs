@@ -7,7 +7,6 @@
 mod acme;
 mod backup;
 mod bank;
-mod clock;
 mod commands;
 mod disk;
 mod events;
@@ -15,7 +14,7 @@ mod layout;
 mod line;
 mod machine;
 mod mishaps;
-mod process;
+mod supervised;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -27,17 +26,17 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 use sorcha_e2e::client::SOON;
+use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::{Host, Lab};
 use sorcha_e2e::plain;
+use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::released::Release;
 use sorcha_e2e::shops::Nat;
-use sorcha_e2e::worker::Worker;
 
 use self::acme::AcmeNetwork;
 use self::backup::Backup;
 use self::bank::BankNetwork;
-use self::clock::Clock;
 use self::commands::peer_program;
 use self::events::EventWatcher;
 use self::layout::Layout;
@@ -87,7 +86,7 @@ impl World {
         for firm in Firm::ALL {
             create_application(firm, &layout, &machines)?;
         }
-        let clock = Clock::create(&layout, &layout.root)?;
+        let clock = Clock::with_library(&layout.library(), &layout.root)?;
         let bank = BankNetwork::start(&layout, &machines.get(Peer::Bank0).line.host, &clock)?;
         let acme = AcmeNetwork::start(&layout, &machines).context("cannot set up Acme's network")?;
         for peer in Peer::INITIAL {
@@ -219,11 +218,10 @@ impl World {
     }
 
     /// Starts `sorcha-peer` on the spare machine, with its output in `spare.log`.
-    pub(crate) fn start_on_spare(&self, arguments: &[&str]) -> Result<Worker> {
-        let mut command = commands::on_host(&self.spare, "sh");
-        command.args(["-c", r#"exec "$@" >>"$0" 2>&1"#]).arg(self.folder().join("spare.log"));
+    pub(crate) fn start_on_spare(&self, arguments: &[&str]) -> Result<Process> {
+        let mut command = commands::on_host(&self.spare, peer_program());
         command.envs(self.clock.variables()).env("SORCHA_NAT_PORT_MAPPING", "false");
-        Worker::start(command.arg(peer_program()).args(arguments))
+        Process::spawn(command.args(arguments), &Log::Combined(self.folder().join("spare.log")))
     }
 
     /// The JSON that an API on the spare machine answers.

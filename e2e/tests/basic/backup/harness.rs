@@ -10,8 +10,9 @@ use serde_json::Value;
 use sorcha_e2e::client::{
     await_answer, await_answer_within, await_count, items, request, run_register_command, submit, text,
 };
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::start_linked;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::{store_files, wait};
@@ -27,8 +28,8 @@ pub(crate) const MARKER: &str = "Q7x-personal-Zk4-data-9fJ";
 /// Kills peers, deletes their disks, and starts them again with the same certificates.
 pub(crate) fn lose_disks<const N: usize>(
     peers: [&Solo; N],
-    running: [Running; N],
-) -> anyhow::Result<[Running; N]> {
+    running: [Process; N],
+) -> anyhow::Result<[Process; N]> {
     drop(running);
     peers.iter().try_for_each(|peer| std::fs::remove_dir_all(peer.state()))?;
     start_linked(peers)

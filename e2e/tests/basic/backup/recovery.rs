@@ -5,7 +5,8 @@ use std::fs;
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::client::{await_count, await_register, items, run_register_command, submit, text};
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::released::Release;
 use sorcha_e2e::{released_programs, wait};
@@ -60,7 +61,7 @@ fn init_office() -> anyhow::Result<(Solo, String)> {
     Ok((office, file))
 }
 
-fn join(issuer: &Solo, name: &str) -> anyhow::Result<(Solo, Running)> {
+fn join(issuer: &Solo, name: &str) -> anyhow::Result<(Solo, Process)> {
     let machine = prepare_machine(name)?;
     let invitation = manage(issuer, &["invite", name])?.ok()?.text();
     set_up(&machine, &["join", invitation.trim()])?.ok()?;
@@ -87,7 +88,7 @@ struct Offices {
     /// Its folder `archive` is a copy of its state from before the second issuer and all transactions.
     office: Solo,
     /// The process of `office`. The other machines are stopped.
-    running: Running,
+    running: Process,
     kiosk: Solo,
     code_file: String,
 }

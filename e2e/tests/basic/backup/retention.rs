@@ -6,7 +6,7 @@ use anyhow::ensure;
 use sorcha_e2e::client::{await_answer, await_count, items, run_register_command, submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::peers::{configure, network, start_linked};
+use sorcha_e2e::peers::{certify, configure, network, start_linked};
 use sorcha_e2e::wait;
 
 use crate::backup::harness::{
@@ -17,9 +17,9 @@ use crate::backup::refusals::{count_refused, restore_in_part};
 
 /// Two peers whose clock is an hour behind.
 fn prepare_in_the_past(clock: &Clock) -> anyhow::Result<[Solo; 2]> {
-    let peers = network(["first", "second"])?.map(|peer| peer.by(&clock.program));
+    let peers = network(["first", "second"])?.map(|peer| peer.with_clock(clock));
     clock.set(-3600)?;
-    clock.certify(&peers.each_ref())?;
+    certify(clock, &peers.each_ref())?;
     Ok(peers)
 }
 

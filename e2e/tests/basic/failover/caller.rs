@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use http::Method;
 use serde_json::Value;
 use sorcha_e2e::client::{id_of, items, text};
-use sorcha_e2e::peer::Running;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::programs::ProgramOutput;
 use sorcha_e2e::rest::Answer;
 use sorcha_e2e::{plain, wait};
@@ -25,7 +25,7 @@ pub(crate) enum Api {
 /// The application with its running peers.
 pub(crate) struct Caller {
     /// Before `group`, so that the processes end before their directories are deleted.
-    pub(crate) running: Vec<Option<Running>>,
+    pub(crate) running: Vec<Option<Process>>,
     pub(crate) group: Group,
     pub(crate) api: Api,
     /// The peer that has answered last.

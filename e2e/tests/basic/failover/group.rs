@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use http::Method;
 use serde_json::Value;
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::rest::{Answer, Rest};
 use sorcha_e2e::{peers, ports, programs, wait};
 
@@ -59,7 +60,7 @@ impl Group {
     }
 
     /// Starts all peers, and waits for their links.
-    pub(crate) fn start(&self) -> anyhow::Result<Vec<Option<Running>>> {
+    pub(crate) fn start(&self) -> anyhow::Result<Vec<Option<Process>>> {
         Ok(peers::start_all(&self.peers)?.into_iter().map(Some).collect())
     }
 

@@ -2,10 +2,12 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::lab::{self, Host, Lab};
+use sorcha_e2e::peer_program::PeerProgram;
+use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{skip, wait};
 
@@ -126,7 +128,7 @@ fn an_address_that_no_other_machine_can_dial_is_not_promised() -> anyhow::Result
 
 /// A peer that `init` or `join` runs; dropping it kills it.
 struct Member {
-    child: Child,
+    _process: Process,
     directory: tempfile::TempDir,
 }
 
@@ -135,21 +137,16 @@ impl Member {
         let directory = tempfile::tempdir()?;
         let mut command = peer_on(host, arguments);
         command.args(["--config", "peer.yaml", "--state", "state"]).current_dir(directory.path());
-        let member = Self { child: command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?, directory };
-        wait::until("the peer answers", SOON, || status(host, "table"))?;
-        Ok(member)
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _gone = self.child.kill();
-        let _ended = self.child.wait();
+        let process = Process::spawn(&mut command, &Log::Combined(directory.path().join("peer.log")))?;
+        process.await_ready("the peer answers", SOON, || status(host, "table"))?;
+        Ok(Self { _process: process, directory })
     }
 }
 
 fn peer_on(host: &Host, arguments: &[&str]) -> Command {
-    host.run(programs::command("sorcha-peer").args(arguments))
+    let mut command = PeerProgram::current().on(host).command();
+    command.args(arguments);
+    command
 }
 
 fn status(host: &Host, format: &str) -> Option<ProgramOutput> {

@@ -3,10 +3,10 @@
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
-use std::process::Stdio;
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::{programs, skip};
 
 use crate::machines::SOON;
@@ -56,11 +56,11 @@ fn a_slow_opening_of_the_store_asks_for_more_time_again_and_again() -> anyhow::R
     slowed.args(["-f", "-o", "/dev/null", "-e", "trace=flock", "-e", "inject=flock:delay_enter=12s", "-P"]);
     slowed.arg(peer.state().join("store.lock")).arg(programs::directory().join("sorcha-peer"));
     slowed.args(["run", "--config"]).arg(peer.config_file()).env("NOTIFY_SOCKET", &path);
-    let mut child =
-        slowed.env("SORCHA_EXIT_WITH_STDIN", "1").stdin(Stdio::piped()).stderr(Stdio::null()).spawn()?;
+    let process = Process::spawn_tied(&mut slowed, &Log::Combined(peer.log_file()))?;
     let messages = receive_until(&socket, "READY=1");
-    // Closes its standard input.
-    child.wait()?;
+    // A signal would reach strace instead of the peer.
+    process.close_input();
+    process.await_end_within(SOON)?;
     let messages = messages?;
     ensure!(messages.iter().filter(|message| extension_s(message) >= Some(30)).count() >= 2, "{messages:?}");
     Ok(())

@@ -3,8 +3,9 @@
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::client::{SOON, items, run_register_command};
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{Answer, Connection};
+use sorcha_e2e::process::Process;
 use sorcha_e2e::wait;
 
 use crate::registers::harness::{ORDERS, ensure_refused};
@@ -37,10 +38,10 @@ pub(crate) fn send(peer: &Solo, token: &str, request: &str, body: &str) -> anyho
 }
 
 /// Starts a peer that requires tokens, and waits until it answers.
-pub(crate) fn start_with_tokens(peer: &Solo) -> anyhow::Result<Running> {
+pub(crate) fn start_with_tokens(peer: &Solo) -> anyhow::Result<Process> {
     let running = peer.spawn()?;
     let answers = || send(peer, ADMIN, "GET /v1/status", "").ok().filter(|answer| answer.code == 200);
-    wait::until("the peer answers", SOON, answers).with_context(|| peer.log())?;
+    running.await_ready("the peer answers", SOON, answers)?;
     Ok(running)
 }
 

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use sorcha_e2e::client::{SOON, await_answer_within, get, metric_sum, submit};
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::plain::Connection;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::random::noise;
 use sorcha_e2e::{figure, wait};
 
@@ -68,7 +69,7 @@ fn directory_bytes(peer: &Solo) -> anyhow::Result<u64> {
 
 /// Stops a peer, and returns its stored bytes, its traffic in both directions, and the size of its state
 /// directory beyond `empty`.
-fn stop_and_measure(peer: &Solo, running: Running, empty: u64) -> anyhow::Result<[u64; 3]> {
+fn stop_and_measure(peer: &Solo, running: Process, empty: u64) -> anyhow::Result<[u64; 3]> {
     let stored = metric_sum(peer, "sorcha_peer_store_live_bytes")?;
     let traffic = metric_sum(peer, "sorcha_peer_frames_received_bytes_total")?
         + metric_sum(peer, "sorcha_peer_frames_sent_bytes_total")?;
@@ -114,7 +115,7 @@ fn holder_sets(count: usize) -> Vec<Vec<usize>> {
     (0..count).map(|number| peers_of(all[number * all.len() / count])).collect()
 }
 
-fn peak_memory_bytes(peer: &Running) -> anyhow::Result<u64> {
+fn peak_memory_bytes(peer: &Process) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", peer.pid()))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("no VmHWM")?;
     Ok(line.trim_end_matches("kB").trim().parse::<u64>()? * 1024)

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use sorcha_e2e::client::SOON;
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::random::noise;
 
 /// Bytes of an id that are searched for: few enough to find a shortened id, too many to occur by chance.
@@ -115,7 +116,7 @@ pub(crate) fn disk_of(peer: &Solo) -> anyhow::Result<Vec<u8>> {
 
 /// The writable memory of a peer that this test has started: heap, stacks and buffers, with what was freed
 /// and not yet overwritten.
-pub(crate) fn memory_of(peer: &Running) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn memory_of(peer: &Process) -> anyhow::Result<Vec<u8>> {
     let process = format!("/proc/{}", peer.pid());
     let memory = File::open(format!("{process}/mem")).context("a test may read the memory of its child")?;
     let mut all = Vec::new();

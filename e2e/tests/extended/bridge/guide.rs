@@ -16,7 +16,7 @@ use crate::bridge::installation::compose::bridge_file;
 use crate::bridge::installation::docket::{items, text};
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::valid;
-use crate::bridge::process::Process;
+use crate::bridge::process::Service;
 use crate::bridge::program::Bridge;
 use crate::bridge::{REGISTER, SOON};
 
@@ -30,7 +30,7 @@ const MARKER: &str = "Confidential-7f3a9c1d";
 /// A machine with a Sorcha installation.
 struct Machine {
     bridge: Bridge,
-    peer: Process,
+    peer: Service,
     installation: Installation,
     directory: tempfile::TempDir,
     /// The peer's ports for other peers and for metrics.
@@ -46,7 +46,7 @@ impl Machine {
         let [peer, admin, _] = ports::free_ports()?.map(|port| format!("127.0.0.1:{port}"));
         let mut machine = Self {
             bridge: Bridge::prepare(&directory.path().join("bridge.log"), "", &installation),
-            peer: Process::new(&directory.path().join("peer.log")),
+            peer: Service::new(&directory.path().join("peer.log")),
             installation,
             directory,
             peer_ports: [peer, admin],

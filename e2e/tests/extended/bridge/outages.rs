@@ -8,7 +8,9 @@ use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::clock::Clock;
-use sorcha_e2e::{network, plain, store_files, wait};
+use sorcha_e2e::peers::certify;
+use sorcha_e2e::process::kill;
+use sorcha_e2e::{plain, store_files, wait};
 
 use crate::bridge::installation::docket::{items, text, unique};
 use crate::bridge::installation::redis::skip_without_redis;
@@ -86,12 +88,12 @@ fn a_restarted_bridge_lists_its_registers_or_warns_that_it_cannot() -> anyhow::R
     let peer = home.peer.process.id().context("the peer runs")?.cast_signed();
     for path in ["/bridge/registers", "/api/registers/subscriptions"] {
         // The request arrives before the peer has answered the bridge.
-        network::kill(peer, Signal::STOP);
+        kill(peer, Signal::STOP);
         home.bridge.start()?;
         let listed = std::thread::scope(|scope| {
             scope.spawn(|| {
                 std::thread::sleep(A_WHILE / 10);
-                network::kill(peer, Signal::CONT);
+                kill(peer, Signal::CONT);
             });
             home.bridge.get(path)
         });
@@ -218,9 +220,9 @@ fn a_bridge_that_reconnects_misses_no_offer_although_its_peers_clock_is_behind()
     let clock = Clock::make(folder.path())?;
     let mut sites = site::prepare(["home", "copy"])?;
     clock.set(-3600)?;
-    clock.certify(&sites.each_ref().map(|site| &site.peer.solo))?;
+    certify(&clock, &sites.each_ref().map(|site| &site.peer.solo))?;
     for site in &mut sites {
-        site.peer.program.clone_from(&clock.program);
+        site.peer.program.clock = Some(clock.clone());
     }
     sites[0].create(REGISTER, "Orders", 1);
     sites[0].bridge.set("REGISTERS", format!("{REGISTER}=home"));
@@ -231,12 +233,12 @@ fn a_bridge_that_reconnects_misses_no_offer_although_its_peers_clock_is_behind()
     // The restart of the peer ends the bridge's subscriptions, and the changed offer arrives before the
     // bridge can subscribe again.
     let process = copy.bridge.process.id().context("the bridge runs")?.cast_signed();
-    network::kill(process, Signal::STOP);
+    kill(process, Signal::STOP);
     copy.peer.start()?;
     home.installation.registers.update(REGISTER, "name", "Renamed");
     wait::until("the copy's peer has the offer", SOON, || {
         store_files::find_in_log(&copy.peer.solo.state(), "Renamed").ok()
     })?;
-    network::kill(process, Signal::CONT);
+    kill(process, Signal::CONT);
     copy.bridge.await_answer("/bridge/available", |offers| offers[0]["name"] == "Renamed").map(drop)
 }

@@ -1,53 +1,56 @@
 //! A long-running program under test, which can be killed and started again, and its log.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use anyhow::Context as _;
-use rustix::process::Signal;
-use sorcha_e2e::{network, wait};
+use sorcha_e2e::process::{Log, Process};
 
 use crate::bridge::SOON;
 
 /// So many lines of a log are shown when a test fails.
 const LOG_LINES_SHOWN: usize = 25;
 
-/// Dropping it kills the process.
-pub(crate) struct Process {
+/// The successive processes of one program. Dropping it kills the current one, and prints the end of the log.
+pub(crate) struct Service {
     log: PathBuf,
-    child: Option<Child>,
+    process: Option<Process>,
 }
 
-impl Process {
+impl Service {
     pub(crate) fn new(log: &Path) -> Self {
-        Self { log: log.to_owned(), child: None }
+        Self { log: log.to_owned(), process: None }
     }
 
     /// Kills the process if there is one, and starts another.
     pub(crate) fn spawn(&mut self, command: &mut Command) -> anyhow::Result<()> {
         self.kill();
-        let log = std::fs::File::options().create(true).append(true).open(&self.log)?;
-        self.child = Some(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
+        self.process = Some(Process::spawn(command, &Log::Combined(self.log.clone()))?);
         Ok(())
     }
 
+    /// Waits until `probe` returns a value. Fails as soon as the process has ended.
+    pub(crate) fn await_ready<T>(
+        &self,
+        description: &str,
+        probe: impl FnMut() -> Option<T>,
+    ) -> anyhow::Result<T> {
+        self.process.as_ref().context("it runs")?.await_ready(description, SOON, probe)
+    }
+
     pub(crate) fn id(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.process.as_ref().map(|process| process.pid().cast_unsigned())
     }
 
     pub(crate) fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            drop((child.kill(), child.wait()));
-        }
+        self.process = None;
     }
 
     /// Sends SIGTERM, and waits for the end.
     pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
-        if let Some(child) = &mut self.child {
-            network::kill(child.id().cast_signed(), Signal::TERM);
-            wait::until("the process ends", SOON, || child.try_wait().ok().flatten())?;
+        if let Some(process) = self.process.take() {
+            process.stop_within(SOON)?;
         }
-        self.child = None;
         Ok(())
     }
 
@@ -63,7 +66,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for Service {
     #[expect(
         clippy::print_stderr,
         reason = "the test harness captures it, and shows it for a test that has failed"

@@ -14,11 +14,11 @@ use crate::bridge::SOON;
 use crate::bridge::installation::docket::{items, text};
 use crate::bridge::installation::tenant::CLIENT_SECRET;
 use crate::bridge::installation::{Installation, server};
-use crate::bridge::process::Process;
+use crate::bridge::process::Service;
 
 /// A bridge with its settings; dropping it kills the process.
 pub(crate) struct Bridge {
-    pub(crate) process: Process,
+    pub(crate) process: Service,
     /// The program of the next start.
     pub(crate) program: PathBuf,
     /// The variables of the next start, without their prefix `SORCHA_BRIDGE_`.
@@ -44,7 +44,7 @@ impl Bridge {
             ("HEARTBEAT", "1s".to_owned()),
         ];
         Self {
-            process: Process::new(log),
+            process: Service::new(log),
             program: programs::directory().join("sorcha-bridge"),
             settings: settings.map(|(name, value)| (name.to_owned(), value)).into(),
             http: installation.bridge_http.clone(),
@@ -65,7 +65,7 @@ impl Bridge {
             .arg("run")
             .envs(self.settings.iter().map(|(name, value)| (format!("SORCHA_BRIDGE_{name}"), value)));
         self.process.spawn(&mut command)?;
-        wait::until("the bridge answers", SOON, || plain::ask(&self.http, "/health")).map(drop)
+        self.process.await_ready("the bridge answers", || plain::ask(&self.http, "/health")).map(drop)
     }
 
     /// A command for this bridge, without credentials.

@@ -161,7 +161,7 @@ fn new_bridges_work_beside_released_peers() -> anyhow::Result<()> {
     for sharing in [Sharing::Listed, Sharing::Public] {
         let mut sites = site::prepare(["home", "copy"])?;
         for site in &mut sites {
-            site.peer.program.clone_from(&released.peer);
+            site.peer.program.path.clone_from(&released.peer);
         }
         let mut check = || {
             site::launch_sharing(sharing, &mut sites)?;
@@ -196,7 +196,7 @@ fn a_private_share_beside_a_released_peer_is_refused_with_the_advice_to_upgrade(
     skip_without_redis!();
     let released = released_programs!("a_private_share_beside_a_released_peer", Release::Second);
     let mut sites = site::prepare(["home", "copy"])?;
-    sites[0].peer.program.clone_from(&released.peer);
+    sites[0].peer.program.path.clone_from(&released.peer);
     sites[0].create(REGISTER, "Orders", 3);
     site::launch(&mut sites)?;
     let [home, copy] = &mut sites;
@@ -210,7 +210,7 @@ fn a_private_share_beside_a_released_peer_is_refused_with_the_advice_to_upgrade(
         Ok(())
     })?;
 
-    home.peer.program = programs::directory().join("sorcha-peer");
+    home.peer.program.path = programs::directory().join("sorcha-peer");
     home.peer.start()?;
     wait::until("the upgraded peer shares", SOON, || home.bridge.cli(&share).ok())?;
     copy.subscribe(REGISTER)?;
@@ -239,7 +239,7 @@ fn share_privately_and_upgrade(released: &Released) -> anyhow::Result<()> {
     for old in 0..2 {
         let mut sites = site::prepare(["home", "copy"])?;
         sites[old].bridge.program = released.bridge.clone().context("the release has a bridge")?;
-        sites[old].peer.program.clone_from(&released.peer);
+        sites[old].peer.program.path.clone_from(&released.peer);
         site::launch_sharing(Sharing::Private, &mut sites)?;
         ensure_working(&sites[0], &sites[1])?;
         sites[old].bridge.program = programs::directory().join("sorcha-bridge");

@@ -5,6 +5,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sorcha_e2e::client::await_empty_outbox;
 use sorcha_e2e::clock::Clock;
+use sorcha_e2e::peers::certify;
 use sorcha_e2e::{plain, programs, wait};
 
 use crate::bridge::installation::docket::{items, text, unique};
@@ -197,9 +198,9 @@ fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyho
     let mut sites = site::prepare(["home", "copy"])?;
     // The first dockets are published an hour ago, by the peers' clock, and take more than the peers keep.
     clock.set(-3600)?;
-    clock.certify(&sites.each_ref().map(|site| &site.peer.solo))?;
+    certify(&clock, &sites.each_ref().map(|site| &site.peer.solo))?;
     for site in &mut sites {
-        site.peer.program.clone_from(&clock.program);
+        site.peer.program.clock = Some(clock.clone());
         site.peer.settings += "retention: {bytes: 1Mi}\n";
         site.bridge.set("REGISTERS", format!("{REGISTER}=home"));
     }
@@ -254,9 +255,9 @@ fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> 
     let clock = Clock::make(folder.path())?;
     let mut sites = site::prepare(["home", "copy"])?;
     clock.set(-3600)?;
-    clock.certify(&sites.each_ref().map(|site| &site.peer.solo))?;
+    certify(&clock, &sites.each_ref().map(|site| &site.peer.solo))?;
     for site in &mut sites {
-        site.peer.program.clone_from(&clock.program);
+        site.peer.program.clock = Some(clock.clone());
     }
     sites[0].create(REGISTER, "Orders", 3);
     let backup = sites[0].installation.registers.backup();

@@ -1,7 +1,6 @@
 //! Sites of one network: each has a stand-in installation, a real bridge, a real peer, and a line that can be
 //! cut.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -9,13 +8,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{client, peers, programs, wait};
+use sorcha_e2e::peer_program::PeerProgram;
+use sorcha_e2e::{client, peers, wait};
 
 use crate::bridge::installation::docket::items;
 use crate::bridge::installation::tenant::Tokens;
 use crate::bridge::installation::{Installation, submission};
 use crate::bridge::line::{Forwarder, Line};
-use crate::bridge::process::Process;
+use crate::bridge::process::Service;
 use crate::bridge::program::Bridge;
 use crate::bridge::{REGISTER, SOON};
 
@@ -28,9 +28,9 @@ pub(crate) struct Site {
 }
 
 pub(crate) struct Peer {
-    pub(crate) process: Process,
+    pub(crate) process: Service,
     /// The program of the next start.
-    pub(crate) program: PathBuf,
+    pub(crate) program: PeerProgram,
     /// Further lines of the configuration file, for the next start.
     pub(crate) settings: String,
     /// Its files, addresses and command line.
@@ -54,11 +54,9 @@ impl Peer {
     /// Kills the process if there is one, starts another, and waits until it answers.
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {
         self.solo.configure(&self.settings)?;
-        self.process.spawn(
-            programs::command_of(&self.program).args(["run", "--config"]).arg(self.solo.config_file()),
-        )?;
+        self.process.spawn(self.program.command().args(["run", "--config"]).arg(self.solo.config_file()))?;
         self.line.process.store(self.process.id().unwrap_or_default(), Ordering::Relaxed);
-        wait::until("the peer answers", SOON, || self.status()).map(drop)
+        self.process.await_ready("the peer answers", || self.status()).map(drop)
     }
 
     pub(crate) fn status(&self) -> Option<Value> {
@@ -96,8 +94,8 @@ pub(crate) fn prepare<const N: usize>(names: [&'static str; N]) -> anyhow::Resul
         let installation = Installation::start()?;
         let log = |program: &str| solo.path().join(format!("{name}-{program}.log"));
         let bridge = Bridge::prepare(&log("bridge"), &solo.api(), &installation);
-        let process = Process::new(&log("peer"));
-        let program = programs::directory().join("sorcha-peer");
+        let process = Service::new(&log("peer"));
+        let program = PeerProgram::current();
         let peer = Peer { process, program, settings, solo, line, _forwarder: forwarder };
         sites.push(Site { name, bridge, peer, installation });
     }

@@ -7,10 +7,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::json;
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::await_linked;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{figure, network, ports, wait};
+use sorcha_e2e::{figure, ports, wait};
 use sorcha_stopwatch::Stopwatch;
 
 use crate::consumers::STEP_MAX;
@@ -174,18 +175,18 @@ fn measure_pause(
 /// Disturbs a peer, and returns the longest pause of the workers, and the peer when it runs again.
 fn disturb(
     how: Disturbance,
-    (peer, running): (&Solo, Running),
+    (peer, running): (&Solo, Process),
     workers: &mut [Worker],
-) -> anyhow::Result<([Duration; 2], Running)> {
+) -> anyhow::Result<([Duration; 2], Process)> {
     if how == Disturbance::Freeze {
-        network::kill(running.pid(), Signal::STOP);
+        running.signal(Signal::STOP);
         let pause = measure_pause(workers, || true)?;
-        network::kill(running.pid(), Signal::CONT);
+        running.signal(Signal::CONT);
         return Ok((pause, running));
     }
-    network::kill(running.pid(), if how == Disturbance::Stop { Signal::TERM } else { Signal::KILL });
+    running.signal(if how == Disturbance::Stop { Signal::TERM } else { Signal::KILL });
     let pause = std::thread::scope(|scope| {
-        let ending = scope.spawn(move || { running }.await_end());
+        let ending = scope.spawn(move || running.await_end());
         let pause = measure_pause(workers, || ending.is_finished())?;
         ending.join().expect("no thread panics").map(|_| pause)
     })?;

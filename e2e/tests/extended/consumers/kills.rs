@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use sorcha_e2e::libraries::Language;
-use sorcha_e2e::network::{Network, kill};
+use sorcha_e2e::network::Network;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{figure, wait};
 

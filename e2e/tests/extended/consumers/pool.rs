@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use serde_json::Value;
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::{peers, ports, wait};
 
 use crate::consumers::STEP_MAX;
@@ -62,7 +63,7 @@ impl Pool {
     }
 
     /// Starts all peers, and waits for their links.
-    pub(crate) fn start(&self) -> anyhow::Result<Vec<Running>> {
+    pub(crate) fn start(&self) -> anyhow::Result<Vec<Process>> {
         peers::start_all(&self.peers)
     }
 

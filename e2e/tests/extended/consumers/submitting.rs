@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
-use sorcha_e2e::{network, plain, programs, programs_of_0_1_0};
+use sorcha_e2e::{plain, programs, programs_of_0_1_0};
 use sorcha_stopwatch::Stopwatch;
 
 use crate::consumers::STEP_MAX;
@@ -220,7 +220,7 @@ pub(crate) fn a_slow_pipe_is_submitted_whole(client: &Client) -> anyhow::Result<
 pub(crate) fn a_frozen_peer_ends_a_submission_after_its_patience(client: &Client) -> anyhow::Result<()> {
     let pool = Pool::prepare(1)?;
     let running = pool.start()?;
-    network::kill(running[0].pid(), Signal::STOP);
+    running[0].signal(Signal::STOP);
     let stopwatch = Stopwatch::start();
     let result = submit(&pool.connect(client, 0), "env", &json!({"register": "events", "patience": 1}))?;
     ensure!(result["error"] == "Unavailable", "{result}");

@@ -9,7 +9,8 @@ use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::browser::Browser;
-use sorcha_e2e::network::{Network, kill};
+use sorcha_e2e::network::Network;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::{apiserver, figure, skip};
 
 use super::{NO_BROWSER, NOTICED, page_contains, park_next, problem, submit_to};

@@ -10,10 +10,11 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use sorcha_e2e::browser::Browser;
-use sorcha_e2e::network::{Network, kill};
+use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
 use sorcha_e2e::plain::ask;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::{skip, wait};
 use sorcha_stopwatch::Stopwatch;
 

@@ -15,7 +15,7 @@ pub(crate) struct Proxy(Child);
 impl Drop for Proxy {
     fn drop(&mut self) {
         // SIGTERM first: squid leaves shared memory behind if it is killed.
-        sorcha_e2e::network::kill(self.0.id() as i32, rustix::process::Signal::TERM);
+        sorcha_e2e::process::kill(self.0.id() as i32, rustix::process::Signal::TERM);
         let ended = || self.0.try_wait().is_ok_and(|status| status.is_some()).then_some(());
         let _in_time = wait::until("the proxy ends", Duration::from_secs(3), ended);
         let _gone = self.0.kill();

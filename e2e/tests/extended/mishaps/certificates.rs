@@ -16,7 +16,7 @@ const DAY_SECONDS: i64 = 86_400;
 fn renew_after(scenario: &mut Scenario<'_>, days: i64, code: &'static str) -> anyhow::Result<()> {
     let berlin = Solo::prepare("berlin")?;
     let clock = Clock::make(berlin.path())?;
-    let berlin = scenario.start(berlin.by(&clock.program))?;
+    let berlin = scenario.start(berlin.with_clock(&clock))?;
     clock.set(days * DAY_SECONDS)?;
     let problem = scenario.await_problem(&berlin, code, "berlin")?;
 
@@ -36,10 +36,11 @@ pub(super) fn a_certificate_expires(scenario: &mut Scenario<'_>) -> anyhow::Resu
 pub(super) fn the_authority_is_ten_years_old(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
     let berlin = Solo::prepare("berlin")?;
     let clock = Clock::make(berlin.path())?;
+    let berlin = berlin.with_clock(&clock);
     clock.set(3_600 * DAY_SECONDS)?;
     let issue = format!("sorcha-peer cert issue --uri {} --out tls", berlin.uri());
     run(&berlin, &format!("{issue} --ca ca"))?;
-    let berlin = scenario.start(berlin.by(&clock.program))?;
+    let berlin = scenario.start(berlin)?;
     let problem = scenario.await_problem(&berlin, "AuthorityEnds", "solo.test")?;
 
     ensure_says(

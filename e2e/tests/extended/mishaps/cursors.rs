@@ -90,7 +90,7 @@ pub(super) fn a_peer_and_an_application_are_away_for_longer_than_retention(
     let peers = network(["berlin", "paris", "rome"])?;
     configure(&peers.each_ref(), "retention: {bytes: 1Mi}\n")?;
     let clock = Clock::make(peers[0].path())?;
-    let [berlin, paris, rome] = scenario.start_linked(peers.map(|peer| peer.by(&clock.program)))?;
+    let [berlin, paris, rome] = scenario.start_linked(peers.map(|peer| peer.with_clock(&clock)))?;
     submit(&berlin, "orders", b"before")?;
     await_count(&rome, 1)?;
     Billing::Works

@@ -9,7 +9,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::browser::Browser;
 use sorcha_e2e::client::{SOON, await_log, get, items, text};
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::{peers, plain, wait};
 
 use super::shell::{ensure_says, run, try_run};
@@ -32,7 +33,7 @@ pub(super) struct Problem {
 pub(super) struct Scenario<'a> {
     browser: &'a Mutex<Browser>,
     /// By the address of the API. Dropped before the peers' directories.
-    processes: BTreeMap<String, Running>,
+    processes: BTreeMap<String, Process>,
     peers: Vec<Rc<Solo>>,
 }
 
@@ -57,7 +58,7 @@ impl<'a> Scenario<'a> {
     }
 
     pub(super) fn stop(&mut self, peer: &Solo) -> anyhow::Result<()> {
-        self.processes.remove(&peer.api()).map(Running::stop).transpose().map(drop)
+        self.processes.remove(&peer.api()).map(Process::stop).transpose().map(drop)
     }
 
     /// Starts a peer, after stopping it if it runs.

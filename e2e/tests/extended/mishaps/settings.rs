@@ -2,7 +2,7 @@
 
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::peers::{configure, network};
+use sorcha_e2e::peers::{certify, configure, network};
 
 use super::scenario::Scenario;
 use super::shell::ensure_says;
@@ -12,8 +12,8 @@ pub(super) fn a_clock_is_slow(scenario: &mut Scenario<'_>) -> anyhow::Result<()>
     configure(&[&berlin, &paris], "discovery: {heartbeatInterval: 2s}\n")?;
     let clock = Clock::make(paris.path())?;
     clock.set(-120)?;
-    clock.certify(&[&berlin, &paris])?;
-    let [_berlin, paris] = scenario.start_linked([berlin, paris.by(&clock.program)])?;
+    certify(&clock, &[&berlin, &paris])?;
+    let [_berlin, paris] = scenario.start_linked([berlin, paris.with_clock(&clock)])?;
     let problem = scenario.await_problem(&paris, "ClockWrong", "paris")?;
 
     // This command would change the machine that runs the tests.

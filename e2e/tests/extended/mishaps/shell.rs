@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{self, ProgramOutput};
 
@@ -13,13 +14,13 @@ pub(super) const INPUT_FILE: &str = "input";
 const SUDO: &str =
     r#"sudo() { case "$*" in *" --config "*) "$@";; *) "$@" --config "$PWD/peer.yaml";; esac; }"#;
 
-/// Runs the line in the peer's directory. A `sorcha-peer` in that directory, which has the peer's clock,
-/// takes precedence.
+/// Runs the line in the peer's directory, and by the peer's clock.
 pub(super) fn try_run(peer: &Solo, line: &str) -> anyhow::Result<ProgramOutput> {
     ensure!(line.trim_start_matches("sudo ").starts_with("sorcha-peer "), "`{line}` is not our program");
     let mut shell = programs::command_of(Path::new("/bin/sh"));
     shell.arg("-c").arg(format!("{SUDO}\n{line}")).current_dir(peer.path());
-    shell.env("PATH", std::env::join_paths([peer.path().to_owned(), programs::directory()])?);
+    shell.env("PATH", programs::directory());
+    shell.envs(peer.clock().into_iter().flat_map(Clock::variables));
     shell.env("SORCHA_API", peer.api());
     if let Ok(input) = std::fs::File::open(peer.path().join(INPUT_FILE)) {
         shell.stdin(input);

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
-use sorcha_e2e::network::{Network, kill};
+use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::ports::free_ports;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::prometheus::{Prometheus, dashboard, is_installed, queries};
 use sorcha_e2e::{plain, programs, skip, wait};
 

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use sorcha_e2e::lab::{self, Host, Lab, Ports};
-use sorcha_e2e::{figure, network, programs, skip, wait};
+use sorcha_e2e::process::kill;
+use sorcha_e2e::{figure, programs, skip, wait};
 
 const PORT: u16 = 7450;
 const SOON: Duration = Duration::from_secs(10);
@@ -50,7 +51,7 @@ fn map_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
     ensure!(connects(&stranger, external)?, "cannot connect to {external}: {}", router.log());
     listener.accept()?;
 
-    network::kill(mapping.id().cast_signed(), Signal::TERM);
+    kill(mapping.id().cast_signed(), Signal::TERM);
     let ended = wait::until("it ends", SOON, || mapping.try_wait().ok().flatten())?;
     ensure!(ended.success(), "{ended}");
     ensure!(!connects(&stranger, external)?, "{external} is open though it was released: {}", router.log());

@@ -6,6 +6,7 @@ use serde_json::Value;
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::{self, Lab, Ports};
 use sorcha_e2e::office::{Office, SOON, await_everywhere, await_mesh};
+use sorcha_e2e::peer_program::PeerProgram;
 use sorcha_e2e::released::Release;
 use sorcha_e2e::{programs, released_programs, skip, wait};
 
@@ -51,7 +52,12 @@ fn an_old_backup_of_the_only_issuer_undoes_no_removal_admission_or_cancellation(
     let lab = lab!("office_recovery::backup");
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
-    let mut office = Office::start_program(&clock.program, "office", lab.public.host()?, &INIT)?;
+    let mut office = Office::start_program(
+        &PeerProgram::current().with_clock(&clock),
+        "office",
+        lab.public.host()?,
+        &INIT,
+    )?;
     let shop = office.admit("shop", lab.public.host()?)?;
     let mut laptop = office.admit("laptop", lab.public.host()?)?;
     let spare = office.manage(&["invite", "laptop", "--for", "30d"])?.ok()?.text();
@@ -186,7 +192,12 @@ fn an_absent_member_stays_away_over_restarts_and_its_offline_sale_leaves_the_qua
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let home = lab.public.gateway(Ports::Random)?;
-    let mut office = Office::start_program(&clock.program, "office", lab.public.host()?, &INIT)?;
+    let mut office = Office::start_program(
+        &PeerProgram::current().with_clock(&clock),
+        "office",
+        lab.public.host()?,
+        &INIT,
+    )?;
     let shop = office.admit("shop", lab.public.host()?)?;
     let mut laptop = office.admit("laptop", home.lan.host()?)?;
     office.await_state("laptop", "connected")?;
@@ -255,7 +266,7 @@ fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     clock.set(-3600)?;
     let slow = Office::start_program(
-        &clock.program,
+        &PeerProgram::current().with_clock(&clock),
         "slow",
         lab.public.host()?,
         &["join", &office.invite("slow")?],
@@ -264,7 +275,7 @@ fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
     drop(slow);
     clock.set(-3 * DAY_SECONDS)?;
     let shop = Office::start_program(
-        &clock.program,
+        &PeerProgram::current().with_clock(&clock),
         "shop",
         lab.public.host()?,
         &["join", &office.invite("shop")?],
@@ -277,7 +288,7 @@ fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
     let unset = Clock::make(other_folder.path())?;
     unset.set(DAY_SECONDS - jiff::Timestamp::now().as_second())?;
     let before = office.member("shop").context("it is listed")?["certificateNotAfterUnixMs"].clone();
-    office.program.clone_from(&unset.program);
+    office.program.clock = Some(unset.clone());
     office.restart()?;
     await_fault(&office, "the clock of this machine says 1970")?;
     ensure!(office.member("shop").is_some_and(|it| it["certificateNotAfterUnixMs"] == before));
@@ -300,7 +311,8 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
     let old = released_programs!("office_recovery::upgrade", Release::Second);
     for order in [[0, 1, 2], [2, 1, 0]] {
         let lab = lab!("office_recovery::upgrade");
-        let mut offices = vec![Office::start_program(&old.peer, "office", lab.public.host()?, &INIT)?];
+        let mut offices =
+            vec![Office::start_program(&PeerProgram::at(&old.peer), "office", lab.public.host()?, &INIT)?];
         for name in ["paris", "shop"] {
             let office = offices[0].admit(name, lab.public.host()?)?;
             offices.push(office);
@@ -310,14 +322,14 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
         offices[0].cli(&["register", "create", "wages", "--members", "paris,shop"])?.ok()?;
         let unused = offices[0].invite("oslo")?;
         for (step, upgraded) in order.into_iter().enumerate() {
-            offices[upgraded].program = programs::directory().join("sorcha-peer");
+            offices[upgraded].program = PeerProgram::current();
             offices[upgraded].restart()?;
             // One issuer admits a machine of the release, the other one removes it, and all must follow.
             let name = format!("laptop-{step}");
             let admitting = &offices[step % 2];
             let removing = &offices[1 - step % 2];
             let mut laptop = Office::start_program(
-                &old.peer,
+                &PeerProgram::at(&old.peer),
                 &name,
                 lab.public.host()?,
                 &["join", &admitting.invite(&name)?],
@@ -345,8 +357,12 @@ fn a_member_of_the_release_gives_a_restored_issuer_its_removal_back() -> anyhow:
     let old = released_programs!("office_recovery::mixed_backup", Release::Second);
     let lab = lab!("office_recovery::mixed_backup");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
-    let shop =
-        Office::start_program(&old.peer, "shop", lab.public.host()?, &["join", &office.invite("shop")?])?;
+    let shop = Office::start_program(
+        &PeerProgram::at(&old.peer),
+        "shop",
+        lab.public.host()?,
+        &["join", &office.invite("shop")?],
+    )?;
     drop(office.admit("laptop", lab.public.host()?)?);
     drop(office.admit("oslo", lab.public.host()?)?);
     office.copy("state", "backup")?;

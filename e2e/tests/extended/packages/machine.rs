@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use rustix::process::Signal;
 use serde_json::Value;
 use sorcha_e2e::lab::{self, Host};
-use sorcha_e2e::network::kill;
+use sorcha_e2e::process::{Log, Process, kill};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::wait;
@@ -113,7 +113,7 @@ pub(crate) struct Machine {
     anchor: Child,
     /// Id of the first process.
     init: i32,
-    peer: Option<Child>,
+    peer: Option<Process>,
     _control_group: ControlGroup,
 }
 
@@ -208,11 +208,10 @@ impl Machine {
 
     /// Types a command that runs the peer, where no service manager does.
     pub(crate) fn start(&mut self, arguments: &[&str]) -> anyhow::Result<()> {
-        let path = self.directory.path().join("log");
-        let log = std::fs::File::create(&path)?;
-        self.peer = Some(self.command(arguments).stdout(log.try_clone()?).stderr(log).spawn()?);
-        let answered = wait::until("the peer answers", SOON, || self.status());
-        answered.map(drop).with_context(|| std::fs::read_to_string(path).unwrap_or_default())
+        let log = Log::Combined(self.directory.path().join("log"));
+        self.peer = Some(Process::spawn(&mut self.command(arguments), &log)?);
+        let peer = self.peer.as_ref().context("it has just started")?;
+        peer.await_ready("the peer answers", SOON, || self.status()).map(drop)
     }
 
     /// The status of the running peer.
@@ -246,8 +245,9 @@ impl Drop for Machine {
         } else {
             let _gone = self.anchor.kill();
         }
-        if let Some(peer) = &mut self.peer {
-            let _ended = peer.wait();
+        // `nsenter` must live to reap the peer, because the first process cannot end before that.
+        if let Some(peer) = &self.peer {
+            let _ended = peer.await_end_within(SOON);
         }
         let _ended = self.anchor.wait();
     }

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::Value;
-use sorcha_e2e::peer::{Running, Solo};
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::programs::{command_of, run};
 use sorcha_e2e::released::{Release, Released};
 use sorcha_e2e::{plain, wait};
@@ -62,7 +63,7 @@ impl Twins {
     /// Starts both, and waits until each has failed to dial the stopped peer: until then it lists that peer
     /// as connected. If the release can set failing transactions aside, each twin then gets two cursors with
     /// such a transaction.
-    pub(super) fn start(&self) -> anyhow::Result<[Running; 2]> {
+    pub(super) fn start(&self) -> anyhow::Result<[Process; 2]> {
         let running = [self.released.start()?, self.today.start()?];
         for twin in [&self.released, &self.today] {
             wait::until("the dial of the stopped peer has failed", Duration::from_secs(60), || {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use rustix::process::Signal;
 use sorcha_e2e::client::SOON;
-use sorcha_e2e::network::kill;
+use sorcha_e2e::process::kill;
 use sorcha_e2e::wait;
 
 use super::events;
@@ -19,12 +19,12 @@ use crate::cast::Peer;
 const STOP_DEADLINE: Duration = Duration::from_secs(15);
 
 /// Whichever process runs a peer at the moment.
-pub(super) struct PeerProcess {
+pub(super) struct SupervisedPeer {
     pub(super) peer: Peer,
     pub(super) layout: Layout,
 }
 
-impl PeerProcess {
+impl SupervisedPeer {
     /// The process id, once the launcher has become the peer.
     pub(super) fn pid(&self) -> Option<i32> {
         self.find_with_argument(&self.layout.program(self.peer))
@@ -79,12 +79,23 @@ impl PeerProcess {
     /// The id that the last launcher wrote, if that process has this argument. Process ids are reused.
     fn find_with_argument(&self, argument: &Path) -> Option<i32> {
         let pid = fs::read_to_string(self.file("pid")).ok()?.trim().parse().ok()?;
-        read_proc(pid, "cmdline").split('\0').any(|word| Path::new(word) == argument).then_some(pid)
+        read_command_line(pid).split('\0').any(|word| Path::new(word) == argument).then_some(pid)
     }
 
     fn file(&self, name: &str) -> PathBuf {
         self.layout.machine(self.peer).join(name)
     }
+}
+
+/// Empty if the process has ended. The kernel also shows no command line for a moment while the launcher
+/// becomes the peer, so this waits for that moment to pass.
+fn read_command_line(pid: i32) -> String {
+    let has_ended = || {
+        let status = read_proc(pid, "status");
+        status.is_empty() || status.contains("State:\tZ")
+    };
+    let read = || Some(read_proc(pid, "cmdline")).filter(|line| !line.is_empty() || has_ended());
+    wait::until("the process has a command line", SOON, read).unwrap_or_default()
 }
 
 /// Empty if the process is gone.
