@@ -224,7 +224,7 @@ pub fn connect_parts(
     let bans = parts.enforce_bans(config, bans);
     let clock = Clock::start();
     let core = parts.create_core(config, recovered, bans, addresses, clock);
-    let effects = parts.create_effects(config, current_bans)?;
+    let effects = parts.create_effects(current_bans)?;
     let history = parts.node.history().clone();
     let awaited_origins = parts.node.awaited_origins.clone();
     Ok((parts, MainLoop { core, clock, effects, history, awaited_origins, network, commands }))
@@ -284,7 +284,7 @@ impl Parts {
 
     /// Starts the threads that verify signatures and the task that saves the address book, and has the store
     /// report damaged transactions to the core.
-    fn create_effects(&self, config: &Config, bans: watch::Sender<Vec<Ban>>) -> std::io::Result<Effects> {
+    fn create_effects(&self, bans: watch::Sender<Vec<Ban>>) -> std::io::Result<Effects> {
         let store = self.node.store().clone();
         let completions = self.completions.clone();
         store.on_damaged_transaction(move |id| completions.send(Input::Damaged { ids: vec![id] }));
