@@ -12,7 +12,7 @@ use sorcha_cli::{Cell, Console, Failure, Format};
 use sorcha_proto::v1::{BanEntry, BanRequest, Bans, ListBansRequest, PeerInfo, UnbanRequest};
 use sorcha_text::peer_name;
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::{links, print_list};
 
 /// Known peers that an error message lists.
@@ -36,24 +36,28 @@ pub struct BanArgs {
 }
 
 /// `bans`.
-pub async fn list(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
-    show(ask, console, &of(ask).await?)
+pub async fn list(connector: &impl PeerConnector, console: &mut Console<'_>) -> Result<(), Failure> {
+    show(connector, console, &of(connector).await?)
 }
 
 /// Returns the bans of one peer.
-pub async fn of(ask: &impl Ask) -> Result<Bans, Failure> {
-    let client = ask.connect().await?;
+pub async fn of(connector: &impl PeerConnector) -> Result<Bans, Failure> {
+    let client = connector.connect().await?;
     client.answer(client.node().list_bans(ListBansRequest {})).await
 }
 
 /// `ban`.
-pub async fn ban(ask: &impl Ask, args: &BanArgs, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn ban(
+    connector: &impl PeerConnector,
+    args: &BanArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let request = resolve_ban(&client, args).await?;
     if args.confirm.confirm(console, &describe_ban(&request.who, "this peer", args.length))?.is_dry_run() {
         return Ok(());
     }
-    show(ask, console, &client.answer(client.node().ban(request)).await?)
+    show(connector, console, &client.answer(client.node().ban(request)).await?)
 }
 
 /// The effect of a ban. `enforcers` names the peers that enforce it.
@@ -71,8 +75,8 @@ pub fn describe_unban(who: &str, enforcers: &str) -> Effect {
 }
 
 /// Bans a peer or network at one peer, and returns all bans of that peer.
-pub async fn keep_out(ask: &impl Ask, args: &BanArgs) -> Result<Bans, Failure> {
-    let client = ask.connect().await?;
+pub async fn ban_peer(connector: &impl PeerConnector, args: &BanArgs) -> Result<Bans, Failure> {
+    let client = connector.connect().await?;
     let request = resolve_ban(&client, args).await?;
     client.answer(client.node().ban(request)).await
 }
@@ -102,30 +106,30 @@ async fn resolve_ban(client: &Client, args: &BanArgs) -> Result<BanRequest, Fail
 
 /// `unban`.
 pub async fn unban(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     who: &str,
     confirm: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     let who = resolve_unban(&client, who).await?;
     let name = peer_name(&who, &client.own_uri().await?).to_owned();
     if confirm.confirm(console, &describe_unban(&name, "this peer"))?.is_dry_run() {
         return Ok(());
     }
     let left = client.answer(client.node().unban(UnbanRequest { who })).await?;
-    if ask.output() == Format::Table {
+    if connector.output() == Format::Table {
         writeln!(console.out, "{} is no longer banned", escape::text(&name))?;
         if left.bans.is_empty() {
             return Ok(());
         }
     }
-    show(ask, console, &left)
+    show(connector, console, &left)
 }
 
 /// Lifts a ban at one peer. Returns the remaining bans.
-pub async fn let_in(ask: &impl Ask, who: &str) -> Result<Bans, Failure> {
-    let client = ask.connect().await?;
+pub async fn lift_ban(connector: &impl PeerConnector, who: &str) -> Result<Bans, Failure> {
+    let client = connector.connect().await?;
     let who = resolve_unban(&client, who).await?;
     client.answer(client.node().unban(UnbanRequest { who })).await
 }
@@ -148,13 +152,13 @@ async fn resolve_unban(client: &Client, who: &str) -> Result<String, Failure> {
     Ok(who)
 }
 
-/// Whether `who` is the SPIFFE URI or id of the peer that `ask` connects to. `false` if that peer does not
-/// answer; the next request then reports the error.
-pub async fn is_meant(ask: &impl Ask, who: &str) -> bool {
+/// Whether `who` is the SPIFFE URI or id of the peer that `connector` connects to. `false` if that peer does
+/// not answer; the next request then reports the error.
+pub async fn is_connected_peer(connector: &impl PeerConnector, who: &str) -> bool {
     if !is_identity(who) {
         return false;
     }
-    let Ok(client) = ask.connect().await else { return false };
+    let Ok(client) = connector.connect().await else { return false };
     let status = client.status().await;
     status.is_ok_and(|status| status.uri == who || hex::encode(status.peer_id) == who.to_ascii_lowercase())
 }
@@ -169,9 +173,9 @@ pub fn is_network(who: &str) -> bool {
     who.split('/').next().is_some_and(|address| address.parse::<std::net::IpAddr>().is_ok())
 }
 
-fn show(ask: &impl Ask, console: &mut Console<'_>, bans: &Bans) -> Result<(), Failure> {
+fn show(connector: &impl PeerConnector, console: &mut Console<'_>, bans: &Bans) -> Result<(), Failure> {
     let head = ["WHO", "BY", "SINCE", "UNTIL", "REASON"];
-    print_list(console, ask.output(), bans, &bans.bans, "there are no bans", &head, row)
+    print_list(console, connector.output(), bans, &bans.bans, "there are no bans", &head, row)
 }
 
 /// A ban as a table row.

@@ -26,7 +26,7 @@ use crate::traffic::Traffic;
 
 /// How a command reaches its peer, and the global options that it needs. `sorcha-peer` and `kubectl sorcha`
 /// each implement this.
-pub trait Ask {
+pub trait PeerConnector {
     /// `--output`.
     fn output(&self) -> Format;
 

@@ -15,7 +15,7 @@ use sorcha_proto::v1::{
 };
 use tonic::{Code, Status};
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::ids::TypedId;
 use crate::register_list::quote_name;
 use crate::{cursor_effects, print_list, tail};
@@ -116,9 +116,13 @@ fn parse_destination(text: &str) -> Result<MoveCursorRequest, String> {
 }
 
 /// `cursors`.
-pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
-    let format = ask.output();
+pub async fn cursors(
+    connector: &impl PeerConnector,
+    verb: &CursorsVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
+    let format = connector.output();
     let list = async || client.answer(client.node().list_cursors(ListCursorsRequest {})).await;
     if Box::pin(is_dry_run(&client, verb, console)).await? {
         return Ok(());
@@ -134,7 +138,7 @@ pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'
         CursorsVerb::Show { name } => {
             let mut cursor =
                 list().await?.cursors.into_iter().find(|cursor| cursor.name == *name).ok_or_else(|| {
-                    let list = console.verb(&ask.options(), "cursors list");
+                    let list = console.verb(&connector.options(), "cursors list");
                     Failure::Refused(format!(
                         "there is no cursor '{}' here: {list} lists the cursors",
                         escape::text(name)
@@ -173,7 +177,8 @@ pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'
             let result = client.answer(client.node().park_failing(request).map_err(advise_upgrade)).await?;
             print_set_aside(console, format, "parked", result)?;
             if *all && result.remaining > 0 {
-                let command = console.verb(&ask.options(), &format!("cursors drop {name} --failing --all"));
+                let command =
+                    console.verb(&connector.options(), &format!("cursors drop {name} --failing --all"));
                 writeln!(
                     console.err,
                     "a cursor can park only a limited number of transactions: {command} gives up the rest"
@@ -192,7 +197,9 @@ pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'
             let drops = matches!(verb, CursorsVerb::Drop { .. });
             let result = Box::pin(change_parked(&client, request, drops, format, console)).await;
             // Also after a refusal, because the id may be that of a failing transaction.
-            if let Some(hint) = cursor.and_then(|cursor| describe_failing(&cursor, &ask.options(), console)) {
+            if let Some(hint) =
+                cursor.and_then(|cursor| describe_failing(&cursor, &connector.options(), console))
+            {
                 writeln!(console.err, "{hint}")?;
             }
             result

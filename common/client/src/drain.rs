@@ -10,7 +10,7 @@ use sorcha_cli::{Console, Failure, Format};
 use sorcha_cli::{escape, progress};
 use sorcha_proto::v1::{DrainRequest, ResumeRequest};
 
-use crate::client::Ask;
+use crate::client::PeerConnector;
 
 /// `drain`.
 #[derive(Debug, Clone, Args)]
@@ -33,8 +33,12 @@ pub struct DrainArgs {
 const REQUEST_WAIT_MS_MAX: u128 = 2_000;
 
 /// `drain`.
-pub async fn drain(ask: &impl Ask, args: &DrainArgs, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn drain(
+    connector: &impl PeerConnector,
+    args: &DrainArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let effect = client.status().await.map(|status| {
         let ending = match (args.leave, args.force) {
             (false, _) => "",
@@ -62,9 +66,9 @@ pub async fn drain(ask: &impl Ask, args: &DrainArgs, console: &mut Console<'_>) 
         }
     };
     let answer = progress::shown("handing transactions over to other peers", asking).await?;
-    let resume = console.verb(&ask.options(), "resume");
-    if ask.output() != Format::Table {
-        console.value(ask.output(), &answer)?;
+    let resume = console.verb(&connector.options(), "resume");
+    if connector.output() != Format::Table {
+        console.value(connector.output(), &answer)?;
     } else if answer.drained {
         let state = "others hold everything, and nothing is accepted any more";
         writeln!(console.out, "drained: {state}; {resume} takes it back")?;
@@ -80,8 +84,8 @@ pub async fn drain(ask: &impl Ask, args: &DrainArgs, console: &mut Console<'_>) 
 }
 
 /// `resume`.
-pub async fn resume(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn resume(connector: &impl PeerConnector, console: &mut Console<'_>) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let status = client.answer(client.node().resume(ResumeRequest {})).await?;
     Ok(writeln!(console.out, "{} accepts again", escape::text(&status.name))?)
 }

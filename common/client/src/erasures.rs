@@ -14,7 +14,7 @@ use sorcha_text::environment::split_list;
 use sorcha_text::peer_name;
 use tokio::time::Instant;
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::ids::TypedId;
 use crate::register_effects::shows_effect;
 
@@ -54,14 +54,14 @@ pub struct EraseArgs {
 /// `register erase`. `operator` loads the network's authority, and is called only for a register of the
 /// operator.
 pub async fn erase(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     args: &EraseArgs,
     operator: impl AsyncFnOnce() -> Result<Option<Authority>, Failure>,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let typed: Vec<TypedId> =
         args.ids.iter().flat_map(|ids| split_list(ids)).map(TypedId::parse).collect::<Result<_, _>>()?;
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     let mut request = EraseRequest {
         name: args.register.clone(),
         reason: args.reason.clone(),
@@ -96,8 +96,8 @@ pub async fn erase(
     }
     let erasure = client.answer(client.node().erase(request)).await?;
     let register = escape::text(&erasure.register);
-    if ask.output() != Format::Table {
-        console.value(ask.output(), &erasure)?;
+    if connector.output() != Format::Table {
+        console.value(connector.output(), &erasure)?;
     } else if erasure.transactions.is_empty() {
         writeln!(console.out, "These transactions of register {register} are erased already.")?;
     } else {
@@ -120,9 +120,9 @@ pub async fn erase(
         writeln!(console.err, "{program}: warning: {warning}")?;
     }
     match args.wait {
-        Some(wait) => wait_for_members(&client, &erasure.register, wait, ask.output(), console).await,
-        None if ask.output() == Format::Table => {
-            let show = console.verb(&ask.options(), &format!("register show {register} --erasures"));
+        Some(wait) => wait_for_members(&client, &erasure.register, wait, connector.output(), console).await,
+        None if connector.output() == Format::Table => {
+            let show = console.verb(&connector.options(), &format!("register show {register} --erasures"));
             Ok(writeln!(console.out, "See which members have confirmed: {show}")?)
         }
         None => Ok(()),

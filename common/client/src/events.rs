@@ -11,7 +11,7 @@ use sorcha_proto::v1::{AdminEvent, Event, ListAdminEventsRequest, WatchEventsReq
 use sorcha_text::peer_name;
 use tokio::time::Instant;
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::{links, print_list, wait_until};
 
 /// Unknown peer ids are looked up at most this often.
@@ -43,12 +43,16 @@ pub struct EventsArgs {
 }
 
 /// `events`.
-pub async fn events(ask: &impl Ask, args: &EventsArgs, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn events(
+    connector: &impl PeerConnector,
+    args: &EventsArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     if args.admin {
-        return print_admin_log(&client, args, ask.output(), console).await;
+        return print_admin_log(&client, args, connector.output(), console).await;
     }
-    let end = ask.timeout().map(|timeout| Instant::now() + timeout);
+    let end = connector.timeout().map(|timeout| Instant::now() + timeout);
     let request = WatchEventsRequest { recent: args.recent, past_only: args.no_follow };
     let mut events = client.answer(client.node().watch_events(request)).await?;
     let own = client.own_uri().await?;
@@ -70,10 +74,10 @@ pub async fn events(ask: &impl Ask, args: &EventsArgs, console: &mut Console<'_>
         if !is_wanted {
             continue;
         }
-        if ask.output() == Format::Table {
+        if connector.output() == Format::Table {
             names.resolve(&client, &mut event).await;
         }
-        print(&event, &own, ask.output(), console)?;
+        print(&event, &own, connector.output(), console)?;
         console.out.flush()?;
         printed += 1;
     }

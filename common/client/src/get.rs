@@ -11,7 +11,7 @@ use sorcha_cli::{Console, Failure, Format, escape};
 use sorcha_proto::v1::{BodyPart, GetTransactionRequest, Transaction};
 use tonic::Streaming;
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::ids::TypedId;
 use crate::{headers, tail, trace};
 
@@ -33,11 +33,15 @@ pub struct GetArgs {
 }
 
 /// `get`.
-pub async fn get(ask: &impl Ask, args: &GetArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+pub async fn get(
+    connector: &impl PeerConnector,
+    args: &GetArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let id = TypedId::parse(&args.id)?;
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     if args.headers {
-        return print_headers(&client, &id, ask.output(), console).await;
+        return print_headers(&client, &id, connector.output(), console).await;
     }
     let (transaction, source) = locate(&client, &id).await?;
     for line in headers::describe(&transaction) {

@@ -1,7 +1,7 @@
 //! The commands of `sorcha-peer` and `kubectl sorcha` that use the API of a running peer.
 //!
 //! `sorcha-peer` connects to the peer, `kubectl sorcha` goes through the API server of the cluster. Both
-//! implement [`Ask`].
+//! implement [`PeerConnector`].
 
 pub mod admin;
 pub mod backlog;
@@ -36,7 +36,7 @@ mod tail_warnings;
 pub mod trace;
 mod traffic;
 
-pub use client::{Ask, Client};
+pub use client::{Client, PeerConnector};
 
 use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format};

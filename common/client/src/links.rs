@@ -9,12 +9,12 @@ use sorcha_proto::v1::{ListPeersRequest, ListPeersResponse, PeerInfo};
 use sorcha_registers::trust_domain_of;
 use sorcha_text::peer_name;
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::print_list;
 
 /// `peers`.
-pub async fn peers(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn peers(connector: &impl PeerConnector, console: &mut Console<'_>) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let own = client.own_uri().await?;
     let known = ListPeersResponse { peers: known(&client).await? };
     // Scripts read the other columns by position, so PATH is the last, and a network without NATs does not
@@ -37,12 +37,12 @@ pub async fn peers(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fail
     };
     let mut head = vec!["NAME", "LINK", "RTT", "SINCE", "ADDRESS", "ROW", "SITE", "SOFTWARE", "LAST ERROR"];
     head.extend(shows_paths.then_some("PATH"));
-    print_list(console, ask.output(), &known, &known.peers, "no other peer is known", &head, row)
+    print_list(console, connector.output(), &known, &known.peers, "no other peer is known", &head, row)
 }
 
 /// `links`.
-pub async fn links(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn links(connector: &impl PeerConnector, console: &mut Console<'_>) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let own = client.own_uri().await?;
     let mut linked = ListPeersResponse { peers: known(&client).await? };
     let none = match linked.peers.as_slice() {
@@ -65,7 +65,7 @@ pub async fn links(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fail
         ]
     };
     let head = ["NAME", "TRANSPORT", "DIALLED BY", "RTT", "SINCE", "SENT", "RECEIVED", "ADDRESS", "ROW"];
-    print_list(console, ask.output(), &linked, &linked.peers, none, &head, row)
+    print_list(console, connector.output(), &linked, &linked.peers, none, &head, row)
 }
 
 /// All other peers, sorted by name in natural order (`peer-2` before `peer-10`).

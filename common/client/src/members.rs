@@ -6,12 +6,12 @@ use sorcha_cli::{escape, text};
 use sorcha_proto::v1::{ListMembersRequest, MemberInfo};
 use sorcha_text::peer_name;
 
-use crate::client::Ask;
+use crate::client::PeerConnector;
 use crate::print_list;
 
 /// `members`.
-pub async fn members(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn members(connector: &impl PeerConnector, console: &mut Console<'_>) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let answer = client.answer(client.node().list_members(ListMembersRequest {})).await?;
     let own = client.own_uri().await?;
     // This peer's own lag is measured against the reports of the others.
@@ -41,11 +41,11 @@ pub async fn members(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fa
         ]
     };
     let head = ["NAME", "STATE", "SINCE", "BEHIND", "ISSUER", "CERTIFICATE UNTIL", "PROBLEM"];
-    print_list(console, ask.output(), &answer, &answer.members, "there is no member", &head, row)?;
-    if ask.output() == Format::Table && !answer.warning.is_empty() {
+    print_list(console, connector.output(), &answer, &answer.members, "there is no member", &head, row)?;
+    if connector.output() == Format::Table && !answer.warning.is_empty() {
         writeln!(console.err, "{}", console.tone(Tone::Warning, &escape::text(&answer.warning)))?;
     }
-    if ask.output() == Format::Table && answer.members.iter().any(|member| !member.problem.is_empty()) {
+    if connector.output() == Format::Table && answer.members.iter().any(|member| !member.problem.is_empty()) {
         writeln!(
             console.err,
             "For the details of a problem and its next step, run `status` on that member."

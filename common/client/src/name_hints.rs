@@ -8,7 +8,7 @@ use sorcha_cli::{Console, Failure, text};
 use sorcha_proto::v1::{GetRegisterRequest, ListOpenRegistersRequest, OpenRegisters, RegisterInfo};
 use sorcha_text::peer_name;
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::links;
 use crate::register_list::{LIST_BYTES_MAX, quote_name};
 
@@ -29,13 +29,13 @@ pub(crate) async fn is_private(client: &Client, name: &str) -> bool {
 /// If a command for private registers was refused, and `name` is only an open register, describes that
 /// register before the refusal.
 pub async fn explain_refusal(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     name: Option<&str>,
     result: Result<(), Failure>,
     console: &Console<'_>,
 ) -> Result<(), Failure> {
     let (Err(Failure::Refused(refusal)), Some(name)) = (&result, name) else { return result };
-    let Ok(client) = ask.connect().await else { return result };
+    let Ok(client) = connector.connect().await else { return result };
     if is_private(&client, name).await {
         return result;
     }
@@ -49,7 +49,7 @@ pub async fn explain_refusal(
         open.transactions,
         text::bytes(open.bytes),
         text::second(open.last_published_unix_ms),
-        console.verb(&ask.options(), &format!("tail --register {}", shell_word(name))),
+        console.verb(&connector.options(), &format!("tail --register {}", shell_word(name))),
     )))
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn complete_member_names(client: &Client, peers: Vec<&mut Strin
 /// script's name is not completed, because it may belong to a peer that joins later, and a wrong member would
 /// get the register's history at once.
 pub(crate) async fn warn_of_partial_names(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     client: &Client,
     register: &RegisterInfo,
     given: &[String],
@@ -113,9 +113,10 @@ pub(crate) async fn warn_of_partial_names(
         let writer = if register.writers.contains(member) { " --writer" } else { "" };
         let owner = if register.owners.contains(member) { " --owner" } else { "" };
         let name = shell_word(&register.name);
-        let remove = console.verb(&ask.options(), &format!("register remove {name} {}", shell_word(short)));
-        let add =
-            console.verb(&ask.options(), &format!("register add {name} {}{writer}{owner}", shell_word(full)));
+        let remove =
+            console.verb(&connector.options(), &format!("register remove {name} {}", shell_word(short)));
+        let add = console
+            .verb(&connector.options(), &format!("register add {name} {}{writer}{owner}", shell_word(full)));
         console.warn(&format!(
             "no known peer is named {short}, and a member needs its full name. If you meant {full}, run {remove} and {add}"
         ));

@@ -17,7 +17,7 @@ use sorcha_proto::v1::{
     OutboxIds, QuarantineEntry,
 };
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::export::{export, export_all, import, list_outbox_ids};
 use crate::ids::TypedId;
 use crate::print_list;
@@ -85,7 +85,11 @@ pub struct HoldersArgs {
 }
 
 /// `outbox`.
-pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+pub async fn outbox(
+    connector: &impl PeerConnector,
+    verb: &OutboxVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     // Reports invalid arguments before it connects.
     let typed = match verb {
         OutboxVerb::Retry { ids } | OutboxVerb::Discard { ids, .. } => ids.as_slice(),
@@ -93,7 +97,7 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
         OutboxVerb::List { .. } | OutboxVerb::Import { .. } => &[],
     };
     let typed: Vec<TypedId> = typed.iter().map(|id| TypedId::parse(id)).collect::<Result<_, _>>()?;
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     let mut named = OutboxIds::default();
     for id in &typed {
         named.ids.push(id.whole(&client).await?);
@@ -109,7 +113,8 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
                 check_in_outbox(&client, &named.ids).await?;
             }
             let effect =
-                describe_discard(&client, &named.ids, &console.verb(&ask.options(), "get ID FILE")).await;
+                describe_discard(&client, &named.ids, &console.verb(&connector.options(), "get ID FILE"))
+                    .await;
             if confirm.confirm_if_known(console, effect)?.is_dry_run() {
                 return Ok(());
             }
@@ -118,14 +123,14 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
         OutboxVerb::Export { all: Some(directory), .. } => {
             return export_all(&client, directory, console).await;
         }
-        OutboxVerb::Import { files } => return import(&client, files, ask.output(), console).await,
+        OutboxVerb::Import { files } => return import(&client, files, connector.output(), console).await,
         OutboxVerb::Export { file, .. } => {
             let id = named.ids.into_iter().next().unwrap_or_default();
             return export(&client, id, &file.clone().unwrap_or_default(), console).await;
         }
     };
-    if ask.output() != Format::Table {
-        return console.value(ask.output(), &outbox);
+    if connector.output() != Format::Table {
+        return console.value(connector.output(), &outbox);
     }
     if outbox.transactions == 0 {
         return Ok(writeln!(console.out, "the outbox is empty")?);
@@ -187,19 +192,23 @@ async fn describe_discard(client: &Client, ids: &[Bytes], save_command: &str) ->
 }
 
 /// `holders`.
-pub async fn holders(ask: &impl Ask, args: &HoldersArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+pub async fn holders(
+    connector: &impl PeerConnector,
+    args: &HoldersArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let id = TypedId::parse(&args.id)?;
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     let id = id.bytes(&client).await?;
     let wait = args.wait.or(args.wanted.map(|_| client.timeout())).unwrap_or_default();
     let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
     let request = GetHoldersRequest { id, wanted: args.wanted.unwrap_or(0), wait_ms };
     let within = client.timeout() + wait + Duration::from_secs(1);
     let found = client.answer_within(within, client.node().get_holders(request)).await?.into_inner();
-    if ask.output() == Format::Table {
+    if connector.output() == Format::Table {
         writeln!(console.out, "{}", found.holders)?;
     } else {
-        console.value(ask.output(), &found)?;
+        console.value(connector.output(), &found)?;
     }
     match args.wanted {
         Some(wanted) if found.holders < wanted => {
@@ -211,8 +220,12 @@ pub async fn holders(ask: &impl Ask, args: &HoldersArgs, console: &mut Console<'
 }
 
 /// `quarantine`.
-pub async fn quarantine(ask: &impl Ask, retry: bool, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn quarantine(
+    connector: &impl PeerConnector,
+    retry: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let request = ListQuarantineRequest { retry };
     let kept = client.answer(client.node().list_quarantine(request)).await?;
     let now = text::now_unix_ms();
@@ -225,5 +238,5 @@ pub async fn quarantine(ask: &impl Ask, retry: bool, console: &mut Console<'_>) 
         ]
     };
     let head = ["ID", "ORIGIN", "SINCE", "REASON"];
-    print_list(console, ask.output(), &kept, &kept.entries, "nothing is kept aside", &head, row)
+    print_list(console, connector.output(), &kept, &kept.entries, "nothing is kept aside", &head, row)
 }

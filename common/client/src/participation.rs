@@ -6,7 +6,7 @@ use sorcha_cli::{Console, Failure, Format, escape};
 use sorcha_problems::wording::count;
 use sorcha_proto::v1::{GetRegisterRequest, LeaveRegisterRequest, RejoinRegisterRequest};
 
-use crate::client::Ask;
+use crate::client::PeerConnector;
 use crate::register_effects::shows_effect;
 
 /// The subcommands of `register` by which a member decides for itself.
@@ -43,24 +43,28 @@ impl ParticipationVerb {
 }
 
 /// `register leave` and `register rejoin`.
-pub async fn run(ask: &impl Ask, verb: &ParticipationVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+pub async fn run(
+    connector: &impl PeerConnector,
+    verb: &ParticipationVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     match verb {
         ParticipationVerb::Leave { name, force, confirm } => {
             let request =
                 LeaveRegisterRequest { name: name.clone(), force: *force, dry_run: confirm.dry_run };
-            leave(ask, request, *confirm, console).await
+            leave(connector, request, *confirm, console).await
         }
-        ParticipationVerb::Rejoin { name } => rejoin(ask, name.clone(), console).await,
+        ParticipationVerb::Rejoin { name } => rejoin(connector, name.clone(), console).await,
     }
 }
 
 async fn leave(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     request: LeaveRegisterRequest,
     flags: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     let is_dry_run = request.dry_run;
     // The peer carries out a dry run, whose output scripts read.
     if !is_dry_run && shows_effect(flags, console) {
@@ -71,8 +75,8 @@ async fn leave(
         let _proceeds = flags.confirm(console, &effect)?;
     }
     let left = client.answer(client.node().leave_register(request)).await?;
-    if ask.output() != Format::Table {
-        return console.value(ask.output(), &left);
+    if connector.output() != Format::Table {
+        return console.value(connector.output(), &left);
     }
     let name = escape::text(&left.name);
     let transactions =
@@ -85,21 +89,25 @@ async fn leave(
         return Ok(());
     }
     writeln!(console.out, "This peer has left register {name}, and has discarded {transactions}.")?;
-    let rejoin = console.verb(&ask.options(), &format!("register rejoin {name}"));
+    let rejoin = console.verb(&connector.options(), &format!("register rejoin {name}"));
     Ok(writeln!(console.out, "To take part again: {rejoin}")?)
 }
 
-async fn rejoin(ask: &impl Ask, name: String, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+async fn rejoin(
+    connector: &impl PeerConnector,
+    name: String,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let register = client.answer(client.node().rejoin_register(RejoinRegisterRequest { name })).await?;
-    if ask.output() != Format::Table {
-        return console.value(ask.output(), &register);
+    if connector.output() != Format::Table {
+        return console.value(connector.output(), &register);
     }
     let name = escape::text(&register.name);
     writeln!(
         console.out,
         "This peer accepts register {name}, and fetches it from the members if they list this peer."
     )?;
-    let show = console.verb(&ask.options(), &format!("register show {name}"));
+    let show = console.verb(&connector.options(), &format!("register show {name}"));
     Ok(writeln!(console.out, "See how far it is: {show}")?)
 }

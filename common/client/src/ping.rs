@@ -9,7 +9,7 @@ use sorcha_cli::{escape, progress, text};
 use sorcha_proto::v1::{PingRequest, PingResponse};
 use sorcha_text::peer_name;
 
-use crate::client::Ask;
+use crate::client::PeerConnector;
 use crate::links;
 
 /// Between two pings, as for the `ping` of operating systems.
@@ -28,8 +28,12 @@ pub struct PingArgs {
 }
 
 /// `ping`.
-pub async fn ping(ask: &impl Ask, args: &PingArgs, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn ping(
+    connector: &impl PeerConnector,
+    args: &PingArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let (who, _) = links::resolve_peer(&client, &args.who).await?;
     // Shorter than the timeout of the request, so that the peer can still report the reason.
     let wait = client.timeout().mul_f64(0.8).min(WAIT_MAX);
@@ -43,8 +47,8 @@ pub async fn ping(ask: &impl Ask, args: &PingArgs, console: &mut Console<'_>) ->
         let request = PingRequest { who: who.clone(), wait_ms: wait.as_millis() as u32 };
         let asked = async { client.answer_within(client.timeout(), client.node().ping(request)).await };
         let pong = progress::shown(&format!("waiting for {}", args.who), asked).await?.into_inner();
-        if ask.output() != Format::Table {
-            console.value(ask.output(), &pong)?;
+        if connector.output() != Format::Table {
+            console.value(connector.output(), &pong)?;
         } else if pong.rtt_us > 0 {
             let name = name(&pong);
             let address = escape::text(&pong.address);
@@ -59,7 +63,7 @@ pub async fn ping(ask: &impl Ask, args: &PingArgs, console: &mut Console<'_>) ->
         }
         answered.push(pong.rtt_us);
     }
-    if ask.output() == Format::Table && args.count > 1 {
+    if connector.output() == Format::Table && args.count > 1 {
         answered.sort_unstable();
         let count = answered.len();
         let mean = answered.iter().sum::<u64>() / count as u64;

@@ -7,7 +7,7 @@ use sorcha_cli::text::{self, long_duration};
 use sorcha_cli::{Cell, Console, Failure};
 use sorcha_proto::v1::{ListProblemsRequest, Mute, MuteProblemRequest, Problems, UnmuteProblemRequest};
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::print_list;
 
 /// The subcommands of `status`.
@@ -38,8 +38,12 @@ pub async fn list_problems(client: &Client, all: bool) -> Result<Problems, Failu
 }
 
 /// `status mute` and `status unmute`. Prints the mutes that are in force afterwards.
-pub async fn change_mute(ask: &impl Ask, verb: &MuteVerb, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn change_mute(
+    connector: &impl PeerConnector,
+    verb: &MuteVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let answer = match verb.clone() {
         MuteVerb::Mute { code, subject, duration } => {
             let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -59,5 +63,5 @@ pub async fn change_mute(ask: &impl Ask, verb: &MuteVerb, console: &mut Console<
         vec![Cell::new(&mute.code), Cell::new(subject), Cell::new(text::second(mute.until_unix_ms))]
     };
     let head = ["MUTED", "SUBJECT", "UNTIL"];
-    print_list(console, ask.output(), &answer, &answer.mutes, "no problem is muted", &head, row)
+    print_list(console, connector.output(), &answer, &answer.mutes, "no problem is muted", &head, row)
 }

@@ -17,7 +17,7 @@ use sorcha_proto::v1::{
 };
 use sorcha_text::peer_name;
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::erasures::{self, EraseArgs};
 use crate::ids::TypedId;
 use crate::name_hints::{explain_refusal, warn_of_partial_names};
@@ -232,22 +232,30 @@ fn parse_time(given: &str) -> Result<u64, String> {
 }
 
 /// `register`.
-pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+pub async fn register(
+    connector: &impl PeerConnector,
+    verb: RegisterVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let name = verb.register().map(str::to_owned);
-    let result = Box::pin(run(ask, verb, console)).await;
-    explain_refusal(ask, name.as_deref(), result, console).await
+    let result = Box::pin(run(connector, verb, console)).await;
+    explain_refusal(connector, name.as_deref(), result, console).await
 }
 
-async fn run(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+async fn run(
+    connector: &impl PeerConnector,
+    verb: RegisterVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     if let RegisterVerb::Erase { args, ca } = &verb {
         let authority =
             async || ca.as_deref().map(sorcha_pki::files::read_authority).transpose().map_err(Failure::usage);
-        return erasures::erase(ask, args, authority, console).await;
+        return erasures::erase(connector, args, authority, console).await;
     }
     if let RegisterVerb::Participation(verb) = &verb {
-        return participation::run(ask, verb, console).await;
+        return participation::run(connector, verb, console).await;
     }
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     let is_new = matches!(verb, RegisterVerb::Create { .. });
     let is_claim = matches!(verb, RegisterVerb::Recover { owner: None, .. });
     let is_age_doubtful =
@@ -258,7 +266,7 @@ async fn run(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> R
             confirm,
         ),
         RegisterVerb::Erase { .. } | RegisterVerb::Participation(_) => unreachable!("handled above"),
-        RegisterVerb::Read(verb) => return read_with(&client, ask.output(), &verb, console).await,
+        RegisterVerb::Read(verb) => return read_with(&client, connector.output(), &verb, console).await,
         RegisterVerb::Create { name, members, writers, owners, retention_age, confirm } => {
             let request = CreateRegisterRequest {
                 name,
@@ -292,9 +300,9 @@ async fn run(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> R
     }
     let added: Vec<String> = list_added_peers(&mut change).into_iter().map(|peer| peer.clone()).collect();
     let register = send_change(&client, change, console).await?;
-    warn_of_partial_names(ask, &client, &register, &added, console).await;
-    if ask.output() != Format::Table {
-        return console.value(ask.output(), &register);
+    warn_of_partial_names(connector, &client, &register, &added, console).await;
+    if connector.output() != Format::Table {
+        return console.value(connector.output(), &register);
     }
     print_register(console, &register)?;
     if let Some(owner) = register.owners.first().filter(|_| is_claim && register.members.len() > 1) {
@@ -308,7 +316,7 @@ async fn run(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> R
     if is_new {
         let name = escape::text(&register.name);
         let short = name.split_once('/').map_or("", |(_, short)| short);
-        let submit = console.verb(&ask.options(), &format!("submit --private --register {name}"));
+        let submit = console.verb(&connector.options(), &format!("submit --private --register {name}"));
         writeln!(console.out, "\nSubmit with the full name: {submit}")?;
         writeln!(
             console.out,
@@ -341,8 +349,12 @@ async fn send_change(
 }
 
 /// `register list` and `register show`.
-pub async fn read(ask: &impl Ask, verb: &RegisterReadVerb, console: &mut Console<'_>) -> Result<(), Failure> {
-    read_with(&ask.connect().await?, ask.output(), verb, console).await
+pub async fn read(
+    connector: &impl PeerConnector,
+    verb: &RegisterReadVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    read_with(&connector.connect().await?, connector.output(), verb, console).await
 }
 
 async fn read_with(

@@ -6,7 +6,7 @@ use sorcha_cli::{Cell, Console, Failure, Tone};
 use sorcha_cli::{progress, text};
 use sorcha_proto::v1::{GetStatusRequest, Status};
 
-use crate::client::Ask;
+use crate::client::PeerConnector;
 use crate::status::{state_word, tone};
 
 /// Concurrent requests; each has a connection.
@@ -28,7 +28,7 @@ pub struct Asked {
 }
 
 /// Requests the status of all peers, each given with its name, whether its pod is ready, and access to it.
-pub async fn ask_all(peers: Vec<(String, Option<bool>, impl Ask)>) -> Vec<Asked> {
+pub async fn ask_all(peers: Vec<(String, Option<bool>, impl PeerConnector)>) -> Vec<Asked> {
     let asking = futures::stream::iter(peers)
         .map(|(peer, ready, way)| async move {
             let asked = async {

@@ -12,7 +12,7 @@ use sorcha_proto::v1::{
     Status,
 };
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 
 /// The column at which the values begin.
 const NAME_WIDTH: usize = 14;
@@ -26,7 +26,7 @@ const ROOM_SHOWN_BYTES: u64 = 1 << 30;
 
 /// Prints the status that the peer has sent to `client`, without its problems.
 pub async fn print_details(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     client: &Client,
     mut status: Status,
     console: &mut Console<'_>,
@@ -36,7 +36,7 @@ pub async fn print_details(
     let state = match (status.state(), escape::text(&status.state_reason)) {
         (_, reason) if reason.is_empty() => word,
         (State::Degraded, reason) if !status.removed => {
-            format!("{word}: {reason}; {} says why", console.verb(&ask.options(), "peers"))
+            format!("{word}: {reason}; {} says why", console.verb(&connector.options(), "peers"))
         }
         (_, reason) => format!("{word}: {reason}"),
     };
@@ -53,7 +53,7 @@ pub async fn print_details(
     };
     let some = |count: u64, which: &str| warning_if(count, &format!("{}, {which}", transactions(count)));
     let untrusted = format!("{} of signers that are not trusted here", status.quarantined);
-    let banned = format!("{}: {} lists them", status.bans, console.verb(&ask.options(), "bans"));
+    let banned = format!("{}: {} lists them", status.bans, console.verb(&connector.options(), "bans"));
     let counted = |text: String| if status.restricted { String::new() } else { text };
     let lines = [
         ("name", escape::text(&status.name)),
@@ -76,7 +76,7 @@ pub async fn print_details(
             "transactions",
             counted(format!("{}, {} on disk", status.transactions, text::bytes(status.store_bytes))),
         ),
-        ("registers", registers(console, &status, &ask.options())),
+        ("registers", registers(console, &status, &connector.options())),
         ("refused", refused_registers(console, &status)),
         ("kept since", kept_since(&status)),
         ("missed", some(status.removed_while_away, "which retention removed before this peer returned")),
@@ -328,11 +328,11 @@ fn disk(console: &Console<'_>, status: &Status) -> String {
 
 /// `store accept-loss`.
 pub async fn accept_loss(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     confirm: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     let effect = client.status().await.map(|status| {
         let unknown = if status.damage_uncounted { ", and a loss of unknown size" } else { "" };
         Effect::new(format!("stop reporting {} as missing{unknown}", transactions(status.damaged_missing)))
@@ -341,8 +341,8 @@ pub async fn accept_loss(
         return Ok(());
     }
     let accepted = client.answer(client.node().accept_loss(AcceptLossRequest {})).await?;
-    if ask.output() != Format::Table {
-        return console.value(ask.output(), &accepted);
+    if connector.output() != Format::Table {
+        return console.value(connector.output(), &accepted);
     }
     let lost = match (accepted.transactions, accepted.uncounted) {
         (0, false) => return Ok(writeln!(console.out, "no transaction is missing")?),

@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::headers;
 
 /// Bytes read at a time.
@@ -107,10 +107,14 @@ struct Source {
 }
 
 /// `submit`.
-pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+pub async fn submit(
+    connector: &impl PeerConnector,
+    args: &SubmitArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let headers = headers::parse(&args.headers)?;
     let mut source = open(args).await?;
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     if !headers.is_empty() {
         headers::check_support(&client).await?;
     }
@@ -120,7 +124,7 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
         return Ok(());
     }
     let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
-    let wait = ask.timeout().map_or(args.wait, |timeout| timeout.min(args.wait));
+    let wait = connector.timeout().map_or(args.wait, |timeout| timeout.min(args.wait));
     let holders = args.ack.map(|ack| ack.holders);
     let outside = args.ack.map_or("", |ack| ack.outside);
     let start = SubmitStart {
@@ -170,10 +174,10 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
              its own key"
         ));
     }
-    if ask.output() == Format::Table {
+    if connector.output() == Format::Table {
         writeln!(console.out, "{id}")?;
     } else {
-        console.value(ask.output(), &submitted)?;
+        console.value(connector.output(), &submitted)?;
     }
     console.out.flush()?;
     // Behind a load balancer, the submission may have reached another peer than the check.
@@ -197,7 +201,7 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
         1 => "only 1 other peer".to_owned(),
         holders => format!("only {holders} other peers"),
     };
-    let verb = console.verb(&ask.options(), &format!("holders {id}"));
+    let verb = console.verb(&connector.options(), &format!("holders {id}"));
     Err(Failure::TimedOut(format!(
         "{id} is accepted and durable at this peer, but {holders} hold it so far: replication continues, and {verb} shows its progress"
     )))

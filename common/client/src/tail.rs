@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::tail_warnings::{warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers};
 use crate::{cursor_effects, headers, wait_until};
 
@@ -144,8 +144,12 @@ struct Line {
 }
 
 /// `tail`. With a cursor it continues after a restart of the peer, unless `--no-reconnect` is given.
-pub async fn tail(ask: &impl Ask, args: &TailArgs, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+pub async fn tail(
+    connector: &impl PeerConnector,
+    args: &TailArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     if args.cursor.is_empty() || args.peek {
         if args.confirm.dry_run {
             return args.confirm.confirm(console, &Effect::new("only print transactions")).map(drop);
@@ -163,7 +167,7 @@ pub async fn tail(ask: &impl Ask, args: &TailArgs, console: &mut Console<'_>) ->
         }
     }
     let args = if args.peek { start_at_cursor(&client, args, console).await? } else { args.clone() };
-    Box::pin(print_transactions(ask, client, &args, console)).await
+    Box::pin(print_transactions(connector, client, &args, console)).await
 }
 
 /// The arguments that print what waits for the cursor, without using the cursor.
@@ -188,19 +192,19 @@ async fn start_at_cursor(
 }
 
 async fn print_transactions(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     client: Client,
     args: &TailArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let end = ask.timeout().map(|timeout| Instant::now() + timeout);
+    let end = connector.timeout().map(|timeout| Instant::now() + timeout);
     let mut are_names_checked = warn_of_unknown_registers(&client, &args.registers, console).await?;
     let own = client.own_uri().await?;
     let mut tail = Subscription::open(client, args, end).await?;
     warn_of_origins(&tail.client, &args.origins, &own, console).await?;
     let mut printed = PrintedTransactions::default();
     while args.count.is_none_or(|count| printed.count < count) {
-        match show_next(&mut tail, args, &own, ask.output(), &mut printed, console).await {
+        match show_next(&mut tail, args, &own, connector.output(), &mut printed, console).await {
             Ok(Progress::Delivering) => {}
             Ok(Progress::CaughtUp) => {
                 // Only now, because the check may be slow and must not delay the stored transactions.
@@ -222,7 +226,7 @@ async fn print_transactions(
                 return Err(too_few(printed.count, args.count));
             }
             Err(failure) if tail.is_broken && tail.named && !args.no_reconnect => {
-                let reopened = reopen(ask, args, end, &failure, console).await?;
+                let reopened = reopen(connector, args, end, &failure, console).await?;
                 tail = reopened.ok_or_else(|| too_few(printed.count, args.count))?;
             }
             // The words in which peers before 0.3.0 refuse `Start::Last`.
@@ -354,7 +358,7 @@ async fn show_next(
 
 /// Subscribes again, retrying with backoff. Returns `None` if the deadline `end` comes first.
 async fn reopen(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     args: &TailArgs,
     end: Option<Instant>,
     why: &Failure,
@@ -371,7 +375,7 @@ async fn reopen(
         }
         tokio::time::sleep_until(at).await;
         // Resolves the address again, which may have changed.
-        if let Ok(client) = ask.connect().await
+        if let Ok(client) = connector.connect().await
             && let Ok(tail) = Subscription::open(client, args, end).await
         {
             return Ok(Some(tail));

@@ -13,7 +13,7 @@ use sorcha_cli::{escape, progress};
 use sorcha_proto::v1::{Trace, TraceRequest, Transaction};
 use sorcha_text::peer_name;
 
-use crate::client::{Ask, Client};
+use crate::client::{Client, PeerConnector};
 use crate::ids::TypedId;
 use crate::links;
 
@@ -95,13 +95,17 @@ impl Partners {
 }
 
 /// `trace` at one peer.
-pub async fn trace(ask: &impl Ask, args: &TraceArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+pub async fn trace(
+    connector: &impl PeerConnector,
+    args: &TraceArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let id = TypedId::parse(&args.id)?;
-    let client = ask.connect().await?;
+    let client = connector.connect().await?;
     let asking = async { read_trace(&client, id.bytes(&client).await?, args.wait).await };
     let trace = progress::shown("asking which peers have the transaction", asking).await?;
-    if ask.output() != Format::Table {
-        return console.value(ask.output(), &trace);
+    if connector.output() != Format::Table {
+        return console.value(connector.output(), &trace);
     }
     let transaction = header(&trace);
     let own = client.own_uri().await?;
@@ -152,7 +156,7 @@ fn header(trace: &Trace) -> Transaction {
 }
 
 /// `trace --all`: asks all these peers, each given with its name, and sorts the results by time of arrival.
-pub async fn everywhere<A: Ask>(
+pub async fn everywhere<A: PeerConnector>(
     peers: Vec<(String, A)>,
     args: &TraceArgs,
     format: Format,
@@ -162,9 +166,9 @@ pub async fn everywhere<A: Ask>(
     let mut partners = Partners::default();
     let asking = async {
         let mut answers = Vec::with_capacity(peers.len());
-        for (peer, ask) in peers {
+        for (peer, connector) in peers {
             let reading = async {
-                let client = ask.connect().await?;
+                let client = connector.connect().await?;
                 // Without a wait, because the command asks every peer itself.
                 let mut trace = read_trace(&client, id.bytes(&client).await?, Duration::ZERO).await?;
                 // After an error the partners stay unknown, and this peer's own answer still counts.

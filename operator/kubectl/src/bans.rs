@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::text::long_duration;
 use sorcha_cli::{Console, Failure, escape, text};
-use sorcha_client::Ask as _;
-use sorcha_client::bans::{describe_ban, describe_unban, is_meant, is_network};
+use sorcha_client::PeerConnector as _;
+use sorcha_client::bans::{describe_ban, describe_unban, is_connected_peer, is_network};
 use sorcha_proto::v1::{BanRequest, UnbanRequest};
 
 use super::cluster::{Cluster, Network};
@@ -155,7 +155,7 @@ async fn ban_temporarily(
     let mut accepted = 0;
     let mut failed = Vec::new();
     for (peer, connection) in cluster.all_peers().await? {
-        if peer == who || is_meant(&connection, who).await {
+        if peer == who || is_connected_peer(&connection, who).await {
             continue;
         }
         let request = BanRequest {

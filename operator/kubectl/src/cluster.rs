@@ -9,7 +9,7 @@ use kube::core::DynamicObject;
 use kube::{Api, Client, ResourceExt as _};
 use serde::Deserialize as _;
 use sorcha_cli::{Failure, progress, text};
-use sorcha_client::Ask as _;
+use sorcha_client::PeerConnector as _;
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_crds::SorchaPeerNetworkStatus;
 use sorcha_operator_kube::client::{self, ClientError};

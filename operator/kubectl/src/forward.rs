@@ -10,7 +10,7 @@ use kube::Api;
 use sorcha_cli::{Failure, Format, progress};
 use sorcha_client::admin::Connected;
 use sorcha_client::client::TIMEOUT_DEFAULT;
-use sorcha_client::{Ask, Client};
+use sorcha_client::{Client, PeerConnector};
 use sorcha_operator_plan::names::{PORT_ADMIN, PORT_API};
 use sorcha_operator_services::error_chain;
 use tokio::io::DuplexStream;
@@ -63,7 +63,7 @@ impl PeerConnection {
     }
 }
 
-impl Ask for PeerConnection {
+impl PeerConnector for PeerConnection {
     fn options(&self) -> String {
         format!(" --peer {}", self.peer)
     }

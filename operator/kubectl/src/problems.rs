@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, ResourceExt as _};
 use sorcha_cli::{Console, Failure, problems};
-use sorcha_client::Ask as _;
+use sorcha_client::PeerConnector as _;
 use sorcha_client::problems::list_problems;
 use sorcha_client::several::Asked;
 use sorcha_operator_plan::problems::{CommandStyle, NetworkProblems, PeerAnswer, PeerAnswers};

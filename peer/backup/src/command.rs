@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, escape};
-use sorcha_client::Ask;
+use sorcha_client::PeerConnector;
 use sorcha_proto::v1::BackupLocationRequest;
 use tonic::Code;
 
@@ -94,35 +94,35 @@ pub enum BackupCommand {
 
 /// Runs one of them.
 pub async fn run(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     host: &impl DrillHost,
     command: &BackupCommand,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     match command {
         BackupCommand::Key => Ok(writeln!(console.out, "{}", generate_key()?)?),
-        BackupCommand::Write(args) => Box::pin(follow::write(ask, args, console)).await,
-        BackupCommand::Retire { location } => retire(ask, location, console).await,
+        BackupCommand::Write(args) => Box::pin(follow::write(connector, args, console)).await,
+        BackupCommand::Retire { location } => retire(connector, location, console).await,
         BackupCommand::Verify(location) => {
-            Box::pin(verify(&location.open_read_only()?, ask.output(), console)).await
+            Box::pin(verify(&location.open_read_only()?, connector.output(), console)).await
         }
         BackupCommand::AcceptLoss { location, yes } => {
-            Box::pin(accept_loss(&location.open()?, *yes, ask.output(), console)).await
+            Box::pin(accept_loss(&location.open()?, *yes, connector.output(), console)).await
         }
         BackupCommand::Restore { location, args, confirm } => {
-            Box::pin(restore(ask, location, args, *confirm, console)).await
+            Box::pin(restore(connector, location, args, *confirm, console)).await
         }
         BackupCommand::Drill { location, args } => {
-            Box::pin(drill(host, location, args, ask.output(), console)).await
+            Box::pin(drill(host, location, args, connector.output(), console)).await
         }
         BackupCommand::Roots { location, confirm } => {
-            inspect::roots(&location.open_read_only()?, confirm, ask.output(), console).await
+            inspect::roots(&location.open_read_only()?, confirm, connector.output(), console).await
         }
         BackupCommand::ExtractErased { location, directory } => {
             inspect::extract_erased(&location.open_read_only()?, directory, console).await
         }
         BackupCommand::AcceptExpired => {
-            ask.connect().await?.accept_expired().await?;
+            connector.connect().await?.accept_expired().await?;
             Ok(writeln!(
                 console.out,
                 "This peer now accepts all transactions that its present retention keeps."
@@ -131,8 +131,12 @@ pub async fn run(
     }
 }
 
-async fn retire(ask: &impl Ask, location: &str, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
+async fn retire(
+    connector: &impl PeerConnector,
+    location: &str,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
     let request = BackupLocationRequest { location: location.to_owned() };
     let answer = tokio::time::timeout(client.timeout(), client.backup().retire_location(request)).await;
     let report = answer.map_err(|_| client.late())?.map_err(|status| match status.code() {

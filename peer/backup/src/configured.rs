@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use hyper_util::rt::TokioIo;
 use sorcha_cli::{Console, Failure};
 use sorcha_client::client::TIMEOUT_DEFAULT;
-use sorcha_client::{Ask, Client};
+use sorcha_client::{Client, PeerConnector};
 use sorcha_config::Backup;
 use sorcha_proto::v1::BackupReport;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -65,7 +65,7 @@ impl ConfiguredBackup {
 ///
 /// It needs a thread of its own, because it blocks while it reads keys and credentials.
 pub async fn write_configured(
-    peer: &impl Ask,
+    peer: &impl PeerConnector,
     settings: &Backup,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {

@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Serialize;
 use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, Format, escape, text};
-use sorcha_client::{Ask, Client};
+use sorcha_client::{Client, PeerConnector};
 use sorcha_proto::v1::{BackupFinding, BackupLocationRequest, BackupReport};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -80,7 +80,7 @@ struct RunOutput {
 
 /// One `backup write`.
 struct Session<'a, A> {
-    ask: &'a A,
+    connector: &'a A,
     args: &'a WriteArgs,
     restore: InitialRestore<'a>,
     report: watch::Sender<BackupReport>,
@@ -90,12 +90,12 @@ struct Session<'a, A> {
 
 /// `backup write`.
 pub(crate) async fn write(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     args: &WriteArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     args.restore.check()?;
-    let session = Session::new(ask, args);
+    let session = Session::new(connector, args);
     let asking =
         confirm_writing(args.confirm, &args.location, args.deletion.retention, session.connect(), console);
     if Box::pin(asking).await?.is_dry_run() {
@@ -112,7 +112,7 @@ pub(crate) async fn write(
 
 /// As `backup write --follow`, within a peer. It leaves the signals to the peer.
 pub(crate) async fn follow_configured(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     location: LocationArgs,
     every: Duration,
     deletion: DeletionArgs,
@@ -130,7 +130,7 @@ pub(crate) async fn follow_configured(
         restore: InitialRestoreArgs::default(),
         is_configured: true,
     };
-    Session::new(ask, &args).follow_and_report(console).await
+    Session::new(connector, &args).follow_and_report(console).await
 }
 
 impl WriteArgs {
@@ -147,8 +147,8 @@ impl WriteArgs {
     }
 }
 
-impl<'a, A: Ask> Session<'a, A> {
-    fn new(ask: &'a A, args: &'a WriteArgs) -> Self {
+impl<'a, A: PeerConnector> Session<'a, A> {
+    fn new(connector: &'a A, args: &'a WriteArgs) -> Self {
         let report = BackupReport {
             location: args.location.address.to_string(),
             every_ms: args.find_interval().unwrap_or_default().as_millis() as u64,
@@ -157,7 +157,13 @@ impl<'a, A: Ask> Session<'a, A> {
         };
         let restore =
             InitialRestore::new(&args.restore, &args.location, &args.peer_port, args.certificates.as_deref());
-        Self { ask, args, restore, report: watch::Sender::new(report), earlier_problems: OnceCell::new() }
+        Self {
+            connector,
+            args,
+            restore,
+            report: watch::Sender::new(report),
+            earlier_problems: OnceCell::new(),
+        }
     }
 
     async fn follow_and_report(&self, console: &mut Console<'_>) -> Result<(), Failure> {
@@ -181,7 +187,7 @@ impl<'a, A: Ask> Session<'a, A> {
     async fn connect(&self) -> Result<Client, Failure> {
         match (self.args.peer_port.first(), &self.args.certificates) {
             (Some(peer), Some(certificates)) => peer.connect(certificates).await,
-            _ => self.ask.connect().await,
+            _ => self.connector.connect().await,
         }
     }
 
@@ -371,7 +377,7 @@ impl<'a, A: Ask> Session<'a, A> {
 
     fn print_run(&self, copied: Copied, console: &mut Console<'_>) -> Result<(), Failure> {
         let report = self.report.borrow().clone();
-        match self.ask.output() {
+        match self.connector.output() {
             Format::Table => {}
             format if self.args.follow => return console.stream_value(format, &RunOutput { copied, report }),
             format => return console.value(format, &RunOutput { copied, report }),
@@ -409,7 +415,7 @@ impl<'a, A: Ask> Session<'a, A> {
         // A machine that is off at night is no fault, and cron mails what a job prints.
         report.warnings.retain(|warning| warning.kind != AWAY || self.args.follow || console.progress);
         let lines = list_findings(&report);
-        if self.ask.output() == Format::Table {
+        if self.connector.output() == Format::Table {
             for line in lines.iter().filter(|line| !shown.contains(line)) {
                 writeln!(console.err, "{}: {}", console.program, escape::text(line))?;
             }

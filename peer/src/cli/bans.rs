@@ -82,7 +82,7 @@ pub(super) async fn ban(
             return Ok(());
         }
         return change_all(options, &args.ban.who, "banned", console, async |options| {
-            bans::keep_out(&options, &args.ban).await.map(drop)
+            bans::ban_peer(&options, &args.ban).await.map(drop)
         })
         .await;
     }
@@ -101,7 +101,7 @@ pub(super) async fn unban(
             return Ok(());
         }
         return change_all(options, &args.who, "unbanned", console, async |options| {
-            bans::let_in(&options, &args.who).await.map(drop)
+            bans::lift_ban(&options, &args.who).await.map(drop)
         })
         .await;
     }
@@ -118,7 +118,7 @@ async fn change_all(
 ) -> Result<(), Failure> {
     let mut results = Vec::new();
     for (peer, options) in options.for_each_peer()? {
-        if peer == who || is_end_of(who, &peer) || bans::is_meant(&options, who).await {
+        if peer == who || is_end_of(who, &peer) || bans::is_connected_peer(&options, who).await {
             continue;
         }
         let result = change(options).await;

@@ -2,7 +2,7 @@
 
 use sorcha_cli::{Console, Failure, Format, escape, problems};
 use sorcha_client::problems::list_problems;
-use sorcha_client::{Ask as _, members, several};
+use sorcha_client::{PeerConnector as _, members, several};
 use sorcha_problems::wording::count;
 use sorcha_problems::{Code, Problem, merge, sort};
 use sorcha_proto::v1::{self, ListMembersRequest, Mute};

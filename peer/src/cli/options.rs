@@ -8,7 +8,7 @@ use sorcha_cli::escape::shell_word;
 use sorcha_cli::text::duration;
 use sorcha_cli::{Failure, Format};
 use sorcha_client::client::TIMEOUT_DEFAULT;
-use sorcha_client::{Ask, Client};
+use sorcha_client::{Client, PeerConnector};
 use sorcha_config::{API_DEFAULT, Config};
 use sorcha_text::api_address::ApiAddress;
 use sorcha_text::environment::read_variable;
@@ -141,7 +141,7 @@ impl GlobalOptions {
     }
 }
 
-impl Ask for GlobalOptions {
+impl PeerConnector for GlobalOptions {
     fn options(&self) -> String {
         let words = self.typed.iter().map(|(flag, value)| format!(" {flag} {}", shell_word(value)));
         words.collect::<Vec<_>>().concat()

@@ -161,7 +161,7 @@ pub(super) fn misnamed_denied_file(configuration: &Path) -> Option<String> {
     if configuration.as_os_str() == "-" || there.exists() {
         return None;
     }
-    let is_meant = |name: &String| {
+    let resembles_denied = |name: &String| {
         let lower = name.to_ascii_lowercase();
         let has_ending = || ["txt", "yaml", "conf"].iter().any(|it| lower == format!("{DENIED_FILE}.{it}"));
         name != DENIED_FILE && (lower == DENIED_FILE || has_ending())
@@ -169,7 +169,7 @@ pub(super) fn misnamed_denied_file(configuration: &Path) -> Option<String> {
     let folder = there.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut names =
         std::fs::read_dir(folder).ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let name = names.find(is_meant)?;
+    let name = names.find(resembles_denied)?;
     Some(format!(
         "{} is ignored: rename it to {DENIED_FILE} if it lists the peers to deny",
         there.with_file_name(name).display()

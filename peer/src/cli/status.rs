@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use sorcha_cli::escape::shell_word;
 use sorcha_cli::{Console, Failure, Format, problems};
-use sorcha_client::Ask as _;
+use sorcha_client::PeerConnector as _;
 use sorcha_client::problems::{MuteVerb, change_mute};
 use sorcha_client::status::print_details;
 use sorcha_config::Mode;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use sorcha_cli::runtime::block_on;
 use sorcha_cli::{Console, Failure};
-use sorcha_client::Ask as _;
+use sorcha_client::PeerConnector as _;
 use sorcha_config::API_DEFAULT;
 
 use super::admin;

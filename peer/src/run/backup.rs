@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use sorcha_cli::runtime::block_on;
 use sorcha_cli::{Console, Failure, Format};
-use sorcha_client::{Ask, Client};
+use sorcha_client::{Client, PeerConnector};
 use sorcha_config::Backup;
 use sorcha_peer_api::grpc::backup::BackupService;
 use tokio::runtime::Handle;
@@ -26,7 +26,7 @@ struct OwnPeer {
     runtime: Handle,
 }
 
-impl Ask for OwnPeer {
+impl PeerConnector for OwnPeer {
     fn output(&self) -> Format {
         Format::Table
     }

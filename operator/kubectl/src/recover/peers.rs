@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::stream::{self, StreamExt as _};
 use sorcha_cli::{Failure, text};
-use sorcha_client::{Ask as _, Client};
+use sorcha_client::{Client, PeerConnector as _};
 use sorcha_operator_plan::{Validated, names};
 use sorcha_proto::v1;
 

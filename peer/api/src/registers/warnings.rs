@@ -35,8 +35,8 @@ pub(crate) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
     // The warning about a claim advises consent, so no other warning may advise a second claim.
     let is_claimed = view.offered.iter().any(|one| one.declaration.id() == view.id);
     warnings.extend(ended_roles_warning(view, own, shut_out).filter(|_| !is_claimed));
-    let named = |is_meant: &dyn Fn(&PeerId) -> bool| {
-        summarize_names(view.declaration.peers().filter(|uri| is_meant(&PeerId::of_uri(uri))))
+    let named = |is_selected: &dyn Fn(&PeerId) -> bool| {
+        summarize_names(view.declaration.peers().filter(|uri| is_selected(&PeerId::of_uri(uri))))
     };
     warnings.extend(named(&|peer| view.quarantined.contains(peer)).map(|peers| {
         RegisterCondition::Quarantined.warn(format!(

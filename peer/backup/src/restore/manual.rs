@@ -2,7 +2,7 @@
 
 use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, Format};
-use sorcha_client::Ask;
+use sorcha_client::PeerConnector;
 
 use super::backup::Backup;
 use super::outcome::print_warnings;
@@ -18,7 +18,7 @@ const RETIRED_ADVICE: &str = ": add its root to retired.crt";
 
 /// Restores into the peer that the global options name. Fails unless the restore is complete.
 pub(crate) async fn restore(
-    ask: &impl Ask,
+    connector: &impl PeerConnector,
     location: &LocationArgs,
     args: &RestoreArgs,
     confirm: ConfirmArgs,
@@ -28,7 +28,7 @@ pub(crate) async fn restore(
     let program = console.program;
     let location = location.to_shell_words();
     let recover = format!("{program} recover {location}");
-    let client = ask.connect().await.map_err(|failure| suggest_recovery(failure, &recover))?;
+    let client = connector.connect().await.map_err(|failure| suggest_recovery(failure, &recover))?;
     // A wrong token is reported before the backup is read, which can take minutes.
     client.describe_target().await.map_err(|failure| suggest_recovery(failure, &recover))?;
     let backup = Backup::read(&repository).await?;
@@ -81,14 +81,14 @@ pub(crate) async fn restore(
             }
         }
     }
-    restored.print(ask.output(), console)?;
+    restored.print(connector.output(), console)?;
     if is_other_network && restored.damage.is_empty() && !restored.refusals.is_empty() {
         return Err(Failure::Refused(format!(
             "the backup belongs to another network, because each `init` creates a new one. To bring the backed-up network back, run \
              `{recover}` with --replace"
         )));
     }
-    if args.include_expired && ask.output() == Format::Table {
+    if args.include_expired && connector.output() == Format::Table {
         writeln!(console.out, "At every other peer run: {program} backup accept-expired")?;
     }
     restored.check_complete()?;
