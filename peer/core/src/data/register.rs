@@ -3,6 +3,7 @@
 //! A *register* is a named series of transactions. Any peer may hold an *open* register. Only members get a
 //! *private* register, and its signed *declarations* say which peers are members and writers.
 
+use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -67,6 +68,66 @@ pub enum Scope {
     Chosen,
     /// The private registers that both peers are members of, in the same order.
     Private,
+}
+
+impl Scope {
+    pub(crate) fn kind(self) -> RegisterKind {
+        match self {
+            Self::Open | Self::Chosen => RegisterKind::Open,
+            Self::Private => RegisterKind::Private,
+        }
+    }
+}
+
+/// Whether a register is open or private. Peers compare and download the two kinds separately.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub(crate) enum RegisterKind {
+    #[default]
+    Open,
+    Private,
+}
+
+impl RegisterKind {
+    /// The kind of a transaction's register. `private`: the id of that register, if it is private.
+    pub(crate) fn of(private: Option<RegisterId>) -> Self {
+        if private.is_some() { Self::Private } else { Self::Open }
+    }
+
+    pub(crate) fn other(self) -> Self {
+        match self {
+            Self::Open => Self::Private,
+            Self::Private => Self::Open,
+        }
+    }
+}
+
+/// One value for the open registers and one for the private ones, indexed by [`RegisterKind`].
+#[derive(Debug, Default)]
+pub(crate) struct PerKind<T>([T; 2]);
+
+impl<T> PerKind<T> {
+    /// The value for open registers, and then that for private ones.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.0.iter()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.0.iter_mut()
+    }
+}
+
+impl<T> Index<RegisterKind> for PerKind<T> {
+    type Output = T;
+
+    fn index(&self, kind: RegisterKind) -> &T {
+        &self.0[kind as usize]
+    }
+}
+
+impl<T> IndexMut<RegisterKind> for PerKind<T> {
+    fn index_mut(&mut self, kind: RegisterKind) -> &mut T {
+        &mut self.0[kind as usize]
+    }
 }
 
 /// The transactions that a range query is about, if not those of all open registers. They are ordered by

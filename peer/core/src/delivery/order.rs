@@ -192,11 +192,13 @@ impl StreamQueue {
         let (incarnation, sequence) = candidates.filter(|number| *number >= next).min()?;
         self.incarnation = incarnation;
         self.next = sequence;
-        let is_gap = self.learned_at > 0 && incarnation == next.0 && sequence > next.1;
+        let (expected_incarnation, expected_sequence) = next;
+        let is_gap =
+            self.learned_at > 0 && incarnation == expected_incarnation && sequence > expected_sequence;
         is_gap.then(|| FeedItem::Gap {
             origin,
             incarnation,
-            from: next.1,
+            from: expected_sequence,
             to: sequence - 1,
             register: self.register.clone(),
         })
@@ -410,11 +412,9 @@ impl StreamOrder {
             }
             queue.learned_at = position;
         }
-        let has_overtaken = queue.is_catching_up
-            && is_in_backlog
-            && !is_reconciled
-            && number.0 > queue.incarnation
-            && number.1 == 1;
+        let (incarnation, sequence) = number;
+        let begins_incarnation = incarnation > queue.incarnation && sequence == 1;
+        let has_overtaken = begins_incarnation && queue.is_catching_up && is_in_backlog && !is_reconciled;
 
         let waiting = Waiting { position, skipped_to: None, counted_from: position, until, has_overtaken };
         let replaced = queue.waiting.insert(number, waiting);

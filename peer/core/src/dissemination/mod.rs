@@ -49,7 +49,7 @@ use crate::data::payload::Payload;
 use crate::data::register::{RegisterId, StoredAs};
 use crate::event::{Loaded, Verdict};
 use crate::links::Links;
-use crate::links::budget::Item;
+use crate::links::budget::{Item, Lane};
 use crate::membership::Network;
 use crate::message::{Push, short_id};
 use crate::types::{LinkId, Now, OpId, PeerId, TxId};
@@ -61,7 +61,7 @@ pub use self::salts::salt;
 pub(crate) use self::sender::{push_again, replace_link};
 pub(crate) use self::tables::intake::PENDING_MAX;
 pub(crate) use self::tables::seen::TransactionStatus;
-pub(crate) use self::tables::transfer::VerifiedChunk;
+pub(crate) use self::tables::transfer::ReceivedChunk;
 
 /// The dissemination subsystem: its shared tables (see [`Tables`]) and its parts.
 #[derive(Debug)]
@@ -269,7 +269,7 @@ impl Dissemination {
         from: PeerId,
         id: TxId,
         index: u32,
-        piece: VerifiedChunk,
+        piece: ReceivedChunk,
         net: &mut Network<'_>,
     ) {
         let (tables, sender, _) = &mut self.split();
@@ -313,21 +313,20 @@ impl Dissemination {
     /// Serves transactions requested by reconciliation.
     pub(crate) fn serve_sync(&mut self, link: LinkId, wanted: Vec<TxId>, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
-        sender.server.queue_bulk(link, wanted.into_iter().map(Item::Envelope), false, tables, net);
+        sender.server.queue_bulk(link, wanted.into_iter().map(Item::Envelope), Lane::Normal, tables, net);
     }
 
-    /// Serves a request for the chunks with the indexes `asked`. `live`: they are sent before other bulk
-    /// data.
+    /// Serves a request for the chunks with the indexes `asked`.
     pub(crate) fn serve_chunks(
         &mut self,
         link: LinkId,
         id: TxId,
         asked: Range<u32>,
-        live: bool,
+        lane: Lane,
         net: &mut Network<'_>,
     ) {
         let (tables, sender, _) = &mut self.split();
-        sender.server.serve_chunks(link, id, asked, live, tables, net);
+        sender.server.serve_chunks(link, id, asked, lane, tables, net);
     }
 
     /// Sends queued transactions and chunks, as far as the link's send window allows.
@@ -407,9 +406,10 @@ impl Dissemination {
             Some(DisseminationOperation::Load { link, item }) => {
                 sender.server.loaded(link, item, found, tables, net);
             }
-            Some(DisseminationOperation::LoadForRow { rows, head, onward, hops, holders }) => {
+            Some(DisseminationOperation::LoadForRow { routing, holders }) => {
                 if let Some(Loaded::Envelope { envelope, body }) = found {
-                    let push = Push { head, onward, ..Push::plain(envelope, body, rows, hops) };
+                    let mut push = Push::plain(envelope, body, 0, 0);
+                    routing.apply_to(&mut push);
                     sender.pass_on(push, &holders, tables, net);
                 }
             }

@@ -14,13 +14,13 @@ use crate::types::{PeerId, Time, TxId, WallTime};
 pub(crate) struct Coverage<'a> {
     pub(crate) peer: PeerId,
     /// When the round began. The other peer holds everything that was stored here at that time, except the
-    /// transactions before `floor` and those in `uncovered`.
+    /// transactions before `floor` and those in `missing_remotely`.
     pub(crate) began: Time,
     /// Transactions published before this were not compared. With [`Scope::Private`]: the time from which
     /// each register's floor is computed.
     pub(crate) floor: WallTime,
     /// Transactions that the other peer is not known to hold.
-    pub(crate) uncovered: &'a [TxId],
+    pub(crate) missing_remotely: &'a [TxId],
     pub(crate) scope: Scope,
     /// The registers that were compared, sorted by id, unless the scope is [`Scope::Open`].
     pub(crate) registers: &'a [RegisterId],

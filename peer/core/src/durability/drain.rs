@@ -61,15 +61,16 @@ impl Drain {
         !self.leaving.contains(peer)
     }
 
-    /// Records that `peer` holds everything that was stored here when a round began, except `uncovered`.
-    pub(crate) fn covered(&mut self, peer: &PeerId, began: Time, uncovered: &[TxId]) {
+    /// Records that `peer` holds everything that was stored here when a round began, except
+    /// `missing_remotely`.
+    pub(crate) fn covered(&mut self, peer: &PeerId, began: Time, missing_remotely: &[TxId]) {
         if !self.is_staying(peer) || self.began.is_none_or(|since| began < since) {
             return;
         }
-        let uncovered: BTreeSet<TxId> = uncovered.iter().copied().collect();
+        let missing_remotely: BTreeSet<TxId> = missing_remotely.iter().copied().collect();
         match &mut self.unproven {
-            None => self.unproven = Some(uncovered),
-            Some(unproven) => unproven.retain(|id| uncovered.contains(id)),
+            None => self.unproven = Some(missing_remotely),
+            Some(unproven) => unproven.retain(|id| missing_remotely.contains(id)),
         }
     }
 
@@ -79,11 +80,11 @@ impl Drain {
         peer: &PeerId,
         began: Time,
         registers: &[RegisterId],
-        uncovered: &[TxId],
+        missing_remotely: &[TxId],
     ) {
         let is_proof = self.is_staying(peer) && self.began.is_some_and(|since| began >= since);
         if let Some(private) = self.private.as_mut().filter(|_| is_proof) {
-            private.covered(peer, registers, uncovered);
+            private.covered(peer, registers, missing_remotely);
         }
     }
 

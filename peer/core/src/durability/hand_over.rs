@@ -13,7 +13,7 @@ use super::partners::{choose_link, holds_all_open};
 use super::private_drain::PrivateDrain;
 use crate::context::timers::Timer;
 use crate::context::{Context, Phase};
-use crate::data::register::{OpenRegisters, RegisterId};
+use crate::data::register::{OpenRegisters, RegisterId, RegisterKind};
 use crate::event::Event;
 use crate::links::{Links, Session};
 use crate::types::{LinkId, PeerId, TxId};
@@ -32,8 +32,8 @@ const MEMBERS_ASKED_MAX: usize = 8;
 pub(crate) struct HandOver {
     pub(crate) link: LinkId,
     pub(crate) peer: PeerId,
-    /// The round and the questions are about private registers, not open ones.
-    pub(crate) is_private: bool,
+    /// The kind of registers that the round and the questions are about.
+    pub(crate) kind: RegisterKind,
     /// A reconciliation round with this peer is due.
     pub(crate) wants_round: bool,
     /// Ids to ask the peer about.
@@ -92,14 +92,14 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
             choose_link(|session, ctx| can_take_over_open(session, drain, ctx), links, ctx)
     {
         let questions = drain.questions();
-        asked.push(HandOver { link: *link, peer: peer.id, is_private: false, wants_round, questions });
+        asked.push(HandOver { link: *link, peer: peer.id, kind: RegisterKind::Open, wants_round, questions });
     }
     for (private, id) in
         drain.private.iter().flat_map(|private| private.registers.iter().map(move |id| (private, *id)))
     {
-        let is_asked = asked
-            .iter()
-            .any(|request| request.is_private && ctx.registers.may_disclose(Some(id), &request.peer));
+        let is_asked = asked.iter().any(|request| {
+            request.kind == RegisterKind::Private && ctx.registers.may_disclose(Some(id), &request.peer)
+        });
         if !is_asked
             && asked.len() <= MEMBERS_ASKED_MAX
             && let Some(session) =
@@ -108,7 +108,7 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
             let link = session.link;
             let peer = session.peer.id;
             let questions = private.questions(&peer, |id| session.may_know(Some(*id), ctx));
-            asked.push(HandOver { link, peer, is_private: true, wants_round, questions });
+            asked.push(HandOver { link, peer, kind: RegisterKind::Private, wants_round, questions });
         }
     }
     if wants_round && !asked.is_empty() {

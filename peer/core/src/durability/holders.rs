@@ -294,23 +294,23 @@ impl Holders {
         Some((token, entry.count(wanted)))
     }
 
-    /// Records that a peer holds everything that was stored here when a round began, except `uncovered` and
-    /// the transactions for which `is_compared` is false. Returns the answers to the waits that this
-    /// completes.
+    /// Records that a peer holds everything that was stored here when a round began, except
+    /// `missing_remotely` and the transactions for which `is_compared` is false. Returns the answers to the
+    /// waits that this completes.
     pub(crate) fn covered(
         &mut self,
         holder: Holder,
         began: Time,
-        uncovered: &[TxId],
+        missing_remotely: &[TxId],
         is_compared: impl Fn(&TxId, StoredAs) -> bool,
         now: Time,
     ) -> Vec<HoldersAnswer> {
-        let uncovered: BTreeSet<&TxId> = uncovered.iter().collect();
+        let missing_remotely: BTreeSet<&TxId> = missing_remotely.iter().collect();
         let is_covered = |id: &&TxId| {
             let Some(entry) = self.known.get(id) else { return false };
             entry.since < began
                 && entry.presence.is_some_and(|presence| is_compared(id, presence))
-                && !uncovered.contains(id)
+                && !missing_remotely.contains(id)
         };
         let covered: BTreeSet<TxId> = self.order.iter().filter(is_covered).copied().collect();
         covered.iter().flat_map(|id| self.confirmed(holder, id, now)).collect()

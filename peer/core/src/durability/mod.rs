@@ -222,7 +222,7 @@ impl Durability {
 
     /// Applies what a reconciliation round has shown another peer to hold.
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
-        let Coverage { peer, began, uncovered, scope, registers, .. } = *coverage;
+        let Coverage { peer, began, missing_remotely, scope, registers, .. } = *coverage;
         let judge = CopyJudge::new(&peer, links, ctx);
         // The private registers of the round in which the other peer's copies can count.
         let is_counted = |id: &RegisterId| scope == Scope::Private && judge.may_count(Some(*id), ctx);
@@ -237,13 +237,13 @@ impl Durability {
             let is_compared = published >= coverage.compared_from(private, ctx)?;
             Some(is_compared && judge.judge(private, Some(published), ctx) == CopyValue::Counts)
         };
-        self.outbox.covered(began, |publication| proves(publication, ctx) == Some(true), uncovered);
+        self.outbox.covered(began, |publication| proves(publication, ctx) == Some(true), missing_remotely);
         self.schedule_outbox_write(ctx);
         self.count_holder(coverage, &judge, ctx);
         let session = links.active_link_to(&peer);
         if session.is_some() {
             // This peer may be about to leave one of these registers.
-            ctx.copy_checks.note_round(began, &counted, uncovered);
+            ctx.copy_checks.note_round(began, &counted, missing_remotely);
         }
         if let Some(drain) = &mut self.drain {
             // Transactions accepted here for which the round proves nothing may exist nowhere else.
@@ -251,11 +251,12 @@ impl Durability {
                 .outbox
                 .publications()
                 .filter(|(_, publication)| proves(*publication, ctx) == Some(false));
-            let uncovered: Vec<TxId> = uncovered.iter().copied().chain(unproven.map(|(id, _)| id)).collect();
+            let missing_remotely: Vec<TxId> =
+                missing_remotely.iter().copied().chain(unproven.map(|(id, _)| id)).collect();
             if scope == Scope::Private {
-                drain.covered_private(&peer, began, &counted, &uncovered);
+                drain.covered_private(&peer, began, &counted, &missing_remotely);
             } else if session.is_none_or(|session| holds_all_open(session, ctx)) {
-                drain.covered(&peer, began, &uncovered);
+                drain.covered(&peer, began, &missing_remotely);
             }
             ctx.wake_at(Timer::Drain, ctx.now.time);
         }
@@ -283,8 +284,13 @@ impl Durability {
             let published = self.outbox.publication(id).map(|publication| publication.published);
             !may_be_void && judge.judge(private, published, ctx) == CopyValue::Counts
         };
-        let answers =
-            self.holders.covered(judge.holder, coverage.began, coverage.uncovered, is_proven, ctx.now.time);
+        let answers = self.holders.covered(
+            judge.holder,
+            coverage.began,
+            coverage.missing_remotely,
+            is_proven,
+            ctx.now.time,
+        );
         answer_holders(answers, ctx);
     }
 

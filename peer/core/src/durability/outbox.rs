@@ -70,11 +70,18 @@ struct OutboxEntry {
     republications: u32,
     /// Other peers would refuse the certificate under which the transaction is signed.
     is_untrusted: bool,
-    /// The transaction is being republished.
-    is_republishing: bool,
-    /// The transaction was confirmed or discarded while it was being republished. It is removed when that has
-    /// finished, because the store's key includes the publication time.
-    is_held: bool,
+    republishing: Republishing,
+}
+
+/// Whether a transaction is being republished.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Republishing {
+    #[default]
+    Idle,
+    Running,
+    /// Confirmed or discarded meanwhile. The removal waits, because the store's key includes the publication
+    /// time.
+    RemoveAfterwards,
 }
 
 /// The facts about a transaction in the outbox that decide whether a copy of it counts.
@@ -118,8 +125,7 @@ pub(crate) struct Outbox {
     confirmed_before: BTreeSet<TxId>,
     /// Number of transactions that are being republished.
     republishing: usize,
-    /// The current batch to republish is not full. Only such a batch is pushed to other peers; a full one is
-    /// left to reconciliation.
+    /// The batch to republish is not full, and so is pushed. A full one is left to reconciliation.
     pub(super) is_batch_small: bool,
     /// Removed from the outbox, but not yet from the store's list.
     pub(super) delivered: Vec<SyncKey>,
@@ -324,7 +330,7 @@ impl Outbox {
     pub(crate) fn confirmed(&mut self, id: &TxId, copy: CopyValue) {
         let is_delivered = |tracked: &OutboxEntry| match copy {
             CopyValue::Counts => true,
-            CopyValue::Expiring => tracked.is_republishing,
+            CopyValue::Expiring => tracked.republishing != Republishing::Idle,
             CopyValue::Ignored => false,
         };
         if self.tracked.get(id).is_some_and(|tracked| !tracked.is_returned && is_delivered(tracked)) {
@@ -334,8 +340,10 @@ impl Outbox {
 
     /// Removes a transaction from the outbox. If it is being republished, the removal waits for that.
     pub(crate) fn discarded(&mut self, id: &TxId) {
-        if let Some(tracked) = self.tracked.get_mut(id).filter(|tracked| tracked.is_republishing) {
-            tracked.is_held = true;
+        if let Some(tracked) =
+            self.tracked.get_mut(id).filter(|tracked| tracked.republishing != Republishing::Idle)
+        {
+            tracked.republishing = Republishing::RemoveAfterwards;
         } else if let Some(tracked) = self.tracked.remove(id) {
             if let Entry::Occupied(mut ids) = self.by_register.entry(tracked.private) {
                 ids.get_mut().remove(&(tracked.at, SyncKey { published: tracked.first_published, id: *id }));
@@ -352,15 +360,15 @@ impl Outbox {
         std::mem::take(&mut self.delivered)
     }
 
-    /// Records that another peer holds everything that was stored here when a round began, except `uncovered`
-    /// and the transactions for which `is_proven` is false.
+    /// Records that another peer holds everything that was stored here when a round began, except
+    /// `missing_remotely` and the transactions for which `is_proven` is false.
     pub(crate) fn covered(
         &mut self,
         began: Time,
         is_proven: impl Fn(Publication) -> bool,
-        uncovered: &[TxId],
+        missing_remotely: &[TxId],
     ) {
-        let kept: BTreeSet<&TxId> = uncovered.iter().collect();
+        let kept: BTreeSet<&TxId> = missing_remotely.iter().collect();
         let old = self
             .by_register
             .values()
@@ -474,15 +482,15 @@ impl Outbox {
         if self.republishing > 0 {
             return Vec::new();
         }
-        let old = |tracked: &OutboxEntry| {
+        let needs_new_date = |tracked: &OutboxEntry| {
             tracked.is_above(&floors).is_some_and(|is_above| !is_above || tracked.may_republishing_help(now))
         };
-        let ids =
-            self.by_register.values().flatten().map(|(_, key)| key.id).filter(|id| old(&self.tracked[id]));
-        let ids: Vec<TxId> = ids.take(IDS_PER_FRAME_MAX).collect();
+        let all = self.by_register.values().flatten().map(|(_, key)| key.id);
+        let due = all.filter(|id| needs_new_date(&self.tracked[id]));
+        let ids: Vec<TxId> = due.take(IDS_PER_FRAME_MAX).collect();
         for id in &ids {
             if let Some(tracked) = self.tracked.get_mut(id) {
-                tracked.is_republishing = true;
+                tracked.republishing = Republishing::Running;
             }
         }
         self.republishing = ids.len();
@@ -493,10 +501,12 @@ impl Outbox {
     /// Records that a transaction was republished at `published`; `None` if that failed. Returns whether it
     /// was the last of its batch.
     pub(crate) fn renewed(&mut self, id: &TxId, published: Option<WallTime>) -> bool {
-        let Some(tracked) = self.tracked.get_mut(id).filter(|tracked| tracked.is_republishing) else {
+        let Some(tracked) =
+            self.tracked.get_mut(id).filter(|tracked| tracked.republishing != Republishing::Idle)
+        else {
             return false;
         };
-        tracked.is_republishing = false;
+        let state = std::mem::take(&mut tracked.republishing);
         if let Some(published) = published {
             tracked.denied_earlier = tracked.denied_earlier.saturating_add(tracked.denied);
             tracked.published = published;
@@ -504,7 +514,7 @@ impl Outbox {
             tracked.is_untrusted = false;
             tracked.republications += 1;
         }
-        if tracked.is_held {
+        if state == Republishing::RemoveAfterwards {
             self.discarded(id);
         }
         self.republishing -= 1;
@@ -537,8 +547,8 @@ impl Outbox {
     ) -> Vec<OutboxView> {
         let view = |(at, SyncKey { id, .. }): &(Time, SyncKey)| {
             let tracked = self.tracked.get(id);
-            let (denied, since) =
-                tracked.map_or((0, now.wall), |tracked| (tracked.denied, tracked.published));
+            let denied = tracked.map_or(0, |tracked| tracked.denied);
+            let since = tracked.map_or(now.wall, |tracked| tracked.published);
             let tracked_for = now.time.since(*at);
             let obstacle = tracked.and_then(|tracked| tracked.obstacle(now, ctx));
             let undeliverable = obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default();

@@ -32,11 +32,11 @@ impl PrivateDrain {
         Self { registers, comparisons: BTreeMap::new() }
     }
 
-    /// Records that `peer` holds all transactions of these registers, except `uncovered`. After an earlier
-    /// round about the same registers, only the ids that both rounds lack stay unproven: a transaction that
-    /// arrived in between came from a peer that holds it.
-    pub(super) fn covered(&mut self, peer: &PeerId, registers: &[RegisterId], uncovered: &[TxId]) {
-        let mut unproven: BTreeSet<TxId> = uncovered.iter().copied().collect();
+    /// Records that `peer` holds all transactions of these registers, except `missing_remotely`. After an
+    /// earlier round about the same registers, only the ids that both rounds lack stay unproven: a
+    /// transaction that arrived in between came from a peer that holds it.
+    pub(super) fn covered(&mut self, peer: &PeerId, registers: &[RegisterId], missing_remotely: &[TxId]) {
+        let mut unproven: BTreeSet<TxId> = missing_remotely.iter().copied().collect();
         if let Some(earlier) = self.comparisons.get(peer).filter(|earlier| earlier.registers == registers) {
             unproven.retain(|id| earlier.unproven.contains(id));
         }

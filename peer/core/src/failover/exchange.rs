@@ -250,8 +250,9 @@ impl CursorExchange {
         // Keepers that start together may all lack what a slower one knows.
         let has_current_source = alive().any(|remote| remote.phase != Phase::Starting);
         let waited = now.since(first_heard);
-        alive().all(|remote| remote.has_sent_all) && (has_current_source || waited >= SILENCE_MAX)
-            || waited >= FIRST_CONTACT_WAIT
+        let has_all_replicas = alive().all(|remote| remote.has_sent_all);
+        let is_informed = has_all_replicas && (has_current_source || waited >= SILENCE_MAX);
+        is_informed || waited >= FIRST_CONTACT_WAIT
     }
 
     /// Begins to hand all cursors over, or with `false` serves again. Before a hand-over begins, the replicas
@@ -321,7 +322,10 @@ impl CursorExchange {
             return;
         }
         if let Some(index) = remote.in_flight.iter().position(|sent| sent.number == message.stored) {
-            remote.known.extend(remote.in_flight.drain(..=index).skip(index).flat_map(|sent| sent.known));
+            // The confirmed message makes the earlier ones obsolete, so they are dropped with it.
+            if let Some(confirmed) = remote.in_flight.drain(..=index).next_back() {
+                remote.known.extend(confirmed.known);
+            }
         }
         if is_stored {
             self.confirm(from, message);

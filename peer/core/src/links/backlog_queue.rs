@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::data::register::RegisterId;
+use crate::data::register::{PerKind, RegisterId, RegisterKind};
 use crate::message::BacklogPage;
 use crate::types::TxId;
 
@@ -54,10 +54,10 @@ pub(crate) struct QueuedPage {
 /// The backlog of one link.
 #[derive(Debug, Default)]
 pub(crate) struct BacklogQueue {
-    /// The pages of open registers (index 0) and of private registers (index 1). The two kinds take turns.
-    pages: [VecDeque<QueuedPage>; 2],
-    /// The index in `pages` of the kind that sends next.
-    turn: usize,
+    /// The pages of open and of private registers. The two kinds take turns.
+    pages: PerKind<VecDeque<QueuedPage>>,
+    /// The kind of pages that sends next.
+    turn: RegisterKind,
     deferred: VecDeque<DeferredPush>,
     /// The registers that have had a push deferred since `deferred` was last empty. Their later pushes are
     /// deferred too, so that each register's pushes stay in order.
@@ -78,18 +78,19 @@ impl BacklogQueue {
         self.len() as u64 + self.pages.iter().filter_map(VecDeque::back).map(|page| page.later).sum::<u64>()
     }
 
-    pub(crate) fn has_room_for_page(&self, is_private: bool) -> bool {
-        self.pages[usize::from(is_private)].len() < PAGES_MAX
+    pub(crate) fn has_room_for_page(&self, kind: RegisterKind) -> bool {
+        self.pages[kind].len() < PAGES_MAX
     }
 
     /// Queues a page. Its transactions are removed from the rest of the queue, so that each is sent once.
     pub(crate) fn add_page(&mut self, page: QueuedPage) {
         self.remove(page.ids.iter().copied());
-        self.pages[usize::from(!page.private.is_empty())].push_back(page);
+        let kind = RegisterKind::of(page.private.first().copied());
+        self.pages[kind].push_back(page);
     }
 
-    pub(crate) fn cancel_pages(&mut self, is_private: bool) {
-        self.pages[usize::from(is_private)].clear();
+    pub(crate) fn cancel_pages(&mut self, kind: RegisterKind) {
+        self.pages[kind].clear();
     }
 
     /// Removes these transactions from the queue, because they are sent in another way.
@@ -148,12 +149,12 @@ impl BacklogQueue {
 
     /// Gives the turn to the other kind of pages, open or private.
     pub(super) fn end_turn(&mut self) {
-        self.turn ^= 1;
+        self.turn = self.turn.other();
     }
 
     /// Takes the next transaction of a page whose start was sent. Prefers the kind whose turn it is.
     pub(super) fn pop_paged(&mut self) -> Option<TxId> {
-        [self.turn, self.turn ^ 1].into_iter().find_map(|kind| {
+        [self.turn, self.turn.other()].into_iter().find_map(|kind| {
             self.pages[kind].front_mut().filter(|page| page.start.is_none())?.ids.pop_front()
         })
     }

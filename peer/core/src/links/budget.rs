@@ -65,6 +65,14 @@ impl Default for BulkWindow {
     }
 }
 
+/// The queue of a link in which an item waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// The item is small, and the remote peer waits for it. It goes first.
+    Live,
+    Normal,
+}
+
 /// One thing to be sent in bulk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
@@ -196,23 +204,23 @@ impl Bulk {
     }
 
     /// Queues an item. Returns `false` if the queue is full.
-    pub(crate) fn push(&mut self, item: Item, live: bool) -> bool {
+    pub(crate) fn push(&mut self, item: Item, lane: Lane) -> bool {
         if self.len() >= QUEUE_ITEMS_MAX {
             return false;
         }
         if self.queued.insert(item) {
-            if live { &mut self.live } else { &mut self.queue }.push_back(item);
+            let items = if lane == Lane::Live { &mut self.live } else { &mut self.queue };
+            items.push_back(item);
         }
         true
     }
 
-    /// Takes the next item to load, if the window has room. With `live` it comes from the live queue, and
-    /// otherwise from the other queue or the backlog.
-    pub(super) fn next(&mut self, live: bool, line: &LineEstimate, now: Time) -> Option<Item> {
-        if !self.has_more() || !self.has_room(live, line, now) {
+    /// Takes the next item to load, if the window has room. The backlog follows the items of `Lane::Normal`.
+    pub(super) fn next(&mut self, lane: Lane, line: &LineEstimate, now: Time) -> Option<Item> {
+        if !self.has_more() || !self.has_room(lane, line, now) {
             return None;
         }
-        let items = if live { &mut self.live } else { &mut self.queue };
+        let items = if lane == Lane::Live { &mut self.live } else { &mut self.queue };
         let first = match self.small_frames_until {
             None => Some(0),
             // Chunks wait until `small_frames_until`, and go after all other items.
@@ -223,7 +231,7 @@ impl Bulk {
         };
         let item = match first.and_then(|first| items.remove(first)) {
             Some(item) => item,
-            None if live => return None,
+            None if lane == Lane::Live => return None,
             None => self.next_of_backlog(line)?,
         };
         self.queued.remove(&item);
@@ -271,7 +279,7 @@ impl Bulk {
 
     /// Whether the limits on loads, bytes and frames allow loading another item. Also clears
     /// `small_frames_until` if its time has passed and no chunk waits.
-    fn has_room(&mut self, live: bool, line: &LineEstimate, now: Time) -> bool {
+    fn has_room(&mut self, lane: Lane, line: &LineEstimate, now: Time) -> bool {
         if let Some(until) = self.small_frames_until {
             let is_idle = self.loading + self.frames == 0;
             if is_idle && now >= until && !self.has_chunks() {
@@ -283,11 +291,10 @@ impl Bulk {
         if self.loading >= LOADS_MAX {
             return false;
         }
-        let is_chunk = matches!(self.queue.front(), Some(Item::Chunk(..)));
-        let window_min = if (live || is_chunk) && self.offered_at.is_some_and(|at| now.since(at) < SWARM_TIME)
-        {
+        let is_live_or_chunk = lane == Lane::Live || matches!(self.queue.front(), Some(Item::Chunk(..)));
+        let window_min = if is_live_or_chunk && self.offered_at.is_some_and(|at| now.since(at) < SWARM_TIME) {
             SWARM_WINDOW_BYTES
-        } else if (live || is_chunk) && !line.is_measured {
+        } else if is_live_or_chunk && !line.is_measured {
             FIRST_CHUNKS_BYTES
         } else {
             0
@@ -295,7 +302,7 @@ impl Bulk {
         let stall_bytes = line.stall_bytes(now);
         let window = self.window_bytes(line).max(line.window_bytes() + stall_bytes).max(window_min);
         let frames = u32::from(self.frames + self.loading);
-        if live {
+        if lane == Lane::Live {
             return self.under_way() < window && frames < FRAMES_MAX;
         }
         if !self.group.is_empty() {
@@ -396,11 +403,9 @@ impl Bulk {
         // Until the window has settled, a probe waits for the pending loads. It then follows a full window of
         // data, which lets the window grow the most.
         let is_early = !self.window.settled && self.loading > 0 && total_bytes < total_window.bytes / 2;
-        if !is_due
-            || is_early
-            || self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2)
-                && total_bytes < total_window.bytes / 2
-        {
+        let is_lightly_loaded = self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2)
+            && total_bytes < total_window.bytes / 2;
+        if !is_due || is_early || is_lightly_loaded {
             return false;
         }
         if let Some(probe) = &self.probe {
@@ -451,6 +456,7 @@ impl Bulk {
 
 #[cfg(test)]
 mod tests {
+    use super::Lane::{Live, Normal};
     use super::*;
     use crate::types::WallTime;
 
@@ -482,44 +488,44 @@ mod tests {
         let until = NOW + Duration::from_secs(10);
         let id = |number: u8| TxId::from_bytes([number; 32]);
         bulk.small_frames_until = Some(until);
-        assert!(bulk.push(Item::Chunk(id(1), 0), true) && bulk.push(Item::Chunk(id(1), 1), true));
-        assert!(bulk.push(Item::Chunk(id(1), 2), false));
-        assert!(bulk.push(Item::Envelope(id(2)), false) && bulk.push(Item::Envelope(id(3)), false));
+        assert!(bulk.push(Item::Chunk(id(1), 0), Live) && bulk.push(Item::Chunk(id(1), 1), Live));
+        assert!(bulk.push(Item::Chunk(id(1), 2), Normal));
+        assert!(bulk.push(Item::Envelope(id(2)), Normal) && bulk.push(Item::Envelope(id(3)), Normal));
         for number in [2, 3] {
             assert_eq!(
                 (
-                    bulk.next(true, &LineEstimate::default(), NOW),
-                    bulk.next(false, &LineEstimate::default(), NOW)
+                    bulk.next(Live, &LineEstimate::default(), NOW),
+                    bulk.next(Normal, &LineEstimate::default(), NOW)
                 ),
                 (None, Some(Item::Envelope(id(number))))
             );
-            assert_eq!(bulk.next(false, &LineEstimate::default(), NOW), None, "one at a time");
+            assert_eq!(bulk.next(Normal, &LineEstimate::default(), NOW), None, "one at a time");
             bulk.loaded(Item::Envelope(id(number)));
             bulk.sent(900);
-            assert_eq!(bulk.next(false, &LineEstimate::default(), NOW), None, "it is not acknowledged");
+            assert_eq!(bulk.next(Normal, &LineEstimate::default(), NOW), None, "it is not acknowledged");
             bulk.acknowledged(900);
         }
         assert_eq!(
             (
-                bulk.next(false, &LineEstimate::default(), NOW),
-                bulk.next(true, &LineEstimate::default(), NOW),
+                bulk.next(Normal, &LineEstimate::default(), NOW),
+                bulk.next(Live, &LineEstimate::default(), NOW),
                 bulk.tries_at(&LineEstimate::default(), NOW)
             ),
             (None, None, Some(until))
         );
-        assert_eq!(bulk.next(true, &LineEstimate::default(), until), Some(Item::Chunk(id(1), 0)));
+        assert_eq!(bulk.next(Live, &LineEstimate::default(), until), Some(Item::Chunk(id(1), 0)));
         bulk.loaded(Item::Chunk(id(1), 0));
         bulk.sent(CHUNK_BYTES);
         assert_eq!(
-            (bulk.next(true, &LineEstimate::default(), until), bulk.has_passed_large),
+            (bulk.next(Live, &LineEstimate::default(), until), bulk.has_passed_large),
             (None, false),
             "a trial"
         );
         bulk.acknowledged(CHUNK_BYTES);
         assert!(bulk.has_passed_large);
         assert!(
-            bulk.next(true, &LineEstimate::default(), until).is_some()
-                && bulk.next(false, &LineEstimate::default(), until).is_some(),
+            bulk.next(Live, &LineEstimate::default(), until).is_some()
+                && bulk.next(Normal, &LineEstimate::default(), until).is_some(),
             "the path is good"
         );
     }
@@ -528,41 +534,41 @@ mod tests {
     fn the_window_holds_back_and_opens_again() {
         let mut bulk = Bulk::default();
         for index in 0..200 {
-            assert!(bulk.push(Item::Chunk(TxId::from_bytes([1; 32]), index), false));
+            assert!(bulk.push(Item::Chunk(TxId::from_bytes([1; 32]), index), Normal));
         }
         let mut started = 0;
-        while let Some(item) = bulk.next(false, &LineEstimate::default(), NOW) {
+        while let Some(item) = bulk.next(Normal, &LineEstimate::default(), NOW) {
             bulk.loaded(item);
             bulk.sent(CHUNK_BYTES);
             started += 1;
         }
         assert_eq!(started, FIRST_CHUNKS_BYTES.div_ceil(CHUNK_BYTES));
         bulk.acknowledged(CHUNK_BYTES);
-        assert!(bulk.next(false, &LineEstimate::default(), NOW).is_some());
+        assert!(bulk.next(Normal, &LineEstimate::default(), NOW).is_some());
     }
 
     #[test]
     fn a_chunk_that_is_asked_for_again_while_it_waits_is_sent_once() {
         let mut bulk = Bulk::default();
         let chunk = Item::Chunk(TxId::from_bytes([1; 32]), 0);
-        assert!(bulk.push(chunk, false) && bulk.push(chunk, false) && bulk.push(chunk, true));
+        assert!(bulk.push(chunk, Normal) && bulk.push(chunk, Normal) && bulk.push(chunk, Live));
         assert_eq!(
             (
-                bulk.next(false, &LineEstimate::default(), NOW),
-                bulk.next(false, &LineEstimate::default(), NOW),
-                bulk.next(true, &LineEstimate::default(), NOW)
+                bulk.next(Normal, &LineEstimate::default(), NOW),
+                bulk.next(Normal, &LineEstimate::default(), NOW),
+                bulk.next(Live, &LineEstimate::default(), NOW)
             ),
             (Some(chunk), None, None)
         );
-        assert!(bulk.push(chunk, false));
-        assert_eq!(bulk.next(false, &LineEstimate::default(), NOW), Some(chunk), "it may have been lost");
+        assert!(bulk.push(chunk, Normal));
+        assert_eq!(bulk.next(Normal, &LineEstimate::default(), NOW), Some(chunk), "it may have been lost");
     }
 
     #[test]
     fn a_full_queue_refuses() {
         let mut bulk = Bulk::default();
         let item = |number: usize| Item::Envelope(TxId::of_header(&number.to_le_bytes()));
-        assert!((0..QUEUE_ITEMS_MAX).all(|number| bulk.push(item(number), false)));
-        assert!(!bulk.push(item(QUEUE_ITEMS_MAX), false));
+        assert!((0..QUEUE_ITEMS_MAX).all(|number| bulk.push(item(number), Normal)));
+        assert!(!bulk.push(item(QUEUE_ITEMS_MAX), Normal));
     }
 }

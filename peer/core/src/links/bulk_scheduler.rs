@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use super::black_holes::BlackHoles;
-use super::budget::Item;
+use super::budget::{Item, Lane};
 use super::session::{Session, Sessions};
 use super::window::BulkWindow;
 use crate::types::{LinkId, Time};
@@ -69,7 +69,7 @@ impl BulkScheduler {
     /// The next urgent ("live") item to load from the store for this link. Such items are exempt from the
     /// total window.
     pub(super) fn next_live_bulk(&mut self, session: &mut Session, now: Time) -> Option<Item> {
-        let item = session.bulk.next(true, &session.line, now)?;
+        let item = session.bulk.next(Lane::Live, &session.line, now)?;
         self.recount(session);
         Some(item)
     }
@@ -92,7 +92,7 @@ impl BulkScheduler {
         {
             let link = self.turns.pop_front()?;
             let Some(session) = sessions.get_mut(&link) else { continue };
-            if let Some(item) = session.bulk.next(false, &session.line, now) {
+            if let Some(item) = session.bulk.next(Lane::Normal, &session.line, now) {
                 self.turns.push_back(link);
                 self.recount(session);
                 return Some((link, item));
@@ -138,7 +138,7 @@ mod tests {
         let mut sessions = sessions(50);
         let id = |number: u64| TxId::of_header(&number.to_le_bytes());
         for (link, session) in &mut sessions {
-            assert!((0..200).all(|index| session.bulk.push(Item::Chunk(id(link.0), index), false)));
+            assert!((0..200).all(|index| session.bulk.push(Item::Chunk(id(link.0), index), Lane::Normal)));
             scheduler.enqueue(session);
         }
         let mut loaded = [0_u32; 50];
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(scheduler.turns.len(), 25);
         // Live items are exempt from the total limit.
         let session = &mut sessions[&LinkId(49)];
-        session.bulk.push(Item::Fetched(id(1)), true);
+        session.bulk.push(Item::Fetched(id(1)), Lane::Live);
         assert_eq!(scheduler.next_live_bulk(session, Time::ZERO), Some(Item::Fetched(id(1))));
     }
 }

@@ -79,26 +79,22 @@ impl Heartbeats {
                 (phase, _) => match session.liveness.check(session.rtt, now, interval) {
                     LivenessVerdict::Dead => {
                         let silent_ms = session.patience(interval).as_millis();
-                        dead.push(if phase == LinkPhase::AwaitingHello {
+                        let reason = if phase == LinkPhase::AwaitingHello {
                             without_hello.push(link);
-                            (link, format!("no hello came within {silent_ms} ms"))
+                            format!("no hello came within {silent_ms} ms")
                         } else {
-                            (link, format!("nothing was heard for {silent_ms} ms"))
-                        });
+                            format!("nothing was heard for {silent_ms} ms")
+                        };
+                        dead.push((link, reason));
                     }
                     LivenessVerdict::Ping if phase == LinkPhase::Ready => {
                         pings.push((link, session.ping(members, now)));
                         // The link may time out, or have a further `PingNotice` to send, before its next
                         // heartbeat.
-                        wake_by(
-                            if let LivenessVerdict::Fine(at) =
-                                session.liveness.check(session.rtt, now, interval)
-                            {
-                                at
-                            } else {
-                                now
-                            },
-                        );
+                        match session.liveness.check(session.rtt, now, interval) {
+                            LivenessVerdict::Fine(at) => wake_by(at),
+                            LivenessVerdict::Ping | LivenessVerdict::Dead => wake_by(now),
+                        }
                     }
                     LivenessVerdict::Ping => wake_by(now + interval),
                     LivenessVerdict::Fine(at) => wake_by(at),

@@ -102,9 +102,9 @@ impl Links {
             self.active.insert(peer, link);
             return Some(LinkChoice::First);
         };
-        // The higher incarnation wins, but the lower rank. That is why the two ranks are swapped in this
-        // comparison.
-        let wins = match (new.incarnation, old.rank()).cmp(&(old.incarnation, new.rank())) {
+        // The higher incarnation wins, and then the lower rank.
+        let by_rank = old.rank().cmp(&new.rank());
+        let wins = match new.incarnation.cmp(&old.incarnation).then(by_rank) {
             Ordering::Equal => old.dialled == new.dialled || new.dialled == (*me < peer),
             better => better == Ordering::Greater,
         };

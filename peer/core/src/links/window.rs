@@ -33,7 +33,7 @@ const REQUESTED_MAX: u32 = 3 * 1024;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RecentMinimum {
     /// The minimum of the current period.
-    now: Option<Duration>,
+    current: Option<Duration>,
     /// The minimum of the previous period.
     before: Option<Duration>,
     /// When the current period began.
@@ -43,19 +43,19 @@ pub(crate) struct RecentMinimum {
 impl RecentMinimum {
     /// The minimum, if there is a measurement.
     pub(crate) fn get(&self) -> Option<Duration> {
-        self.now.into_iter().chain(self.before).min()
+        self.current.into_iter().chain(self.before).min()
     }
 
     /// Adds a measurement and returns the minimum. `may_expire`: whether it may replace lower measurements
     /// that are old.
     pub(crate) fn measured(&mut self, delay: Duration, may_expire: bool, now: Time) -> Duration {
         if may_expire && now.since(self.since) > MINIMUM_PERIOD {
-            self.before = self.now;
-            self.now = None;
+            self.before = self.current;
+            self.current = None;
             self.since = now;
         }
-        let least = self.now.map_or(delay, |least| least.min(delay));
-        self.now = Some(least);
+        let least = self.current.map_or(delay, |least| least.min(delay));
+        self.current = Some(least);
         self.before.map_or(least, |before| before.min(least))
     }
 }
@@ -140,9 +140,9 @@ impl BulkWindow {
         // whole round trip.
         let was_prompt = std::mem::replace(&mut self.was_prompt, sample.is_prompt());
         let has_room = sample.is_prompt() && (was_prompt || !self.settled);
-        let target =
-            if has_room { sample.bytes.saturating_mul(GROWTH_FACTOR_MAX) } else { sample.target_bytes() }
-                .saturating_mul(initial_factor);
+        let usual_target =
+            if has_room { sample.bytes.saturating_mul(GROWTH_FACTOR_MAX) } else { sample.target_bytes() };
+        let target = usual_target.saturating_mul(initial_factor);
         if target > self.bytes {
             self.bytes = target.min(self.most);
         }

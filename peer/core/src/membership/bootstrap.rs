@@ -203,7 +203,8 @@ impl Bootstrap {
         &mut self,
         address: &Address,
         error: String,
-        (now, next): (Time, Time),
+        now: Time,
+        next: Time,
         rng: &mut ChaCha8Rng,
     ) -> Option<u32> {
         self.entry(address)?.owner = AddressOwner::Unknown;

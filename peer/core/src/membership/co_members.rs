@@ -55,14 +55,23 @@ struct Target {
     last_error: Option<String>,
 }
 
+/// The values whose change makes other links wanted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct TargetInputs {
+    registers_version: u64,
+    members_checksum: u64,
+    partial_peers: u16,
+    /// The number of peers that other sites can dial.
+    exposed_peers: usize,
+}
+
 /// The wanted links and their dials.
 #[derive(Debug, Default)]
 pub(crate) struct CoMembers {
     targets: BTreeMap<PeerId, Target>,
-    /// The inputs that `targets` was computed from: the version of the register table, the checksum of the
-    /// known peers, the number of partial peers, and the number of peers that other sites can dial. `None`
+    /// The inputs that `targets` was computed from. `None`
     /// forces a recomputation.
-    computed_from: Option<(u64, u64, u16, usize)>,
+    computed_from: Option<TargetInputs>,
     /// The peers with which this peer replicates cursors.
     cursor_keepers: Vec<PeerId>,
     /// The failure domains outside which an application has waited for a copy.
@@ -202,8 +211,13 @@ impl CoMembers {
     /// first choice of every list of peers, then the second choice of every list, and so on.
     fn update_targets(&mut self, directory: &Directory, ctx: &Context) {
         let exposed = ctx.sites.others().chain(ctx.sites.own()).map(|site| site.exposed).sum();
-        let from = (ctx.registers.version, directory.checksum(), directory.members.known.partial, exposed);
-        if self.computed_from.replace(from) == Some(from) {
+        let inputs = TargetInputs {
+            registers_version: ctx.registers.version,
+            members_checksum: directory.checksum(),
+            partial_peers: directory.members.known.partial,
+            exposed_peers: exposed,
+        };
+        if self.computed_from.replace(inputs) == Some(inputs) {
             return;
         }
         let sets = ctx.registers.holder_sets().map(|set| neighbours_in(set, &ctx.me));

@@ -339,8 +339,13 @@ impl Connector {
     /// Reports a link that the remote peer refused as a failed dial, so that users see the reason.
     fn dial_refused(&mut self, address: &Address, peer: PeerId, why: &str, until: Time, ctx: &mut Context) {
         let error = DialError::Unfinished(format!("connect to {address}: {why}").into());
-        let times = (ctx.now.time, until);
-        let failures = self.dial_scheduler.bootstrap.refused(address, error.to_string(), times, &mut ctx.rng);
+        let failures = self.dial_scheduler.bootstrap.refused(
+            address,
+            error.to_string(),
+            ctx.now.time,
+            until,
+            &mut ctx.rng,
+        );
         let peer = failures.is_none().then_some(peer);
         let address = address.clone();
         ctx.event(Event::DialFailed { address, peer, failures: failures.unwrap_or(1), error });

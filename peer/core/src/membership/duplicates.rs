@@ -301,7 +301,9 @@ impl Duplicates {
     /// Records that other peers keep closing links to this process. Returns whether the process that they
     /// prefer is known.
     fn note_superseded(&mut self) -> bool {
-        self.rival.as_mut().map(|rival| rival.runs = true).is_some()
+        let Some(rival) = &mut self.rival else { return false };
+        rival.runs = true;
+        true
     }
 
     /// Whether this peer should sign a new record to prove to a later process that both run. Only a record

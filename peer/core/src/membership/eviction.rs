@@ -53,8 +53,9 @@ pub(crate) struct EvictionQuota {
     introducers: [u16; GROUPS],
     /// The number of members in each network, among those of the most frequent introducer only.
     networks: [u16; GROUPS],
-    /// The most frequent introducer, and among its members the most frequent network.
-    most: (u8, u8),
+    top_introducer: u8,
+    /// The most frequent network among the members of `top_introducer`.
+    top_network: u8,
 }
 
 impl EvictionQuota {
@@ -67,7 +68,7 @@ impl EvictionQuota {
         for (_, address) in members.filter(|(introducer, _)| *introducer == most) {
             networks[usize::from(network(address))] += 1;
         }
-        Self { introducers, networks, most: (most, largest_group(&networks)) }
+        Self { introducers, networks, top_introducer: most, top_network: largest_group(&networks) }
     }
 
     /// Whether a member may be evicted for a newcomer with this introducer and address. That is so if the
@@ -76,13 +77,13 @@ impl EvictionQuota {
         let fewer = |counts: &[u16; GROUPS], group: u8, most: u8| {
             counts[usize::from(group)] + 1 < counts[usize::from(most)]
         };
-        fewer(&self.introducers, introducer, self.most.0)
-            || introducer == self.most.0 && fewer(&self.networks, network(address), self.most.1)
+        fewer(&self.introducers, introducer, self.top_introducer)
+            || introducer == self.top_introducer && fewer(&self.networks, network(address), self.top_network)
     }
 
     /// Whether a member is in the group that evictions come from.
     pub(crate) fn is_evictable(&self, introducer: u8, address: Option<&Address>) -> bool {
-        introducer == self.most.0 && network(address) == self.most.1
+        introducer == self.top_introducer && network(address) == self.top_network
     }
 }
 

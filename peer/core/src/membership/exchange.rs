@@ -50,6 +50,14 @@ fn allow(spent_until: &mut Time, burst: u32, every: Duration, wanted: usize, now
     allowed
 }
 
+fn send_request(link: LinkId, directory: &Directory, links: &mut Links, ctx: &mut Context) {
+    let part = marks::choose_part(directory.network_size(), &mut ctx.rng);
+    let known = Some(marks::list(&part, directory.records(Some(&part))));
+    let digest = directory.digest().to_vec().into();
+    let request = Message::RecordsRequest { limit: 0, digest, known };
+    links.send(link, SendPriority::Control, request, ctx);
+}
+
 /// The fields of a received [`Message::RecordsRequest`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RecordsRequest<'a> {
@@ -123,22 +131,30 @@ impl Exchange {
         }
     }
 
-    /// Sends a records request, unless a rate limit forbids it. `unprompted` requests, such as those on new
-    /// links, share a further limit.
-    pub(crate) fn request_records(
+    /// Sends a records request, unless this link was asked recently.
+    pub(super) fn request_records(
         &mut self,
         link: LinkId,
-        unprompted: bool,
         directory: &Directory,
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        if self.may_ask(link, ctx.now.time, unprompted) {
-            let part = marks::choose_part(directory.network_size(), &mut ctx.rng);
-            let known = Some(marks::list(&part, directory.records(Some(&part))));
-            let digest = directory.digest().to_vec().into();
-            let request = Message::RecordsRequest { limit: 0, digest, known };
-            links.send(link, SendPriority::Control, request, ctx);
+        if self.may_ask(link, ctx.now.time, false) {
+            send_request(link, directory, links, ctx);
+        }
+    }
+
+    /// As [`Self::request_records`], for occasions that may come in bursts, such as new links. These requests
+    /// share a further rate limit.
+    pub(crate) fn request_records_unprompted(
+        &mut self,
+        link: LinkId,
+        directory: &Directory,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        if self.may_ask(link, ctx.now.time, true) {
+            send_request(link, directory, links, ctx);
         }
     }
 
@@ -184,7 +200,7 @@ impl Exchange {
             );
         }
         if is_missing_locally {
-            self.request_records(link, false, directory, links, ctx);
+            self.request_records(link, directory, links, ctx);
         }
     }
 

@@ -383,7 +383,7 @@ impl Membership {
     pub(crate) fn exchange_records(&mut self, is_caught_up: bool, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         if let Some((_, link)) = links.active_links().choose(&mut ctx.rng) {
-            self.exchange.request_records(*link, false, &self.directory, links, ctx);
+            self.exchange.request_records(*link, &self.directory, links, ctx);
         }
         if self.own_record.is_renewal_due(ctx) {
             self.sign_record(SignReason::Renewal, ctx);
@@ -520,7 +520,7 @@ impl Membership {
         if self.own_record.was_isolated(is_first_link, self.directory.network_size(), ctx) {
             self.sign_record(SignReason::Update, ctx);
         }
-        self.exchange.request_records(link, true, &self.directory, links, ctx);
+        self.exchange.request_records_unprompted(link, &self.directory, links, ctx);
         self.connector.dial_scheduler.recheck_if_degraded(now);
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
     }

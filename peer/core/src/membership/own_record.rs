@@ -34,15 +34,23 @@ impl SignReason {
     }
 }
 
+/// Whether a signature is pending.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Signing {
+    #[default]
+    Idle,
+    Pending,
+    /// Another signature was requested while one was pending.
+    Outdated,
+}
+
 /// The signing of this peer's record. `Directory` holds the signed record.
 #[derive(Debug, Default)]
 pub(crate) struct OwnRecord {
     /// The sequence number of the last record: the wall clock in ms, or higher. Other peers keep the record
     /// with the highest number.
     sequence: u64,
-    is_signing: bool,
-    /// Another signature was requested while one was pending.
-    is_outdated: bool,
+    signing: Signing,
     signed_at: Time,
     /// Members forgotten since the last signature was requested.
     members_forgotten: usize,
@@ -82,20 +90,19 @@ impl OwnRecord {
     /// Assigns the next sequence. Returns `None` while another record is being signed; signing is then
     /// repeated afterwards.
     fn begin_signing(&mut self, wall: WallTime) -> Option<u64> {
-        if self.is_signing {
-            self.is_outdated = true;
+        if self.signing != Signing::Idle {
+            self.signing = Signing::Outdated;
             return None;
         }
-        self.is_signing = true;
+        self.signing = Signing::Pending;
         self.sequence = wall.as_unix_ms().max(self.sequence + 1);
         Some(self.sequence)
     }
 
     /// Returns whether another signature was requested meanwhile.
     fn end_signing(&mut self, now: Time) -> bool {
-        self.is_signing = false;
         self.signed_at = now;
-        std::mem::take(&mut self.is_outdated)
+        std::mem::take(&mut self.signing) == Signing::Outdated
     }
 
     pub(super) fn is_renewal_due(&self, ctx: &Context) -> bool {
@@ -139,7 +146,7 @@ impl OwnRecord {
     /// Makes this peer's next record have a sequence above `sequence`. Returns whether a new signature is
     /// needed, which it is not if the record being signed is already above.
     fn raise_sequence_above(&mut self, sequence: u64) -> bool {
-        let is_needed = !self.is_signing || self.sequence <= sequence;
+        let is_needed = self.signing == Signing::Idle || self.sequence <= sequence;
         self.sequence = self.sequence.max(sequence);
         is_needed
     }

@@ -410,6 +410,11 @@ impl<E> Push<E> {
         Self { envelope, body, rows, head: false, hops, chunks_follow: false, onward: Box::default() }
     }
 
+    /// Whether it answers a request of its receiver.
+    pub(crate) fn was_requested(&self) -> bool {
+        self.hops == 0
+    }
+
     /// Whether the receiver passes it on.
     pub fn is_relayed(&self) -> bool {
         self.head || !self.onward.is_empty()

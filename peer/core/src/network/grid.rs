@@ -20,14 +20,14 @@ const HYSTERESIS_PERCENT: usize = 15;
 /// Links into every other row, whichever side dialled (docs/internals/dissemination.md).
 pub(crate) const LINKS_PER_ROW: usize = 2;
 
-/// The row count for this many peers (including this one), given the current count `standing`.
-pub(crate) fn rows(peers: usize, standing: u32) -> u32 {
-    let peers_min = if standing > 1 { GRID_PEERS_KEEP } else { GRID_PEERS_MIN };
+/// The row count for this many peers (including this one), given the current count `current_rows`.
+pub(crate) fn rows(peers: usize, current_rows: u32) -> u32 {
+    let peers_min = if current_rows > 1 { GRID_PEERS_KEEP } else { GRID_PEERS_MIN };
     if peers < peers_min {
         return 1;
     }
     // R rows suit R² peers and 2R rows suit 4R². The count changes around their geometric mean, 2R² peers.
-    let mut rows = if standing > 1 { standing } else { 4 };
+    let mut rows = if current_rows > 1 { current_rows } else { 4 };
     while rows < ROWS_MAX && peers * 100 > 2 * (rows as usize).pow(2) * (100 + HYSTERESIS_PERCENT) {
         rows *= 2;
     }
@@ -199,7 +199,7 @@ pub(crate) struct Picker<'a> {
     me: PeerId,
     grid: &'a Grid,
     own: u32,
-    mates: Vec<PeerId>,
+    in_own_row: Vec<PeerId>,
     /// Links that are up or being opened.
     linked: &'a Tally,
     /// By row: the preferred candidates, the best first.
@@ -210,13 +210,13 @@ impl<'a> Picker<'a> {
     /// `linked`: peers that are linked or being dialled.
     pub(crate) fn new(me: PeerId, grid: &'a Grid, linked: &'a Tally) -> Self {
         let best = vec![[None; LINKS_PER_ROW]; linked.links.len()];
-        Self { me, grid, own: grid.row(&me), mates: Vec::new(), linked, best }
+        Self { me, grid, own: grid.row(&me), in_own_row: Vec::new(), linked, best }
     }
 
     /// A peer that may be dialled, in this one of the [`LinkRows`].
     pub(crate) fn candidate(&mut self, peer: &PeerId, row: u32) {
         if row == self.own {
-            self.mates.push(*peer);
+            self.in_own_row.push(*peer);
             return;
         }
         let mut new = Some((preference(&self.me, peer), *peer));
@@ -230,15 +230,15 @@ impl<'a> Picker<'a> {
     /// The peers to dial, best first: this peer's row, then the other rows.
     pub(crate) fn wanted(mut self) -> Vec<PeerId> {
         if self.grid.rows > 1 {
-            self.mates.sort_by_cached_key(|peer| preference(&self.me, peer));
+            self.in_own_row.sort_by_cached_key(|peer| preference(&self.me, peer));
         }
         let mut others: Vec<(u64, PeerId)> = Vec::new();
         for (best, row) in self.best.iter().zip(0..) {
             others.extend(best.iter().flatten().take(self.linked.missing(row)));
         }
         others.sort_unstable();
-        self.mates.extend(others.into_iter().map(|(_, peer)| peer));
-        self.mates
+        self.in_own_row.extend(others.into_iter().map(|(_, peer)| peer));
+        self.in_own_row
     }
 }
 
@@ -263,8 +263,8 @@ mod tests {
             (10_000, 1, 128),
             (16_384, 128, 128),
         ];
-        for (peers, standing, expected) in table {
-            assert_eq!(rows(peers, standing), expected, "{peers} peers, {standing} rows");
+        for (peers, current_rows, expected) in table {
+            assert_eq!(rows(peers, current_rows), expected, "{peers} peers, {current_rows} rows");
         }
     }
 

@@ -2,8 +2,9 @@
 
 use super::{Peer, link_events};
 use crate::data::register::Scope;
-use crate::dissemination::{self, VerifiedChunk};
+use crate::dissemination::{self, ReceivedChunk};
 use crate::event::{EvidenceKind, SendPriority};
+use crate::links::budget::Lane;
 use crate::links::handshake;
 use crate::membership::{ReceivedRecord, RecordSource, RecordsRequest};
 use crate::message::{Frame, Message, Sync};
@@ -90,7 +91,7 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         }
 
         Message::Push(push) => {
-            if push.hops == 0 {
+            if push.was_requested() {
                 note_served(link, &push.envelope, &mut sync.schedule, dissemination, links, ctx.now.time);
             }
             let network = &mut membership.network(links, ctx);
@@ -105,13 +106,13 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         }
         Message::ChunkRequest { id, first, count } => {
             let asked = first..first.saturating_add(count);
-            dissemination.serve_chunks(link, id, asked, false, &mut membership.network(links, ctx));
+            dissemination.serve_chunks(link, id, asked, Lane::Normal, &mut membership.network(links, ctx));
         }
         Message::Chunk { id, index, data, proof } => {
             if let Some(session) = links.get_mut(link) {
                 session.downloads.served_at = ctx.now.time;
             }
-            let chunk = VerifiedChunk { data, proof };
+            let chunk = ReceivedChunk { data, proof };
             dissemination.receive_chunk(peer, id, index, chunk, &mut membership.network(links, ctx));
         }
         Message::ChunkOffer { id, chunks } => {

@@ -11,7 +11,7 @@ use super::rounds::Rounds;
 use crate::config::{Identity, ProtocolConfig};
 use crate::data::envelope::{Envelope, Header, SignedRecord};
 use crate::data::payload::Codings;
-use crate::data::register::Scope;
+use crate::data::register::{RegisterKind, Scope};
 use crate::durability::DurabilityOperation;
 use crate::event::{
     DialError, Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind,
@@ -336,7 +336,7 @@ fn a_round_that_only_sent_is_not_opened_again_at_once() {
     let now = now_at(0);
     let mut peer = linked_to("other", ProtocolConfig::default(), now);
     let id = PeerId::of_uri("spiffe://test/test/other");
-    peer.sync.schedule.enqueue_first(id, false);
+    peer.sync.schedule.enqueue_first(id, RegisterKind::Open);
     Rounds::of(&mut peer).advance();
     let round = inspect(&mut peer, now).expect("the round opens").round;
     let wanted = vec![testing::envelope(1, 10).id()];
@@ -387,7 +387,7 @@ fn a_round_whose_frame_was_lost_is_retried_soon() {
     let now = now_at(0);
     let config = ProtocolConfig { sync_interval: Duration::from_secs(3600), ..ProtocolConfig::default() };
     let mut peer = linked_to("other", config, now);
-    peer.sync.schedule.enqueue_first(PeerId::of_uri("spiffe://test/test/other"), false);
+    peer.sync.schedule.enqueue_first(PeerId::of_uri("spiffe://test/test/other"), RegisterKind::Open);
     Rounds::of(&mut peer).advance();
     let first = inspect(&mut peer, now).expect("the round opens").round;
     peer.handle(now_at(2_000), Input::Tick);

@@ -89,10 +89,14 @@ impl<'a> Rounds<'a> {
         if side == Side::Own {
             if round.is_complete() {
                 let Round { peer, began, floor, scope, .. } = *round;
-                let uncovered = &round.uncovered[..];
+                let missing_remotely = &round.missing_remotely[..];
                 let registers = &round.registers[..];
-                durability.covered(&Coverage { peer, began, floor, uncovered, scope, registers }, links, ctx);
-            } else if round.sweep_result.is_some() {
+                durability.covered(
+                    &Coverage { peer, began, floor, missing_remotely, scope, registers },
+                    links,
+                    ctx,
+                );
+            } else if round.ends_sweep() {
                 durability.note_floor(&round.peer, round.scope, round.floor, links, ctx);
             }
             let is_connecting = membership.connector.dial_scheduler.is_connecting(links, ctx);

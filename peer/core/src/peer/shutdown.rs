@@ -24,7 +24,7 @@ pub(super) fn continue_drain(local: &mut Peer) {
     }
     for hand_over in durability.hand_over(links, ctx) {
         if hand_over.wants_round {
-            local.sync.schedule.enqueue_first(hand_over.peer, hand_over.is_private);
+            local.sync.schedule.enqueue_first(hand_over.peer, hand_over.kind);
             Rounds::of(local).advance();
         }
         if !hand_over.questions.is_empty() {

@@ -6,6 +6,7 @@
 use super::Peer;
 use crate::context::Signal;
 use crate::context::timers::Timer;
+use crate::data::register::RegisterKind;
 use crate::event::Event;
 use crate::membership;
 
@@ -25,13 +26,13 @@ pub(super) fn deliver(peer: &mut Peer) {
             Signal::HeldBy { peer, ids } => dissemination.resume_transfers(peer, &ids, ctx),
             Signal::UnknownCertificate { link, from } => {
                 // Other peers have had the origin's record for a while, so this peer has missed it.
-                membership.exchange.request_records(link, true, &membership.directory, links, ctx);
+                membership.exchange.request_records_unprompted(link, &membership.directory, links, ctx);
                 ctx.event(Event::Unresolved { from });
             }
             Signal::Untrusted { push, from, reason } => trust.quarantine(push, from, reason, ctx),
             Signal::Erased(signed) => dissemination.erase(&signed, ctx),
             Signal::PushesDropped { peer } => {
-                sync.schedule.enqueue_first(peer, false);
+                sync.schedule.enqueue_first(peer, RegisterKind::Open);
                 sync.enqueue_private(peer, ctx);
                 ctx.wake_at(Timer::SyncRound, ctx.now.time);
             }

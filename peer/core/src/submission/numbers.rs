@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::data::register::RegisterId;
+use crate::data::register::{RegisterId, RegisterKind};
 
 /// Maximum number of open registers with a counter of their own, about 1 MB of memory. Transactions of
 /// further registers get `register_sequence` 0.
@@ -36,7 +36,7 @@ pub(super) struct Numbers {
     /// The number within the open register; 0 for a private register, and beyond `OPEN_SERIES_MAX`.
     pub(super) register_sequence: u64,
     register: RegisterId,
-    is_private: bool,
+    kind: RegisterKind,
 }
 
 /// All counters since the peer started.
@@ -54,20 +54,20 @@ impl Numbering {
     pub(super) fn take(&mut self, private: Option<RegisterId>, label: &str) -> Numbers {
         if let Some(register) = private {
             let sequence = self.per_private_register.entry(register).or_default().take();
-            return Numbers { sequence, register_sequence: 0, register, is_private: true };
+            return Numbers { sequence, register_sequence: 0, register, kind: RegisterKind::Private };
         }
         let register = RegisterId::of_open(label);
         let has_series =
             self.per_open_register.len() < OPEN_SERIES_MAX || self.per_open_register.contains_key(&register);
         let register_sequence =
             if has_series { self.per_open_register.entry(register).or_default().take() } else { 0 };
-        Numbers { sequence: self.open.take(), register_sequence, register, is_private: false }
+        Numbers { sequence: self.open.take(), register_sequence, register, kind: RegisterKind::Open }
     }
 
     /// Frees the numbers of a submission that has failed.
     pub(super) fn free(&mut self, numbers: Option<Numbers>) {
-        let Some(Numbers { sequence, register_sequence, register, is_private }) = numbers else { return };
-        if is_private {
+        let Some(Numbers { sequence, register_sequence, register, kind }) = numbers else { return };
+        if kind == RegisterKind::Private {
             self.per_private_register.entry(register).or_default().free.insert(sequence);
             return;
         }

@@ -13,16 +13,24 @@ use crate::sha256::sha256;
 /// say. Guess: once a minute.
 pub(super) const SKIPPED_MAX: u32 = 5;
 
+/// What the pongs since the last periodic round have shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Pongs {
+    #[default]
+    NoneYet,
+    /// Every pong had this peer's own digest.
+    AllEqual,
+    /// At least one pong had another digest, or none.
+    Differing,
+}
+
 /// The digest of this peer's open registers, and how those of linked peers compare with it.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
     /// The digest, and the [`StoreStatus::open_changes`] that it is valid for. Removals by retention do not
     /// invalidate it, because a round would not bring those transactions back.
     digest: Option<(u64, u64)>,
-    /// Since the last periodic round, a pong has carried this peer's own digest.
-    is_confirmed: bool,
-    /// Since the last periodic round, a pong has had another digest or none.
-    is_disputed: bool,
+    pongs: Pongs,
     /// How many periodic rounds in a row were skipped.
     skipped: u32,
 }
@@ -43,16 +51,14 @@ impl Agreement {
 
     /// Records whether the digest of a pong equals this peer's own. 0 means that the pong had none.
     pub(crate) fn compare(&mut self, theirs: u64, store: &StoreStatus) {
-        if theirs != 0 && theirs == self.digest(store) {
-            self.is_confirmed = true;
-        } else {
-            self.is_disputed = true;
-        }
+        let is_equal = theirs != 0 && theirs == self.digest(store);
+        self.pongs =
+            if is_equal && self.pongs != Pongs::Differing { Pongs::AllEqual } else { Pongs::Differing };
     }
 
     /// Whether to skip the periodic round that is due. Also forgets the pongs seen so far.
     pub(crate) fn skip_round(&mut self, store: &StoreStatus) -> bool {
-        let is_agreed = self.is_confirmed && !self.is_disputed && self.digest(store) != 0;
+        let is_agreed = self.pongs == Pongs::AllEqual && self.digest(store) != 0;
         let skipped = if is_agreed && self.skipped < SKIPPED_MAX { self.skipped + 1 } else { 0 };
         *self = Self { digest: self.digest, skipped, ..Self::default() };
         skipped > 0

@@ -9,7 +9,7 @@
 //! rounds, its *steps* (`sweeps.rs`).
 
 use super::ranges::Step;
-use super::requests::send_step;
+use super::requests::{StepKind, send_step};
 use super::sweeps::StepRequests;
 use super::{
     Comparison, Reconciliation, Side, SyncOperation, catch_up, gap, gap_messages, ranges, requests, scope,
@@ -49,7 +49,7 @@ impl Reconciliation {
                     link,
                     Side::Own,
                     ranges::open(lower, SyncBound::MAX, &view),
-                    true,
+                    StepKind::Opening,
                     links,
                     ctx,
                 );
@@ -83,7 +83,7 @@ impl Reconciliation {
             return;
         }
         if !scope::is_allowed(round, ctx) {
-            return self.record_and_send(link, side, Step::default(), false, links, ctx);
+            return self.record_and_send(link, side, Step::default(), StepKind::Reply, links, ctx);
         }
         if links
             .get(link)
@@ -121,14 +121,7 @@ impl Reconciliation {
         }
         let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
         if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
-            return self.record_and_send(
-                link,
-                side,
-                Step { partial: true, ..Step::default() },
-                false,
-                links,
-                ctx,
-            );
+            return self.record_and_send(link, side, Step::nothing_compared(), StepKind::Reply, links, ctx);
         }
         let is_sample = self.schedule.get(link, side).zip(links.get(link)).is_some_and(|(round, session)| {
             sources::takes_sample(&self.schedule, round, step.want.len(), session)
@@ -154,7 +147,7 @@ impl Reconciliation {
         // If the remote peer has asked for several lists of one range, continue with the rest of the range.
         let rest = single_upper.filter(|_| lists > 0).and_then(|upper| gap::rest(upper, &step));
         step.lists = if rest.is_some() { lists } else { 0 };
-        self.record_and_send(link, side, step, false, links, ctx);
+        self.record_and_send(link, side, step, StepKind::Reply, links, ctx);
         if let Some(range) = rest {
             self.mark_awaiting_store(link, side, ctx);
             let ranges = vec![range];
@@ -215,7 +208,10 @@ impl Reconciliation {
         }
         let member = self.private_crossing.member_to_ask_first(session, count, &round.registers, links, ctx);
         round.is_deferred = member.is_some();
-        member.inspect(|member| self.enqueue_private(*member, ctx)).is_some()
+        if let Some(member) = member {
+            self.enqueue_private(member, ctx);
+        }
+        member.is_some()
     }
 
     /// Records the next step in its round, and sends it.
@@ -224,21 +220,21 @@ impl Reconciliation {
         link: LinkId,
         side: Side,
         mut step: Step,
-        opening: bool,
+        kind: StepKind,
         links: &mut Links,
         ctx: &mut Context,
     ) {
         if self.schedule.get_mut(link, side).is_some_and(|round| !scope::is_allowed(round, ctx)) {
             // The remote peer was removed from a register while the store was read.
-            step = Step { partial: true, ..Step::default() };
+            step = Step::nothing_compared();
         }
         self.schedule.want(link, side, &step.want);
-        self.schedule.note_uncovered(link, side, std::mem::take(&mut step.uncovered));
+        self.schedule.note_missing_remotely(link, side, std::mem::take(&mut step.missing_remotely));
         if let Some(round) = self.schedule.progress(link, side, ctx.now.time) {
             round.listed = std::mem::take(&mut step.listed);
             round.is_exchanging = !step.ranges.is_empty();
-            round.partial |= step.partial;
-            send_step(link, (round.number, round.scope), step, opening, links, ctx);
+            round.is_partial |= step.partial;
+            send_step(link, (round.number, round.scope), step, kind, links, ctx);
         }
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }

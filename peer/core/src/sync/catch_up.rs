@@ -20,7 +20,7 @@ use super::schedule::Schedule;
 use super::scope;
 use crate::context::Context;
 use crate::context::timers::Timer;
-use crate::data::register::{OpenRegisters, RegisterId};
+use crate::data::register::{OpenRegisters, RegisterId, RegisterKind};
 use crate::links::{Links, Session};
 use crate::message::{SyncBound, SyncContent, SyncRange};
 use crate::types::{PeerId, Time};
@@ -47,6 +47,15 @@ const BACKLOG_AGE_MS: u64 = 60_000;
 /// range begins more than this long ago. Guess.
 pub(super) const NEW_LINK_AGE: Duration = Duration::from_secs(10);
 
+/// Why this peer starts to wait for a round with a remote peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum WaitReason {
+    /// The two peers have not compared their stores yet.
+    NotCompared,
+    /// The remote peer has listed transactions that are missing here.
+    Ahead,
+}
+
 /// A peer with which a round must succeed before this peer has caught up.
 #[derive(Debug, Clone, Copy)]
 struct AwaitedPeer {
@@ -72,13 +81,13 @@ impl AwaitedPeer {
 pub(crate) struct CatchUp {
     /// Applies to the open registers. Each private register has its own flag in the register table.
     pub(crate) is_caught_up: bool,
-    /// The key is the peer, and whether the wait is about private registers. An entry that has timed out
+    /// The key is the peer, and the kind of registers that the wait is about. An entry that has timed out
     /// stays, so that the wait for that peer does not start again.
-    awaited: BTreeMap<(PeerId, bool), AwaitedPeer>,
+    awaited: BTreeMap<(PeerId, RegisterKind), AwaitedPeer>,
     /// The linked peers at which a sweep has found nothing missing during this catch-up, keyed like
     /// `awaited`. Every ordinary round with such a peer is incomplete. If that renewed the wait, two such
     /// peers would keep this peer waiting by turns.
-    swept: BTreeSet<(PeerId, bool)>,
+    swept: BTreeSet<(PeerId, RegisterKind)>,
     /// How many links have counted towards `FIRST_LINKS_MAX`.
     first_links: usize,
 }
@@ -90,8 +99,9 @@ impl CatchUp {
 
     /// Starts to wait for a round with a peer. Returns `false` if that wait has already timed out, or if
     /// `awaited` is full.
-    fn await_peer(&mut self, key: (PeerId, bool), is_ahead: bool, now: Time) -> bool {
+    fn await_peer(&mut self, key: (PeerId, RegisterKind), reason: WaitReason, now: Time) -> bool {
         self.swept.remove(&key);
+        let is_ahead = reason == WaitReason::Ahead;
         let new = AwaitedPeer {
             since: now,
             timeout: if is_ahead { AHEAD_WAIT } else { UNCOMPARED_WAIT },
@@ -114,12 +124,13 @@ impl CatchUp {
         let peer = session.peer.id;
         let now = ctx.now.time;
         let is_far = session.location.site != ctx.sites.location.site;
-        if !self.is_caught_up && self.first_links < FIRST_LINKS_MAX * (1 + usize::from(is_far)) {
+        let links_max = if is_far { 2 * FIRST_LINKS_MAX } else { FIRST_LINKS_MAX };
+        if !self.is_caught_up && self.first_links < links_max {
             self.first_links += 1;
-            self.await_peer((peer, false), false, now);
+            self.await_peer((peer, RegisterKind::Open), WaitReason::NotCompared, now);
         }
         if lags_in_any(&session.shared_registers(ctx), ctx) {
-            self.await_peer((peer, true), false, now);
+            self.await_peer((peer, RegisterKind::Private), WaitReason::NotCompared, now);
         }
     }
 
@@ -131,18 +142,18 @@ impl CatchUp {
             return;
         };
         for peer in register.members.iter().filter(|peer| links.is_linked(peer)).take(2 * FIRST_LINKS_MAX) {
-            self.await_peer((*peer, true), false, ctx.now.time);
+            self.await_peer((*peer, RegisterKind::Private), WaitReason::NotCompared, ctx.now.time);
         }
     }
 
     /// Handles a peer with which there is nothing to compare.
-    pub(super) fn skip(&mut self, session: &Session, is_private: bool, links: &Links, ctx: &Context) {
-        self.awaited.remove(&(session.peer.id, is_private));
+    pub(super) fn skip(&mut self, session: &Session, kind: RegisterKind, links: &Links, ctx: &Context) {
+        self.awaited.remove(&(session.peer.id, kind));
         // This peer has nothing to catch up with if no linked peer can hold any of its open registers.
         let is_all_there_is =
             session.capabilities.holds.is_partial() && scope::is_best_partner(session, links);
         self.is_caught_up |=
-            !is_private && (is_all_there_is || ctx.config.holds == OpenRegisters::chosen([]));
+            kind == RegisterKind::Open && (is_all_there_is || ctx.config.holds == OpenRegisters::chosen([]));
     }
 
     /// Queues rounds with the awaited peers. `is_deferring`: the open transactions of other sites are left to
@@ -155,9 +166,10 @@ impl CatchUp {
         now: Time,
     ) {
         self.forget_unlinked(links, now);
-        for ((peer, is_private), awaited) in &self.awaited {
-            if awaited.is_waiting(now) && (*is_private || !(is_deferring && awaited.is_ahead)) {
-                schedule.enqueue(*peer, *is_private);
+        for ((peer, kind), awaited) in &self.awaited {
+            let is_left_to_site = *kind == RegisterKind::Open && is_deferring && awaited.is_ahead;
+            if awaited.is_waiting(now) && !is_left_to_site {
+                schedule.enqueue(*peer, *kind);
             }
         }
     }
@@ -167,10 +179,11 @@ impl CatchUp {
     fn forget_unlinked(&mut self, links: &Links, now: Time) {
         self.swept.retain(|(peer, _)| links.is_linked(peer));
         self.awaited.retain(|(peer, _), awaited| {
-            links.is_linked(peer) || {
-                awaited.timeout = UNLINKED_WAIT;
-                awaited.is_ahead && awaited.is_waiting(now)
+            if links.is_linked(peer) {
+                return true;
             }
+            awaited.timeout = UNLINKED_WAIT;
+            awaited.is_ahead && awaited.is_waiting(now)
         });
     }
 
@@ -180,17 +193,18 @@ impl CatchUp {
     /// then look like a backlog. In that case, the backlog counts only once the round has stored many
     /// transactions.
     pub(super) fn check_backlog(&mut self, round: &mut Round, has_refused: bool, ctx: &mut Context) {
-        let key = (round.peer, round.is_private());
+        let key = (round.peer, round.kind());
         let is_proven = round.has_brought_many();
         if round.backlog.is_some() && is_proven {
             self.awaited.remove(&key);
         }
-        let Some(backlog) = round
-            .backlog
-            .take_if(|_| (is_proven || !has_refused) && self.await_peer(key, true, ctx.now.time))
-        else {
+        if round.backlog.is_none() || has_refused && !is_proven {
             return;
-        };
+        }
+        if !self.await_peer(key, WaitReason::Ahead, ctx.now.time) {
+            return;
+        }
+        let Some(backlog) = round.backlog.take() else { return };
         self.swept.clear();
         self.is_caught_up &= round.is_private();
         for id in round.registers.iter().filter(|id| round.is_private() && backlog.contains(id)) {
@@ -203,9 +217,9 @@ impl CatchUp {
 
     /// Restarts the timeouts that were running when `round` began, because the round has made progress.
     pub(super) fn note_progress(&mut self, round: &Round, now: Time) {
-        for ((_, is_private), awaited) in &mut self.awaited {
+        for ((_, kind), awaited) in &mut self.awaited {
             // Rounds run one at a time, so a long one delays the first round of either kind.
-            if awaited.is_waiting(round.began) && (*is_private == round.is_private() || !awaited.is_ahead) {
+            if awaited.is_waiting(round.began) && (*kind == round.kind() || !awaited.is_ahead) {
                 awaited.since = now;
             }
         }
@@ -220,7 +234,7 @@ impl CatchUp {
         links: &Links,
         ctx: &mut Context,
     ) {
-        let key = (round.peer, round.is_private());
+        let key = (round.peer, round.kind());
         let now = ctx.now.time;
         let is_clean = round.is_caught_up() && ctx.store.fault.is_none();
         if is_clean {
@@ -232,16 +246,14 @@ impl CatchUp {
             return;
         }
         let may_hide_more = round.is_truncated && !self.swept.contains(&key);
-        if is_clean && round.is_sweep {
+        if is_clean && round.is_sweep_step() {
             self.swept.insert(key);
-        } else if !is_clean && (round.has_found_missing || round.unsettled || may_hide_more) {
-            self.await_peer(key, true, now);
+        } else if !is_clean && (round.has_found_missing || round.has_unsettled || may_hide_more) {
+            self.await_peer(key, WaitReason::Ahead, now);
         }
         self.forget_unlinked(links, now);
-        let awaited = self
-            .awaited
-            .iter()
-            .filter(|((_, is_private), wait)| *is_private == key.1 && wait.is_waiting(now));
+        let awaited =
+            self.awaited.iter().filter(|((_, kind), wait)| *kind == round.kind() && wait.is_waiting(now));
         let awaited: Vec<PeerId> = awaited.map(|((peer, _), _)| *peer).collect();
         let is_enough = is_clean && !is_connecting;
         if round.is_private() {
@@ -295,9 +307,9 @@ pub(super) fn note_missing(
     let Some((lower, upper)) = list.filter(|_| count > STRAGGLERS_MAX) else { return };
     let age_ms = |bound: SyncBound| ctx.now.wall.as_unix_ms().saturating_sub(bound.published.as_unix_ms());
     let is_new_link = ctx.now.time.since(session.since.time) < NEW_LINK_AGE;
-    if age_ms(upper) > BACKLOG_AGE_MS && lower.register == upper.register
-        || is_new_link && Duration::from_millis(age_ms(lower)) > NEW_LINK_AGE
-    {
+    let is_all_old = age_ms(upper) > BACKLOG_AGE_MS && lower.register == upper.register;
+    let began_before_link = is_new_link && Duration::from_millis(age_ms(lower)) > NEW_LINK_AGE;
+    if is_all_old || began_before_link {
         round.backlog = Some(lower.register..=upper.register);
     }
 }

@@ -17,7 +17,7 @@ use super::{scope, sources};
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations};
 use crate::data::envelope::Carried;
-use crate::data::register::Scope;
+use crate::data::register::{RegisterKind, Scope};
 use crate::delivery::BACKLOG_PAUSE_MAX;
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Output, RangeDetail, RangeQuery, RangeView, SendPriority};
@@ -50,7 +50,7 @@ impl Downloads {
     pub(super) fn advance(&mut self, schedule: &mut Schedule, links: &Links, ctx: &mut Context) {
         let mut starting = Vec::new();
         for (link, side, round) in schedule.rounds() {
-            if side.is_download() || round.is_exchanging || round.is_sweep || round.is_deferred {
+            if side.is_download() || round.is_exchanging || round.is_sweep_step() || round.is_deferred {
                 continue;
             }
             let wants_pages = round.has_begun_backlog()
@@ -171,7 +171,7 @@ impl Downloads {
         links: &Links,
         ctx: &mut Context,
     ) {
-        let expects_page = |download: &&mut Round| download.is_exchanging && !download.awaits_store;
+        let expects_page = |download: &&mut Round| download.expects_message();
         let Some(download) = schedule.find_download(link, page.download).filter(expects_page) else { return };
         download.progress = ctx.now.time;
         download.empty_pages = if page.count == 0 { download.empty_pages + 1 } else { 0 };
@@ -227,8 +227,8 @@ pub(crate) fn note_served(
     session.downloads.served_at = now;
     let id = envelope.id();
     let header = envelope.header();
-    let is_private = header.private.is_some();
-    let side = Side::Download { is_private };
+    let kind = RegisterKind::of(header.private);
+    let side = Side::Download(kind);
     if let Some(download) = schedule.get_mut(link, side).filter(|download| download.is_exchanging) {
         if transactions.seen.remembered(&id, now) != TransactionStatus::New {
             download.wasted += 1;
@@ -239,6 +239,6 @@ pub(crate) fn note_served(
     if let Some(round) = schedule.waiting_for(&id) {
         let series = (header.origin, header.private);
         round.note_series(series);
-        session.downloads.last_series[usize::from(is_private)] = Some(series);
+        session.downloads.last_series[kind] = Some(series);
     }
 }

@@ -61,9 +61,27 @@ pub(crate) struct Gap {
     lists: ListState,
     /// Number of transactions requested so far.
     asked: u64,
-    /// The request whose latency is being measured: when it was sent, how many transactions were requested
-    /// before it, and how many were in flight including its own.
-    timed: Option<(Time, u64, usize)>,
+    timed: Option<TimedRequest>,
+}
+
+/// The request whose latency is being measured.
+#[derive(Debug, Clone, Copy)]
+struct TimedRequest {
+    sent_at: Time,
+    /// How many transactions were requested before it.
+    asked_before: u64,
+    /// How many transactions were in flight when it was sent, including its own.
+    in_flight: usize,
+}
+
+/// What follows an id list of the remote peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AfterList {
+    GapEnds,
+    /// Another list follows without a new request.
+    AnotherList,
+    /// The gap continues, and further lists must be requested.
+    NeedsRequest,
 }
 
 #[derive(Debug, PartialEq, Eq, Default)]
@@ -99,11 +117,11 @@ impl Gap {
     /// Once the first transaction of the timed request has arrived, returns how many were in flight when it
     /// was sent, and its latency.
     pub(crate) fn measure_arrivals(&mut self, in_flight: usize, now: Time) -> Option<(usize, Duration)> {
-        let (at, before, in_flight_then) = self.timed?;
-        let has_come = self.asked.saturating_sub(in_flight as u64) > before;
+        let timed = self.timed?;
+        let has_come = self.asked.saturating_sub(in_flight as u64) > timed.asked_before;
         has_come.then(|| {
             self.timed = None;
-            (in_flight_then, now.since(at))
+            (timed.in_flight, now.since(timed.sent_at))
         })
     }
 
@@ -128,7 +146,11 @@ impl Gap {
             if !wants(&id) {
                 continue;
             }
-            if is_asked_for(&id) { &mut self.requested_elsewhere } else { &mut ids }.push(id);
+            if is_asked_for(&id) {
+                self.requested_elsewhere.push(id);
+            } else {
+                ids.push(id);
+            }
         }
         if self.lists == ListState::Ended && self.listed.is_empty() {
             let room = IDS_PER_REQUEST - ids.len();
@@ -138,8 +160,13 @@ impl Gap {
         if ids.is_empty() {
             return None;
         }
-        self.timed.get_or_insert((now, self.asked.max(in_flight as u64), in_flight + ids.len()));
-        self.asked = self.asked.max(in_flight as u64) + ids.len() as u64;
+        let asked_before = self.asked.max(in_flight as u64);
+        self.timed.get_or_insert(TimedRequest {
+            sent_at: now,
+            asked_before,
+            in_flight: in_flight + ids.len(),
+        });
+        self.asked = asked_before + ids.len() as u64;
         Some(ids)
     }
 
@@ -169,9 +196,8 @@ impl Gap {
         matches!(self.lists, ListState::Requested(awaited, _) if awaited == number)
     }
 
-    /// Takes a frame with a list: the list's upper bound and its ids. `goes_on`: the gap continues after the
-    /// list. `more`: further frames follow without a new request.
-    pub(crate) fn receive_list(&mut self, list: Option<(SyncBound, Vec<TxId>)>, goes_on: bool, more: bool) {
+    /// Takes a frame with a list: the list's upper bound and its ids.
+    pub(crate) fn receive_list(&mut self, list: Option<(SyncBound, Vec<TxId>)>, after: AfterList) {
         let ListState::Requested(number, left) = self.lists else { return };
         let Some((until, ids)) = list.filter(|(until, _)| *until > self.from) else {
             self.lists = ListState::Ended;
@@ -179,10 +205,10 @@ impl Gap {
         };
         self.from = until;
         self.listed.extend(ids);
-        self.lists = match left - 1 {
-            _ if !goes_on => ListState::Ended,
-            left if left > 0 && more => ListState::Requested(number, left),
-            _ => ListState::Wanted,
+        self.lists = match after {
+            AfterList::GapEnds => ListState::Ended,
+            AfterList::AnotherList if left > 1 => ListState::Requested(number, left - 1),
+            AfterList::AnotherList | AfterList::NeedsRequest => ListState::Wanted,
         };
     }
 }
@@ -213,7 +239,8 @@ mod tests {
             assert!(gap.awaits(number) && !gap.awaits(number + 1) && gap.measure().is_none());
             for left in (0..SYNC_LISTS_MAX).rev() {
                 at += 1;
-                gap.receive_list(Some((bound(at), ids(at * 10_000, SYNC_IDS_MAX as u64))), true, left > 0);
+                let after = if left > 0 { AfterList::AnotherList } else { AfterList::NeedsRequest };
+                gap.receive_list(Some((bound(at), ids(at * 10_000, SYNC_IDS_MAX as u64))), after);
             }
         }
         assert!(
@@ -230,7 +257,7 @@ mod tests {
             let mut gap = Gap::new(LinkId(1), bound(1), Vec::new());
             gap.measure();
             gap.measured(bound(9), 7);
-            gap.receive_list(list, false, false);
+            gap.receive_list(list, AfterList::GapEnds);
             assert_eq!(gap.is_over(), !comes);
             let asked = gap.ask(0, MOST, |_| true, |_| false, Time::ZERO);
             assert_eq!(asked.map(|ids| ids.len()), comes.then_some(3));

@@ -7,8 +7,9 @@
 
 use rand::Rng;
 
+use super::gap::AfterList;
 use super::ranges::Step;
-use super::requests::{self, send_step};
+use super::requests::{self, StepKind, send_step};
 use super::round::Side;
 use super::schedule::Schedule;
 use super::scope;
@@ -73,7 +74,7 @@ pub(super) fn ask_for_lists(
     if let Some((lower, upper)) = schedule.gap_of(link).and_then(|gap| gap.measured(until, number)) {
         let ranges = vec![SyncRange { lower, upper, content: SyncContent::Ids(Vec::new()) }];
         let step = Step { ranges, partial: true, lists: SYNC_LISTS_MAX - 1, ..Step::default() };
-        send_step(link, (number, scope), step, true, links, ctx);
+        send_step(link, (number, scope), step, StepKind::Opening, links, ctx);
     }
     ctx.wake_at(Timer::SyncRound, ctx.now.time);
 }
@@ -86,7 +87,14 @@ pub(super) fn receive_list(schedule: &mut Schedule, link: LinkId, mut sync: Sync
     });
     schedule.progress(link, Side::Own, ctx.now.time);
     if let Some(gap) = schedule.gap_of(link) {
-        gap.receive_list(list, sync.partial, sync.lists > 0);
+        let after = if !sync.partial {
+            AfterList::GapEnds
+        } else if sync.lists > 0 {
+            AfterList::AnotherList
+        } else {
+            AfterList::NeedsRequest
+        };
+        gap.receive_list(list, after);
     }
     ctx.wake_at(Timer::SyncRound, ctx.now.time);
 }

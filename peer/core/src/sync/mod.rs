@@ -40,12 +40,12 @@ use self::crossing::{LOCAL_ROUND_INTERVAL, Partner, PrivateCrossing, SiteCrossin
 use self::downloads::Downloads;
 use self::pages::PageServer;
 use self::ranges::{ListedRange, Step};
-use self::requests::send_step;
+use self::requests::{StepKind, send_step};
 use self::schedule::Schedule;
 use self::sweeps::Sweeps;
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations};
-use crate::data::register::Scope;
+use crate::data::register::{RegisterKind, Scope};
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Event, Output, RangeQuery, SendPriority};
 use crate::links::Links;
@@ -111,7 +111,7 @@ impl Reconciliation {
         }
         // The peer with the lower id opens the round. A peer that has not caught up always opens one.
         if ctx.me < peer || !self.catch_up.is_caught_up {
-            self.schedule.enqueue(peer, false);
+            self.schedule.enqueue(peer, RegisterKind::Open);
             ctx.wake_at(Timer::SyncRound, ctx.now.time);
         }
         self.enqueue_private(peer, ctx);
@@ -120,7 +120,7 @@ impl Reconciliation {
     /// Queues a round about the private registers that are shared with `peer`, if there are any.
     pub(crate) fn enqueue_private(&mut self, peer: PeerId, ctx: &mut Context) {
         if ctx.registers.shares_any_with(&peer) {
-            self.schedule.enqueue(peer, true);
+            self.schedule.enqueue(peer, RegisterKind::Private);
             ctx.wake_at(Timer::SyncRound, ctx.now.time);
         }
     }
@@ -128,7 +128,7 @@ impl Reconciliation {
     /// Queues rounds with a member of each private register.
     pub(crate) fn enqueue_co_members(&mut self, links: &mut Links, ctx: &Context) {
         for peer in scope::next_co_members(links, ctx) {
-            self.schedule.enqueue(peer, true);
+            self.schedule.enqueue(peer, RegisterKind::Private);
         }
     }
 
@@ -146,7 +146,7 @@ impl Reconciliation {
             let is_skipped = may_skip
                 && links.active_link_to(&peer).is_some_and(|session| scope::is_settled(session, ctx));
             if !is_skipped {
-                self.schedule.enqueue(peer, true);
+                self.schedule.enqueue(peer, RegisterKind::Private);
             }
             turns.push((peer, is_skipped));
         }
@@ -159,7 +159,7 @@ impl Reconciliation {
             if side.is_download() {
                 self.downloads.end(link, &round, links, ctx);
             }
-            if round.is_sweep {
+            if round.is_sweep_step() {
                 self.sweeps.abandon(&round);
             }
             report_ended(&round, ctx);
@@ -173,7 +173,7 @@ impl Reconciliation {
             partner => scope::random_partner(partner == Partner::Foreign, links, ctx),
         };
         if let Some(peer) = peer {
-            self.schedule.enqueue(peer, false);
+            self.schedule.enqueue(peer, RegisterKind::Open);
         }
     }
 
@@ -239,7 +239,7 @@ impl Reconciliation {
             }
             BacklogMessage::Cancel(scope) => {
                 if let Some(session) = links.get_mut(link) {
-                    session.bulk.backlog.cancel_pages(scope == Scope::Private);
+                    session.bulk.backlog.cancel_pages(scope.kind());
                 }
             }
         }
@@ -290,9 +290,10 @@ impl Reconciliation {
         // If the round received transactions, there may be more. Transactions sent are no reason for another
         // round: the remote peer may be unable to store them, and otherwise asks again itself. Nor are
         // transactions whose push was in flight: under load every round finds some.
-        let has_brought = round.received > if self.catch_up.is_caught_up { round.pushed } else { 0 };
+        let pushed = if self.catch_up.is_caught_up { round.pushed } else { 0 };
+        let has_brought = round.received > pushed;
         if !round.is_private() {
-            let is_complete = side == Side::Own && (round.is_complete() || round.sweep_result.is_some());
+            let is_complete = side == Side::Own && (round.is_complete() || round.ends_sweep());
             self.crossing.round_ended(&round.peer, has_brought, is_complete, links, ctx);
         } else if side != Side::Answer
             && !sources::overlaps_download(&self.schedule, round)
@@ -303,11 +304,11 @@ impl Reconciliation {
         if self.crossing.is_deferring() {
             ctx.wake_in(Timer::SyncPeriodic, LOCAL_ROUND_INTERVAL);
         }
-        if round.is_sweep {
+        if round.is_sweep_step() {
             // The sweep goes on by itself.
         } else if has_brought || side.is_download() && round.received == 0 {
             // A download that has brought nothing may have kept a sweep from beginning.
-            self.schedule.enqueue(round.peer, round.is_private());
+            self.schedule.enqueue(round.peer, round.kind());
         } else if side == Side::Own && round.has_timed_out() && round.is_private() {
             self.enqueue_co_members(links, ctx);
         } else if side == Side::Own && round.has_timed_out() {
@@ -318,7 +319,7 @@ impl Reconciliation {
         {
             // The remote peer has fetched all that it lacked. A round opened by this peer verifies that, and
             // so confirms the outbox.
-            self.schedule.enqueue(round.peer, round.is_private());
+            self.schedule.enqueue(round.peer, round.kind());
         }
     }
 
@@ -327,13 +328,13 @@ impl Reconciliation {
         if self.sweeps.have_priority(ctx.now.time) {
             self.sweeps.open_step(&mut self.schedule, links, ctx);
         }
-        while let Some((peer, is_private)) = self.schedule.next() {
+        while let Some((peer, kind)) = self.schedule.next() {
             let Some(session) = links.active_link_to(&peer) else { continue };
-            let Some(compared) = scope::shared_with(session, is_private, ctx) else {
-                self.catch_up.skip(session, is_private, links, ctx);
+            let Some(compared) = scope::shared_with(session, kind, ctx) else {
+                self.catch_up.skip(session, kind, links, ctx);
                 continue;
             };
-            if sources::is_paused(&self.schedule, session, is_private, ctx.now.time) {
+            if sources::is_paused(&self.schedule, session, kind, ctx.now.time) {
                 continue;
             }
             let link = session.link;
@@ -411,32 +412,31 @@ impl Reconciliation {
             gap_messages::receive_list(&mut self.schedule, link, sync, ctx);
             return None;
         }
-        let nothing = Step { partial: true, ..Step::default() };
+        let nothing = Step::nothing_compared();
         let scope = sync.scope;
         if sync.opening {
             self.downloads.continue_answered(link, scope, &mut self.schedule, links, ctx);
         }
         if sync.opening && !self.start_answering(link, &sync, links, ctx) {
             // Nothing was compared.
-            send_step(link, (number, scope), nothing, false, links, ctx);
+            send_step(link, (number, scope), nothing, StepKind::Reply, links, ctx);
             return None;
         }
         // Ignore the message if the round's exchange has ended or a store query is pending.
-        let expects_message =
-            |round: &Round| round.is_exchanging && !round.awaits_store && round.scope == scope;
+        let expects_message = |round: &Round| round.expects_message() && round.scope == scope;
         let (side, round) = self.schedule.find(link, number).filter(|(_, round)| expects_message(round))?;
         if !round.count_message() {
-            send_step(link, (number, scope), nothing, false, links, ctx);
+            send_step(link, (number, scope), nothing, StepKind::Reply, links, ctx);
             ctx.wake_at(Timer::SyncRound, now);
             return None;
         }
         round.sent += sync.want.len() as u64;
-        round.partial |= sync.partial;
+        round.is_partial |= sync.partial;
         round.floor = round.floor.max(sync.floor);
-        if round.is_sweep {
+        if round.is_sweep_step() {
             let queries = self.sweeps.queries(round, &mut sync)?;
             // End the round at the remote peer: a step has only one question and one answer.
-            send_step(link, (number, scope), nothing, false, links, ctx);
+            send_step(link, (number, scope), nothing, StepKind::Reply, links, ctx);
             self.mark_awaiting_store(link, side, ctx);
             self.summarize(link, side, queries, SyncOperation::Sweep(link, sync), ctx);
             return None;
@@ -474,9 +474,9 @@ impl Reconciliation {
     /// nothing to compare.
     fn start_answering(&mut self, link: LinkId, opening: &Sync, links: &Links, ctx: &Context) -> bool {
         let Some(session) = links.get(link) else { return false };
-        let compared = scope::shared_with(session, opening.scope == Scope::Private, ctx);
+        let compared = scope::shared_with(session, opening.scope.kind(), ctx);
         let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
-        if sources::is_paused(&self.schedule, session, opening.scope == Scope::Private, ctx.now.time) {
+        if sources::is_paused(&self.schedule, session, opening.scope.kind(), ctx.now.time) {
             return false;
         }
         let is_started =
@@ -517,7 +517,7 @@ pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
     let peer = round.peer;
     let received = round.received;
     let sent = round.sent;
-    if !round.is_sweep || received > 0 {
+    if !round.is_sweep_step() || received > 0 {
         ctx.event(Event::SyncEnded { peer, received, sent });
     }
 }
@@ -525,7 +525,7 @@ pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
 /// Whether the remote peer has finished fetching: it requested transactions in its previous round, and none
 /// in this one.
 fn has_finished_fetching(round: &Round, links: &mut Links) -> bool {
-    if round.partial && round.sent == 0 {
+    if round.is_partial && round.sent == 0 {
         return false;
     }
     let Some(session) = links.active_link_to_mut(&round.peer) else { return false };

@@ -49,14 +49,14 @@ impl PageServer {
         ctx: &mut Context,
     ) {
         let BacklogRequest { scope, mut lower, upper, .. } = *request;
-        let is_private = scope == Scope::Private;
+        let kind = scope.kind();
         let Some(session) = links.get_mut(link) else { return };
         let Some((_, registers)) =
-            scope::shared_with(session, is_private, ctx).filter(|(shared, _)| *shared == scope)
+            scope::shared_with(session, kind, ctx).filter(|(shared, _)| *shared == scope)
         else {
             return;
         };
-        if !session.bulk.backlog.has_room_for_page(is_private)
+        if !session.bulk.backlog.has_room_for_page(kind)
             || self.operations.has_any(|pending| pending.link == link && pending.request.scope == scope)
         {
             return;
@@ -75,7 +75,7 @@ impl PageServer {
         let selection = scope::selection(scope, &registers, floor, ctx);
         let under_way = session.contents_under_way().into_iter().map(|(id, _)| id.prefix());
         let held = request.held.iter().copied().chain(under_way).collect();
-        let private = if is_private { registers } else { Vec::new() };
+        let private = if scope == Scope::Private { registers } else { Vec::new() };
         let op = self.operations.begin(PendingPage { link, request, private, held }, ctx);
         ctx.output(Output::SummarizeRanges { op, queries, selection });
     }

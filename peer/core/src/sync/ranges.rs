@@ -93,7 +93,7 @@ pub(crate) struct Step {
     /// A range that differs did not fit into this message.
     pub(crate) partial: bool,
     /// Ids held here that the remote peer has not reported so far.
-    pub(crate) uncovered: Vec<TxId>,
+    pub(crate) missing_remotely: Vec<TxId>,
     /// Ids that the remote peer holds and this peer lacks, whether requested or not.
     pub(crate) missing: Vec<TxId>,
     /// Where the first range with such an id begins.
@@ -145,14 +145,14 @@ pub(crate) fn answer(
                 }
             }
             (SyncContent::Fingerprint(_), RangeDetail::Ids(ours)) => {
-                step.uncovered.extend(&ours);
+                step.missing_remotely.extend(&ours);
                 step.list(lower, upper, ours, list_ids);
             }
             (SyncContent::Ids(ids), RangeDetail::Ids(ours)) => {
                 step.note_missing(without(ids.clone(), &ours), true, &mut wants);
                 let extra = without(ours, &ids);
                 if !is_within(listed, lower, upper) && !extra.is_empty() {
-                    step.uncovered.extend(&extra);
+                    step.missing_remotely.extend(&extra);
                     step.list(lower, upper, extra, list_ids);
                 }
             }
@@ -176,6 +176,11 @@ pub(crate) fn answer(
 }
 
 impl Step {
+    /// The step that ends an exchange without claiming that any range is equal.
+    pub(super) fn nothing_compared() -> Self {
+        Self { partial: true, ..Self::default() }
+    }
+
     fn add(&mut self, range: SyncRange) {
         if self.ranges.len() < SYNC_RANGES_MAX {
             self.ranges.push(range);

@@ -11,6 +11,13 @@ use crate::links::Links;
 use crate::message::{Message, Sync};
 use crate::types::{LinkId, Time, TxId};
 
+/// Whether a message is the first of its round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StepKind {
+    Opening,
+    Reply,
+}
+
 /// Whether a listed transaction is neither stored, arriving nor refused. `is_absent`: the store has shown
 /// that its range lacks it.
 pub(super) fn is_new(id: &TxId, is_absent: bool, transactions: &Dissemination, now: Time) -> bool {
@@ -24,7 +31,14 @@ pub(super) fn is_new(id: &TxId, is_absent: bool, transactions: &Dissemination, n
 
 /// Requests transactions outside of a round's exchange, by an opening message without ranges.
 pub(super) fn request(link: LinkId, scope: Scope, want: Vec<TxId>, links: &mut Links, ctx: &mut Context) {
-    send_step(link, (0, scope), Step { want, partial: true, ..Step::default() }, true, links, ctx);
+    send_step(
+        link,
+        (0, scope),
+        Step { want, partial: true, ..Step::default() },
+        StepKind::Opening,
+        links,
+        ctx,
+    );
 }
 
 /// Sends a step as a `Sync` message.
@@ -32,11 +46,12 @@ pub(super) fn send_step(
     link: LinkId,
     (round, scope): (u64, Scope),
     step: Step,
-    opening: bool,
+    kind: StepKind,
     links: &mut Links,
     ctx: &mut Context,
 ) {
     let floor = scope::floor(scope, ctx);
+    let opening = kind == StepKind::Opening;
     let partial = step.partial;
     let lists = step.lists;
     let ids = step.count_listed() + step.want.len();

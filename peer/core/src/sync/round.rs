@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::ranges::ListedRange;
-use crate::data::register::{RegisterId, Scope};
+use crate::data::register::{RegisterId, RegisterKind, Scope};
 use crate::links::session::Series;
 use crate::message::SyncBound;
 use crate::types::{PeerId, Time, TxId, WallTime};
@@ -33,13 +33,34 @@ pub(super) const ROUND_MAX: Duration = Duration::from_secs(60);
 /// Most messages of the remote peer that one round reads; one more ends the exchange. Splitting ranges into
 /// 16 parts until 64 ids are left takes 10 messages for 16^8 transactions.
 const MESSAGES_MAX: u32 = 32;
-/// Most ids in `Round::uncovered`: a few frames with lists of `SYNC_IDS_MAX` ids.
-pub(super) const UNCOVERED_MAX: usize = 8192;
+/// Most ids in `Round::missing_remotely`: a few frames with lists of `SYNC_IDS_MAX` ids.
+pub(super) const MISSING_REMOTELY_MAX: usize = 8192;
 /// Up to this many missing transactions in a round are attributed to lost pushes. More are a backlog. Guess.
 pub(super) const STRAGGLERS_MAX: usize = 32;
 
 /// Most entries in `Round::series`. Further series are ignored when two peers' backlogs are compared.
 const SERIES_MAX: usize = 256;
+
+/// Whether a round stands alone or belongs to a sweep.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Purpose {
+    #[default]
+    Ordinary,
+    SweepStep,
+    /// The step has completed its sweep. `is_caught_up`: this peer holds or refuses all that the remote peer
+    /// held.
+    LastSweepStep {
+        is_caught_up: bool,
+    },
+}
+
+/// The point from which `ROUND_MAX` counts.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LimitStart {
+    pub(super) at: Time,
+    /// The value of `Round::received` at that time.
+    pub(super) received: u64,
+}
 
 /// One round, or the download that continues it.
 #[derive(Debug, Default)]
@@ -65,16 +86,13 @@ pub(crate) struct Round {
     /// When the round began. It covers what was stored at that time.
     pub(crate) began: Time,
     /// One of the peers left something out, so the comparison is incomplete.
-    pub(crate) partial: bool,
+    pub(crate) is_partial: bool,
     /// The differences did not fit into the messages.
     pub(super) is_truncated: bool,
     /// This peer did not request the missing transactions, and expects them from peers of its own site
     /// (`crossing.rs`).
     pub(super) is_deferred: bool,
-    /// The round is a step of a sweep. The last step reports the result of the whole sweep.
-    pub(crate) is_sweep: bool,
-    /// Set in the last step of a sweep: whether this peer holds or refuses all that the remote peer held.
-    pub(crate) sweep_result: Option<bool>,
+    pub(super) purpose: Purpose,
     /// The remote peer has listed a transaction that this peer neither holds nor refuses.
     pub(super) has_found_missing: bool,
     /// The registers in which the round has found many missing transactions that are too old to be on their
@@ -84,18 +102,18 @@ pub(crate) struct Round {
     /// the later of both peers' clock times, from which each register's limit is computed.
     pub(crate) floor: WallTime,
     /// Transactions that this peer holds and the remote peer is not known to hold.
-    pub(crate) uncovered: Vec<TxId>,
+    pub(crate) missing_remotely: Vec<TxId>,
     /// A transaction that the remote peer holds has not arrived and is not in flight.
-    pub(super) unsettled: bool,
-    /// A store query is pending; messages of the remote peer are ignored until it is answered.
+    pub(super) has_unsettled: bool,
+    /// A store query is pending, so messages of the remote peer are ignored until it is answered.
     pub(crate) awaits_store: bool,
     /// The transactions that the round still waits for.
     pub(super) waiting: BTreeSet<TxId>,
     /// How many transactions the round has requested.
     pub(super) asked: usize,
-    /// The time from which `ROUND_MAX` counts, and the value of `received` then. Progress in a long gap
-    /// (`gap.rs`) moves both. A download moves only the time, with each arrival.
-    pub(super) limit_start: (Time, u64),
+    /// Progress in a long gap (`gap.rs`) moves the time and the count. A download moves only the time, with
+    /// each arrival.
+    pub(super) limit_start: LimitStart,
     /// When the round last made progress. The idle timeout counts from here.
     pub(super) progress: Time,
     /// Timeout for the remote peer's next message.
@@ -134,13 +152,31 @@ impl Round {
         self.scope == Scope::Private
     }
 
+    pub(super) fn kind(&self) -> RegisterKind {
+        self.scope.kind()
+    }
+
+    pub(super) fn is_sweep_step(&self) -> bool {
+        self.purpose != Purpose::Ordinary
+    }
+
+    /// Whether the round has completed a sweep, and so reports the result of the whole sweep.
+    pub(crate) fn ends_sweep(&self) -> bool {
+        matches!(self.purpose, Purpose::LastSweepStep { .. })
+    }
+
+    /// Whether it is the remote peer's turn in the exchange.
+    pub(super) fn expects_message(&self) -> bool {
+        self.is_exchanging && !self.awaits_store
+    }
+
     /// Counts a message of the remote peer. Returns whether to process it: after `MESSAGES_MAX` the exchange
     /// ends.
     pub(crate) fn count_message(&mut self) -> bool {
         self.messages += 1;
         if self.messages > MESSAGES_MAX {
             self.is_exchanging = false;
-            self.partial = true;
+            self.is_partial = true;
         }
         self.is_exchanging
     }
@@ -148,22 +184,23 @@ impl Round {
     /// The deadline for the next message or transaction. `served_at`: when the remote peer last served any
     /// request.
     pub(super) fn idle_deadline(&self, side: Side, served_at: Time) -> Time {
-        if self.is_exchanging && !self.awaits_store && !side.is_download() {
+        if self.expects_message() && !side.is_download() {
             return self.progress + self.timeout;
         }
-        self.progress.max(served_at) + if self.waits_for_few() { self.timeout } else { IDLE_MAX }
+        let idle_max = if self.waits_for_few() { self.timeout } else { IDLE_MAX };
+        self.progress.max(served_at) + idle_max
     }
 
     /// When the round ends even if the link makes progress.
     pub(super) fn time_limit(&self) -> Time {
-        self.began.max(self.limit_start.0) + ROUND_MAX
+        self.began.max(self.limit_start.at) + ROUND_MAX
     }
 
     /// Records that a requested transaction, or a part of it, has arrived.
     pub(super) fn note_arrival(&mut self, side: Side, now: Time) {
         self.progress = now;
         if side.is_download() {
-            self.limit_start.0 = now;
+            self.limit_start.at = now;
         }
     }
 
@@ -179,14 +216,19 @@ impl Round {
     }
 
     /// Whether the exchange has ended with nothing left out. The remote peer then holds what was stored here
-    /// when the round began, except `uncovered`.
+    /// when the round began, except `missing_remotely`.
     pub(crate) fn is_complete(&self) -> bool {
-        !self.is_exchanging && !self.partial
+        !self.is_exchanging && !self.is_partial
     }
 
     /// Whether this peer now holds everything that the remote peer held, except what it refuses.
     pub(crate) fn is_caught_up(&self) -> bool {
-        self.sweep_result.unwrap_or(self.is_complete() && self.waiting.is_empty() && !self.unsettled)
+        match self.purpose {
+            Purpose::LastSweepStep { is_caught_up } => is_caught_up,
+            Purpose::Ordinary | Purpose::SweepStep => {
+                self.is_complete() && self.waiting.is_empty() && !self.has_unsettled
+            }
+        }
     }
 
     /// Whether the round has requested many transactions, and its messages had no room for all differences.
@@ -240,11 +282,11 @@ pub(crate) enum Side {
     /// The remote peer opened it, and this peer answers.
     Answer,
     /// A download, which continues a round of either side that has found a backlog (`downloads.rs`).
-    Download { is_private: bool },
+    Download(RegisterKind),
 }
 
 impl Side {
     pub(super) fn is_download(self) -> bool {
-        matches!(self, Self::Download { .. })
+        matches!(self, Self::Download(_))
     }
 }

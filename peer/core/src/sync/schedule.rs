@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::gap::{Gap, WANTED_MAX};
-use super::round::{ANSWER_TIMEOUT_MAX, OUTSTANDING_FEW_MAX, Round, Side, UNCOVERED_MAX};
+use super::round::{ANSWER_TIMEOUT_MAX, LimitStart, MISSING_REMOTELY_MAX, OUTSTANDING_FEW_MAX, Round, Side};
+use crate::data::register::RegisterKind;
 use crate::message::SyncBound;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId};
@@ -50,8 +51,8 @@ pub(super) const GAP_RATE_CHECKED_AFTER: Duration = Duration::from_secs(3);
 pub(crate) struct Schedule {
     queue: VecDeque<PeerId>,
     private_queue: VecDeque<PeerId>,
-    /// The last own round was about private registers; the two queues take turns.
-    was_private: bool,
+    /// What the last own round was about. The two queues take turns.
+    last_kind: RegisterKind,
     rounds: BTreeMap<(LinkId, Side), Round>,
     /// Each awaited transaction, with the key of the round that waits for it.
     wanted: BTreeMap<TxId, (LinkId, Side)>,
@@ -82,21 +83,24 @@ impl Schedule {
         ]
     }
 
-    fn queue(&mut self, is_private: bool) -> (&mut VecDeque<PeerId>, usize) {
-        if is_private { (&mut self.private_queue, PRIVATE_QUEUE_MAX) } else { (&mut self.queue, QUEUE_MAX) }
+    fn queue(&mut self, kind: RegisterKind) -> (&mut VecDeque<PeerId>, usize) {
+        match kind {
+            RegisterKind::Open => (&mut self.queue, QUEUE_MAX),
+            RegisterKind::Private => (&mut self.private_queue, PRIVATE_QUEUE_MAX),
+        }
     }
 
     /// Queues an own round with this peer, about private or about open registers.
-    pub(crate) fn enqueue(&mut self, peer: PeerId, is_private: bool) {
-        let (queue, max) = self.queue(is_private);
+    pub(crate) fn enqueue(&mut self, peer: PeerId, kind: RegisterKind) {
+        let (queue, max) = self.queue(kind);
         if queue.len() < max && !queue.contains(&peer) {
             queue.push_back(peer);
         }
     }
 
     /// As [`Schedule::enqueue`], but at the front of the queue: a caller waits for this round.
-    pub(crate) fn enqueue_first(&mut self, peer: PeerId, is_private: bool) {
-        let (queue, max) = self.queue(is_private);
+    pub(crate) fn enqueue_first(&mut self, peer: PeerId, kind: RegisterKind) {
+        let (queue, max) = self.queue(kind);
         queue.retain(|waiting| *waiting != peer);
         queue.truncate(max - 1);
         queue.push_front(peer);
@@ -133,8 +137,8 @@ impl Schedule {
     /// Starts a download, which takes over the outstanding transactions of a round. That round is then
     /// finished. Returns `None` if the link already has such a download or a gap, or at `DOWNLOADS_MAX`.
     pub(super) fn begin_download(&mut self, link: LinkId, side: Side, now: Time) -> Option<&mut Round> {
-        let is_private = self.get(link, side)?.is_private();
-        let key = (link, Side::Download { is_private });
+        let kind = self.get(link, side)?.kind();
+        let key = (link, Side::Download(kind));
         if self.rounds.contains_key(&key)
             || self.downloads().count() >= DOWNLOADS_MAX
             || self.gap_of(link).is_some()
@@ -142,14 +146,11 @@ impl Schedule {
             return None;
         }
         let registers = self.get(link, side)?.registers.clone();
-        let alike = self
-            .rounds
-            .values()
-            .filter(|round| round.is_private() == is_private && round.registers == registers);
+        let alike = self.rounds.values().filter(|round| round.kind() == kind && round.registers == registers);
         let requested_by_id =
             alike.flat_map(|round| &round.waiting).copied().take(IDS_PER_FRAME_MAX * 2).collect();
         let round = self.rounds.get_mut(&(link, side))?;
-        round.unsettled = true;
+        round.has_unsettled = true;
         let download = Round {
             scope: round.scope,
             registers,
@@ -160,7 +161,7 @@ impl Schedule {
             waiting: std::mem::take(&mut round.waiting),
             requested_by_id,
             is_exchanging: false,
-            partial: true,
+            is_partial: true,
             received: std::mem::take(&mut round.received),
             pushed: std::mem::take(&mut round.pushed),
             ..Round::new(round.peer, round.number, now)
@@ -171,7 +172,7 @@ impl Schedule {
 
     /// The download on this link with this number.
     pub(super) fn find_download(&mut self, link: LinkId, number: u64) -> Option<&mut Round> {
-        let keys = (link, Side::Download { is_private: false })..=(link, Side::Download { is_private: true });
+        let keys = (link, Side::Download(RegisterKind::Open))..=(link, Side::Download(RegisterKind::Private));
         self.rounds.range_mut(keys).map(|(_, download)| download).find(|download| download.number == number)
     }
 
@@ -184,14 +185,18 @@ impl Schedule {
         self.rounds.get_mut(self.wanted.get(id)?)
     }
 
-    /// The next peer in a queue and whether its round is about private registers, unless an own round is
+    /// The next peer in a queue and what its round is about, unless an own round is
     /// under way.
-    pub(crate) fn next(&mut self) -> Option<(PeerId, bool)> {
+    pub(crate) fn next(&mut self) -> Option<(PeerId, RegisterKind)> {
         if self.has_own_round() {
             return None;
         }
-        self.was_private = !self.private_queue.is_empty() && (!self.was_private || self.queue.is_empty());
-        Some((self.queue(self.was_private).0.pop_front()?, self.was_private))
+        let is_private_next =
+            !self.private_queue.is_empty() && (self.last_kind == RegisterKind::Open || self.queue.is_empty());
+        let kind = if is_private_next { RegisterKind::Private } else { RegisterKind::Open };
+        self.last_kind = kind;
+        let (queue, _) = self.queue(kind);
+        Some((queue.pop_front()?, kind))
     }
 
     /// Starts a round, which replaces any round of the same side on this link. Returns `false` if too many
@@ -220,13 +225,13 @@ impl Schedule {
         link_timeout: Duration,
         now: Time,
     ) -> bool {
-        let is_open = self.start(link, Side::Own, peer, number, now);
-        if let Some(round) = self.rounds.get_mut(&(link, Side::Own)).filter(|_| is_open) {
-            let timeout = (link_timeout * 2).max(ANSWER_TIMEOUT_MIN)
-                * 2_u32.pow(self.timeouts_in_a_row.saturating_sub(TIMEOUTS_WITHOUT_BACKOFF));
+        let is_started = self.start(link, Side::Own, peer, number, now);
+        if let Some(round) = self.rounds.get_mut(&(link, Side::Own)).filter(|_| is_started) {
+            let doublings = self.timeouts_in_a_row.saturating_sub(TIMEOUTS_WITHOUT_BACKOFF);
+            let timeout = (link_timeout * 2).max(ANSWER_TIMEOUT_MIN) * 2_u32.pow(doublings);
             round.timeout = timeout.min(ANSWER_TIMEOUT_MAX);
         }
-        is_open
+        is_started
     }
 
     /// The link of an own round whose exchange has ended, that requested at least a full message of
@@ -236,7 +241,7 @@ impl Schedule {
             !round.is_exchanging
                 && round.asked >= IDS_PER_FRAME_MAX
                 && round.has_brought_many()
-                && !round.is_sweep
+                && !round.is_sweep_step()
                 && (1..=NEXT_ROUND_AT).contains(&round.waiting.len())
         };
         if self.gap.is_some() {
@@ -255,7 +260,7 @@ impl Schedule {
         let next = Round { timeout: round.timeout, scope, registers, ..Round::new(round.peer, number, now) };
         let mut last = std::mem::replace(round, next);
         round.waiting = std::mem::take(&mut last.waiting);
-        last.unsettled = true;
+        last.has_unsettled = true;
         Some(last)
     }
 
@@ -263,7 +268,7 @@ impl Schedule {
     /// `listed` are not requested yet.
     pub(crate) fn begin_gap(&mut self, link: LinkId, from: SyncBound, listed: Vec<TxId>) {
         if let Some(round) = self.rounds.get_mut(&(link, Side::Own)) {
-            round.partial = true;
+            round.is_partial = true;
             self.gap = Some(Gap::new(link, from, listed));
         }
     }
@@ -307,9 +312,10 @@ impl Schedule {
     pub(crate) fn fills_gap(&self, now: Time) -> bool {
         let round = self.gap.as_ref().and_then(|gap| self.rounds.get(&(gap.link, Side::Own)));
         round.is_some_and(|round| {
-            let elapsed = now.since(round.began.max(round.limit_start.0));
+            let elapsed = now.since(round.began.max(round.limit_start.at));
             elapsed < GAP_RATE_CHECKED_AFTER
-                || (round.received - round.limit_start.1) as f64 >= GAP_RATE_MIN * elapsed.as_secs_f64()
+                || (round.received - round.limit_start.received) as f64
+                    >= GAP_RATE_MIN * elapsed.as_secs_f64()
         })
     }
 
@@ -320,9 +326,9 @@ impl Schedule {
         let link = gap.link;
         let from = gap.measure()?;
         if let Some(round) = self.rounds.get_mut(&(link, Side::Own))
-            && round.received >= round.limit_start.1 + IDS_PER_FRAME_MAX as u64
+            && round.received >= round.limit_start.received + IDS_PER_FRAME_MAX as u64
         {
-            round.limit_start = (now, round.received);
+            round.limit_start = LimitStart { at: now, received: round.received };
         }
         Some((link, from))
     }
@@ -385,7 +391,7 @@ impl Schedule {
         let Some(round) = self.rounds.get_mut(&(link, side)) else { return };
         for id in ids {
             if !is_arriving(id) || self.wanted.contains_key(id) || self.wanted.len() >= WANTED_MAX {
-                round.unsettled |= !round.waiting.contains(id);
+                round.has_unsettled |= !round.waiting.contains(id);
             } else {
                 round.waiting.insert(*id);
                 self.wanted.insert(*id, (link, side));
@@ -393,14 +399,14 @@ impl Schedule {
         }
     }
 
-    /// Records ids held here that the remote peer has not reported. Beyond `UNCOVERED_MAX` the round becomes
-    /// partial.
-    pub(crate) fn note_uncovered(&mut self, link: LinkId, side: Side, ids: Vec<TxId>) {
+    /// Records ids held here that the remote peer has not reported. Beyond `MISSING_REMOTELY_MAX` the round
+    /// becomes partial.
+    pub(crate) fn note_missing_remotely(&mut self, link: LinkId, side: Side, ids: Vec<TxId>) {
         let Some(round) = self.rounds.get_mut(&(link, side)) else { return };
-        if round.uncovered.len() + ids.len() > UNCOVERED_MAX {
-            round.partial = true;
+        if round.missing_remotely.len() + ids.len() > MISSING_REMOTELY_MAX {
+            round.is_partial = true;
         } else {
-            round.uncovered.extend(ids);
+            round.missing_remotely.extend(ids);
         }
     }
 
@@ -408,13 +414,13 @@ impl Schedule {
     /// was wanted.
     pub(crate) fn arrived(&mut self, id: &TxId, kept: bool, now: Time) -> bool {
         let was_asked_for = self.fetched_by_id.remove(id);
-        let Some(key) = self.wanted.remove(id) else { return was_asked_for };
-        if let Some(round) = self.rounds.get_mut(&key) {
+        let Some((link, side)) = self.wanted.remove(id) else { return was_asked_for };
+        if let Some(round) = self.rounds.get_mut(&(link, side)) {
             round.waiting.remove(id);
             round.received += u64::from(kept);
-            round.unsettled |= !kept;
+            round.has_unsettled |= !kept;
             round.wasted += u64::from(!kept);
-            round.note_arrival(key.1, now);
+            round.note_arrival(side, now);
         }
         true
     }
@@ -428,10 +434,10 @@ impl Schedule {
 
     /// Records that a part of a wanted transaction arrived.
     pub(crate) fn progressed(&mut self, id: &TxId, now: Time) {
-        if let Some(key) = self.wanted.get(id)
-            && let Some(round) = self.rounds.get_mut(key)
+        if let Some(&(link, side)) = self.wanted.get(id)
+            && let Some(round) = self.rounds.get_mut(&(link, side))
         {
-            round.note_arrival(key.1, now);
+            round.note_arrival(side, now);
         }
     }
 
@@ -440,8 +446,8 @@ impl Schedule {
         let sides = [
             Side::Own,
             Side::Answer,
-            Side::Download { is_private: false },
-            Side::Download { is_private: true },
+            Side::Download(RegisterKind::Open),
+            Side::Download(RegisterKind::Private),
         ];
         sides.into_iter().filter_map(|side| Some((side, self.remove((link, side))?))).collect()
     }
@@ -465,8 +471,10 @@ impl Schedule {
                 None => keys.push((link, side)),
             }
         }
-        let ended: Vec<_> =
-            keys.into_iter().filter_map(|key| Some((key.0, key.1, self.remove(key)?))).collect();
+        let ended: Vec<_> = keys
+            .into_iter()
+            .filter_map(|(link, side)| Some((link, side, self.remove((link, side))?)))
+            .collect();
         for (.., round) in ended.iter().filter(|(_, side, _)| *side == Side::Own) {
             self.timeouts_in_a_row =
                 if round.has_timed_out() { (self.timeouts_in_a_row + 1).min(TIMEOUTS_MAX) } else { 0 };
@@ -474,9 +482,9 @@ impl Schedule {
         ended
     }
 
-    fn remove(&mut self, key: (LinkId, Side)) -> Option<Round> {
-        let round = self.rounds.remove(&key)?;
-        if key.1 == Side::Own {
+    fn remove(&mut self, (link, side): (LinkId, Side)) -> Option<Round> {
+        let round = self.rounds.remove(&(link, side))?;
+        if side == Side::Own {
             self.gap = None;
         }
         self.wanted.retain(|id, _| !round.waiting.contains(id));

@@ -10,7 +10,7 @@ use rand::seq::IndexedRandom;
 use super::agreement::SKIPPED_MAX;
 use super::round::Round;
 use crate::context::Context;
-use crate::data::register::{RegisterId, Scope, Selection};
+use crate::data::register::{RegisterId, RegisterKind, Scope, Selection};
 use crate::event::{RangeDetail, RangeView};
 use crate::links::{Links, Session};
 use crate::message::{SyncContent, SyncRange};
@@ -31,10 +31,10 @@ const LINKS_SCANNED_MAX: usize = 128;
 /// nothing to compare.
 pub(super) fn shared_with(
     session: &Session,
-    is_private: bool,
+    kind: RegisterKind,
     ctx: &Context,
 ) -> Option<(Scope, Vec<RegisterId>)> {
-    let (scope, registers) = if is_private {
+    let (scope, registers) = if kind == RegisterKind::Private {
         (Scope::Private, session.shared_registers(ctx))
     } else if let Some(chosen) = ctx.config.holds.shared_with(&session.capabilities.holds) {
         (Scope::Chosen, chosen)
@@ -137,7 +137,7 @@ pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context)
     if links.linked() > LINKS_SCANNED_MAX
         && let Some(session) =
             links.active_links().choose(&mut ctx.rng).and_then(|(_, link)| links.get(*link))
-        && shared_with(session, false, ctx).is_some()
+        && shared_with(session, RegisterKind::Open, ctx).is_some()
         && !session.capabilities.holds.is_partial()
         && ctx.sites.is_foreign(session.location) == is_foreign
     {
@@ -145,12 +145,13 @@ pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context)
     }
     let (partial, full): (Vec<&Session>, Vec<&Session>) = links
         .active()
-        .filter(|session| shared_with(session, false, ctx).is_some())
+        .filter(|session| shared_with(session, RegisterKind::Open, ctx).is_some())
         .partition(|session| session.capabilities.holds.is_partial());
-    let (wanted, others): (Vec<&Session>, Vec<&Session>) = if full.is_empty() { partial } else { full }
-        .into_iter()
-        .partition(|session| ctx.sites.is_foreign(session.location) == is_foreign);
-    if wanted.is_empty() { others } else { wanted }.choose(&mut ctx.rng).map(|session| session.peer.id)
+    let candidates = if full.is_empty() { partial } else { full };
+    let (wanted, others): (Vec<&Session>, Vec<&Session>) =
+        candidates.into_iter().partition(|session| ctx.sites.is_foreign(session.location) == is_foreign);
+    let best = if wanted.is_empty() { others } else { wanted };
+    best.choose(&mut ctx.rng).map(|session| session.peer.id)
 }
 
 /// Whether the periodic comparison of private registers with this peer can be skipped: a recent one found

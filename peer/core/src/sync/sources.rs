@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::round::{ROUND_MAX, Round, STRAGGLERS_MAX, Side};
 use super::schedule::{GAP_RATE_CHECKED_AFTER, GAP_RATE_MIN, Schedule};
-use crate::data::register::Scope;
+use crate::data::register::{RegisterKind, Scope};
 use crate::links::{Links, Session};
 use crate::types::{LinkId, Time};
 
@@ -29,10 +29,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(120);
 fn find_same_backlog<'a>(
     schedule: &'a Schedule,
     session: &Session,
-    is_private: bool,
+    kind: RegisterKind,
 ) -> Option<(LinkId, &'a Round)> {
-    let series = session.downloads.last_series[usize::from(is_private)];
-    let mut downloads = schedule.downloads().filter(|(_, download)| download.is_private() == is_private);
+    let series = session.downloads.last_series[kind];
+    let mut downloads = schedule.downloads().filter(|(_, download)| download.kind() == kind);
     downloads.find(|(link, download)| {
         *link == session.link || series.is_some_and(|series| download.series.contains(&series))
     })
@@ -42,7 +42,7 @@ fn find_same_backlog<'a>(
 pub(super) fn overlaps_download(schedule: &Schedule, round: &Round) -> bool {
     schedule.downloads().any(|(_, download)| {
         download.is_exchanging
-            && download.is_private() == round.is_private()
+            && download.kind() == round.kind()
             && (round.scope != Scope::Private
                 || round.registers.iter().any(|id| download.registers.binary_search(id).is_ok()))
     })
@@ -51,9 +51,9 @@ pub(super) fn overlaps_download(schedule: &Schedule, round: &Round) -> bool {
 /// Whether a round that has found `missing` transactions should request only a sample. It does so during a
 /// download, if its peer offers the same backlog, or offers a backlog whose series is not known yet.
 pub(super) fn takes_sample(schedule: &Schedule, round: &Round, missing: usize, session: &Session) -> bool {
-    let is_unknown = session.downloads.last_series[usize::from(round.is_private())].is_none();
+    let is_unknown = session.downloads.last_series[round.kind()].is_none();
     overlaps_download(schedule, round)
-        && (find_same_backlog(schedule, session, round.is_private()).is_some()
+        && (find_same_backlog(schedule, session, round.kind()).is_some()
             || is_unknown && missing > STRAGGLERS_MAX)
 }
 
@@ -66,14 +66,13 @@ pub(super) fn duplicates_download(schedule: &Schedule, link: LinkId, side: Side)
 
 /// Whether a round on this link would find a backlog that is already in transit, to the remote peer or to
 /// this peer.
-pub(super) fn meets_backlog(schedule: &Schedule, session: &Session, is_private: bool) -> bool {
-    !session.bulk.backlog.is_empty() || find_same_backlog(schedule, session, is_private).is_some()
+pub(super) fn meets_backlog(schedule: &Schedule, session: &Session, kind: RegisterKind) -> bool {
+    !session.bulk.backlog.is_empty() || find_same_backlog(schedule, session, kind).is_some()
 }
 
 /// Whether rounds on this link are paused: this peer then neither opens nor answers one.
-pub(super) fn is_paused(schedule: &Schedule, session: &Session, is_private: bool, now: Time) -> bool {
-    now < session.downloads.paused_until[usize::from(is_private)]
-        && meets_backlog(schedule, session, is_private)
+pub(super) fn is_paused(schedule: &Schedule, session: &Session, kind: RegisterKind, now: Time) -> bool {
+    now < session.downloads.paused_until[kind] && meets_backlog(schedule, session, kind)
 }
 
 /// Handles the end of a round that could not list all differences, and sets the pause for its link. If the
@@ -86,13 +85,13 @@ pub(super) fn review_truncated_round(
     links: &mut Links,
     now: Time,
 ) {
-    let is_private = round.is_private();
+    let kind = round.kind();
     if let Some(session) = links.get_mut(link) {
         let pause = (now.since(round.began) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
-        session.downloads.paused_until[usize::from(is_private)] = now + pause;
+        session.downloads.paused_until[kind] = now + pause;
     }
     let Some(session) = links.get(link).filter(|_| round.has_found_missing) else { return };
-    let Some((source, download)) = find_same_backlog(schedule, session, is_private) else { return };
+    let Some((source, download)) = find_same_backlog(schedule, session, kind) else { return };
     let elapsed = now.since(download.began);
     let source_rtt = links.get(source).and_then(|source| source.line.idle_rtt());
     let is_nearer = session.line.idle_rtt().is_some_and(|rtt| Some(rtt * 2) < source_rtt);
@@ -104,9 +103,9 @@ pub(super) fn review_truncated_round(
         && elapsed > GAP_RATE_CHECKED_AFTER
         && download.rate(now) < GAP_RATE_MIN
         && may_be_faster
-        && let Some(download) = schedule.get_mut(source, Side::Download { is_private })
+        && let Some(download) = schedule.get_mut(source, Side::Download(kind))
     {
         download.is_abandoned = true;
-        schedule.enqueue_first(round.peer, is_private);
+        schedule.enqueue_first(round.peer, kind);
     }
 }

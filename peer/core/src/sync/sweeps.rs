@@ -18,8 +18,8 @@ use std::time::Duration;
 use rand::Rng;
 
 use super::ranges::Step;
-use super::requests::{is_new, request, send_step};
-use super::round::{Round, Side};
+use super::requests::{StepKind, is_new, request, send_step};
+use super::round::{Purpose, Round, Side};
 use super::schedule::Schedule;
 use super::scope;
 use super::sources;
@@ -163,7 +163,7 @@ impl Sweeps {
         transactions: &Dissemination,
         ctx: &mut Context,
     ) -> bool {
-        if round.is_sweep {
+        if round.is_sweep_step() {
             return self.end_step(round, transactions, ctx);
         }
         self.priority_until = ctx.now.time + PRIORITY_PERIOD;
@@ -227,21 +227,21 @@ impl Sweeps {
             let number = ctx.rng.random();
             let now = ctx.now.time;
             if let Some(session @ &Session { link, .. }) = links.active_link_to(&sweep.peer)
-                && scope::shared_with(session, sweep.scope == Scope::Private, ctx).as_ref() == Some(&compared)
+                && scope::shared_with(session, sweep.scope.kind(), ctx).as_ref() == Some(&compared)
                 && let Some(progress) = &mut sweep.progress
                 && progress.unanswered < FAILURES_MAX
                 && !sweep.memory.tiles.is_overgrown()
                 && ctx.store.fault.is_none()
-                && !sources::meets_backlog(schedule, session, sweep.scope == Scope::Private)
+                && !sources::meets_backlog(schedule, session, sweep.scope.kind())
                 && schedule.open(link, sweep.peer, number, session.rtt.timeout(), now)
                 && let Some(round) = schedule.get_mut(link, Side::Own)
             {
                 progress.unanswered += 1;
                 (round.scope, round.registers) = compared;
-                round.is_sweep = true;
-                round.partial = true;
+                round.purpose = Purpose::SweepStep;
+                round.is_partial = true;
                 let step = Step { ranges: sweep.memory.tiles.ask(), partial: true, ..Step::default() };
-                send_step(link, (number, sweep.scope), step, true, links, ctx);
+                send_step(link, (number, sweep.scope), step, StepKind::Opening, links, ctx);
             } else {
                 sweep.progress = None;
             }
@@ -306,10 +306,10 @@ impl Sweeps {
             sweep.paused_until = now + (PAUSE_PER_UNSETTLED * unsettled).min(PAUSE_MAX);
             round.began = progress.began;
             round.floor = progress.floor;
-            round.sweep_result = Some(progress.missed == 0);
-            if let Some(uncovered) = memory.tiles.uncovered.take() {
-                round.uncovered = uncovered;
-                round.partial = false;
+            round.purpose = Purpose::LastSweepStep { is_caught_up: progress.missed == 0 };
+            if let Some(missing_remotely) = memory.tiles.missing_remotely.take() {
+                round.missing_remotely = missing_remotely;
+                round.is_partial = false;
             }
         } else {
             sweep.progress = Some(progress);

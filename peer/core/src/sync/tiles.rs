@@ -11,7 +11,7 @@
 //! nothing.
 
 use super::ranges::without;
-use super::round::UNCOVERED_MAX;
+use super::round::MISSING_REMOTELY_MAX;
 use crate::event::{RangeDetail, RangeQuery, RangeView};
 use crate::message::{Fingerprint, SyncBound, SyncContent, SyncRange};
 use crate::types::TxId;
@@ -86,13 +86,13 @@ pub(super) struct Tiles {
     /// The number of tiles in the last question. After `apply`, the number of tiles that replaced them.
     asked: usize,
     /// Transactions in the compared tiles that the remote peer lacks; `None` if they are not all known.
-    pub(super) uncovered: Option<Vec<TxId>>,
+    pub(super) missing_remotely: Option<Vec<TxId>>,
 }
 
 impl Default for Tiles {
     fn default() -> Self {
         let all = vec![Tile::new(SyncBound::MAX, TileState::Unchecked)];
-        Self { all, next: 0, asked: 0, uncovered: None }
+        Self { all, next: 0, asked: 0, missing_remotely: None }
     }
 }
 
@@ -105,7 +105,7 @@ impl Tiles {
             tile.state = TileState::Unchecked;
         }
         self.next = 0;
-        self.uncovered = Some(Vec::new());
+        self.missing_remotely = Some(Vec::new());
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -216,8 +216,8 @@ impl Tiles {
                 if from < range.lower {
                     // The remote peer has skipped this part because it lies below a floor. In a private
                     // register, the remote peer has only erased transactions there, while this peer may have
-                    // others, so `uncovered` is no longer complete.
-                    self.uncovered.take_if(|_| range.lower.register != SyncBound::MIN.register);
+                    // others, so `missing_remotely` is no longer complete.
+                    self.missing_remotely.take_if(|_| range.lower.register != SyncBound::MIN.register);
                     new.push(Tile::new(range.lower, TileState::Compared));
                 }
                 match &range.content {
@@ -238,8 +238,8 @@ impl Tiles {
             } else {
                 new.push(Tile { state: TileState::Compared, ..tile });
                 // The remote peer has the expected fingerprint. This peer's own transactions in the tile were
-                // not examined, so `uncovered` may be incomplete.
-                self.uncovered.take_if(|_| tile.settled.count > 0);
+                // not examined, so `missing_remotely` may be incomplete.
+                self.missing_remotely.take_if(|_| tile.settled.count > 0);
             }
         }
         self.asked = new.len();
@@ -262,14 +262,15 @@ impl Tiles {
             }
             RangeDetail::Ids(ours) => {
                 let missing = without(theirs.to_vec(), &ours);
-                if let Some(uncovered) = &mut self.uncovered {
-                    uncovered.extend(without(ours, theirs));
+                if let Some(missing_remotely) = &mut self.missing_remotely {
+                    missing_remotely.extend(without(ours, theirs));
                 }
-                self.uncovered.take_if(|uncovered| uncovered.len() > UNCOVERED_MAX);
+                self.missing_remotely
+                    .take_if(|missing_remotely| missing_remotely.len() > MISSING_REMOTELY_MAX);
                 missing
             }
             RangeDetail::Parts(_) | RangeDetail::First { .. } => {
-                self.uncovered = None;
+                self.missing_remotely = None;
                 theirs.to_vec()
             }
         };

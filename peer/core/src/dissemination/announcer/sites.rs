@@ -104,11 +104,9 @@ pub(super) fn announce(
     let announces_for_site = is_from_other_site || origin_site.is_none() && is_among(1, members, &me);
     // If the transaction came from another site but not as a push to a head, the next two sites are told
     // without the spare delay.
-    let (next_sites, delay) =
-        match (incoming.pushed && (incoming.push.head || !is_from_other_site), is_from_other_site) {
-            (false, true) => (2, BATCH_DELAY),
-            _ => (usize::from(announces_for_site), SPARE_DELAY),
-        };
+    let has_missed_head = is_from_other_site && !(incoming.pushed && incoming.push.head);
+    let next_sites = if has_missed_head { 2 } else { usize::from(announces_for_site) };
+    let delay = if has_missed_head { BATCH_DELAY } else { SPARE_DELAY };
     let spares =
         sites.others().filter_map(|site| last_ranked(&id, foreign.iter().filter(|to| to.site == site.id)));
     for to in spares.take(next_sites) {

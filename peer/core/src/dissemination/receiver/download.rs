@@ -13,11 +13,11 @@ use crate::dissemination::sender::Sender;
 use crate::dissemination::tables::bodies::ChunkOutcome;
 use crate::dissemination::tables::intake::VerifiedPart;
 use crate::dissemination::tables::swarm::CHUNK_WAIT_MIN;
-use crate::dissemination::tables::transfer::{HolderLink, VerifiedChunk};
+use crate::dissemination::tables::transfer::{HolderLink, ReceivedChunk};
 use crate::dissemination::tables::{DisseminationOperation, Tables};
 use crate::event::{EvidenceKind, Output, SendPriority};
 use crate::links::Links;
-use crate::links::budget::Item;
+use crate::links::budget::{Item, Lane};
 use crate::membership::Network;
 use crate::message::{ChunkDelivery, Message};
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
@@ -94,7 +94,7 @@ pub(crate) fn receive_chunk(
     from: PeerId,
     id: TxId,
     index: u32,
-    piece: VerifiedChunk,
+    piece: ReceivedChunk,
     sender: &mut Sender,
     tables: &mut Tables<'_>,
     net: &mut Network<'_>,
@@ -119,12 +119,13 @@ pub(crate) fn receive_chunk(
             waiting
         }
     };
-    // Relay the chunk. If the body has few chunks, the chunk counts as part of the push (`live`), and is sent
+    // Relay the chunk. If the body has few chunks, the chunk counts as part of the push, and is sent
     // before other bulk data.
-    let live = index < CHUNKS_PUSHED_MAX
+    let is_part_of_push = index < CHUNKS_PUSHED_MAX
         && tables.intake.get(&id).is_some_and(|incoming| incoming.push.envelope.header().has_few_chunks());
+    let lane = if is_part_of_push { Lane::Live } else { Lane::Normal };
     for link in waiting {
-        sender.server.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), live, tables, net);
+        sender.server.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), lane, tables, net);
     }
     net.ctx.signal(Signal::Progressed { id });
     offers::request_from(&from, &id, tables, net.links, net.ctx);
@@ -166,7 +167,7 @@ pub(crate) fn receive_unavailable(
 pub(super) fn complete(
     id: TxId,
     body: Arc<Body>,
-    pieces: Vec<VerifiedChunk>,
+    pieces: Vec<ReceivedChunk>,
     sender: &mut Sender,
     tables: &mut Tables<'_>,
     net: &mut Network<'_>,

@@ -120,7 +120,7 @@ impl<K: Ord + Copy> Fetches<K> {
         };
         let per_frame_max = self.bounds.per_frame_max;
         self.missing.retain(|key, missing| {
-            // The fetch is due, and this round has an announcer left whose link is unasked.
+            // The fetch is due, and an announcer with an open link has not been asked in this round.
             let can_ask_in_round = missing.due <= now
                 && missing.announcers[missing.asked..].iter().any(|link| wait(*link).is_some());
             let due = if missing.due > now || can_ask_in_round { missing.due } else { missing.next_round };

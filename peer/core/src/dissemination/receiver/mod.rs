@@ -29,6 +29,7 @@ use self::origins::OriginSequences;
 use self::verification::{REFUSED_FOR, acknowledge_all};
 use super::sender::Sender;
 use super::tables::intake::{Incoming, Refetch};
+use super::tables::routing::Routing;
 use super::tables::seen::TransactionStatus;
 use super::tables::{DisseminationOperation, Tables};
 use crate::context::timers::Timer;
@@ -62,7 +63,7 @@ impl Receiver {
         net: &mut Network<'_>,
     ) {
         let Some(session) = net.links.get_mut(link) else { return };
-        // Such a push was not relayed, so it carries its sender's own row count.
+        // A push with at most one hop was not relayed, so it carries its sender's own row count.
         if push.hops <= 1 && push.rows > session.rows {
             session.rows = push.rows;
         }
@@ -115,20 +116,17 @@ impl Receiver {
         }
         if is_held || is_refused {
             net.ctx.event(Event::Duplicate { from });
-            if push.hops > 0 {
+            if !push.was_requested() {
                 tables.misses.pushed(&id);
             }
             if push.is_relayed() && is_held && tables.seen.mark_relayed(&id) {
                 // The transaction arrived earlier by another path, but this peer must still relay it to its
                 // row. The stored envelope is relayed, because this copy is not verified.
                 let holders = vec![from, push.envelope.header().origin];
-                let rows = push.rows;
-                let head = push.head;
-                let onward = push.onward;
-                let hops = push.hops.saturating_add(1);
-                let op = tables
-                    .operations
-                    .begin(DisseminationOperation::LoadForRow { rows, head, onward, hops, holders }, net.ctx);
+                let mut routing = Routing::of(&push);
+                routing.hops = routing.hops.saturating_add(1);
+                let op =
+                    tables.operations.begin(DisseminationOperation::LoadForRow { routing, holders }, net.ctx);
                 net.ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
             }
             return;

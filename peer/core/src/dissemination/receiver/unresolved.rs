@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::fetches::{Bounds, DueFetches, Fetches};
+use crate::dissemination::tables::routing::Routing;
 use crate::message::Push;
-use crate::network::site::SiteId;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Time, TxId};
 use crate::view::Size;
@@ -25,14 +25,10 @@ const BOUNDS: Bounds = Bounds {
     per_frame_max: IDS_PER_FRAME_MAX,
 };
 
-/// The routing fields of the original push, which the answer to a fetch does not repeat. `head`: this peer
-/// must relay the transaction to its row, in a grid of `rows` rows.
+/// What the answer to a fetch does not repeat of the original push.
 #[derive(Debug, Clone)]
 pub(crate) struct Route {
-    rows: u32,
-    head: bool,
-    hops: u32,
-    onward: Box<[SiteId]>,
+    routing: Routing,
     /// The frame that first carried the transaction, as link and sequence number, to be acknowledged once the
     /// transaction is durable.
     ack: Option<(LinkId, u64)>,
@@ -72,12 +68,11 @@ impl UnresolvedPushes {
             due = self.fetches.announced(id, link, now);
         }
         due?;
-        let route =
-            Route { rows: push.rows, head: push.head, hops: push.hops, onward: push.onward.clone(), ack };
+        let route = Route { routing: Routing::of(push), ack };
         let known = self.routes.entry(id).or_insert_with(|| route.clone());
         // Of several copies, keep the route that makes this peer a head. Any route replaces that of a
         // requested copy (`hops` 0).
-        if route.head && !known.head || known.hops == 0 {
+        if route.routing.is_head && !known.routing.is_head || known.routing.hops == 0 {
             *known = Route { ack: known.ack.or(ack), ..route };
         }
         due
@@ -87,11 +82,8 @@ impl UnresolvedPushes {
     /// the frame of the first copy, to be acknowledged once the transaction is durable.
     pub(crate) fn arrived<E>(&mut self, id: &TxId, push: &mut Push<E>) -> Option<(LinkId, u64)> {
         let route = self.remove(id)?;
-        if push.hops == 0 || route.head && !push.head {
-            push.rows = route.rows;
-            push.head = route.head;
-            push.hops = route.hops;
-            push.onward = route.onward;
+        if push.was_requested() || route.routing.is_head && !push.head {
+            route.routing.apply_to(push);
         }
         route.ack
     }

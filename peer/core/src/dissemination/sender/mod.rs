@@ -45,6 +45,7 @@ use crate::data::payload::Payload;
 use crate::event::{SendPriority, TransportKind};
 use crate::links::Session;
 use crate::links::backlog_queue::DeferredPush;
+use crate::links::budget::Lane;
 use crate::links::session::{AckTiming, LinkPhase, SENDS_MAX, SentFrame};
 use crate::membership::Network;
 use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
@@ -228,12 +229,12 @@ impl Sender {
             }
             send_push(link, Arc::clone(&push), reference.as_ref(), 1, net);
             if pushes_chunks {
-                // `true`: the chunks belong to a push, and are sent before bulk data.
+                // The chunks belong to a push, so they are sent before bulk data.
                 self.server.serve_chunks(
                     link,
                     id,
                     0..push.envelope.header().chunk_count(),
-                    true,
+                    Lane::Live,
                     tables,
                     net,
                 );

@@ -18,7 +18,7 @@ use crate::dissemination::neighbours::{exchanges_chunks, offer_interval};
 use crate::dissemination::tables::Tables;
 use crate::event::SendPriority;
 use crate::links::Session;
-use crate::links::budget::Item;
+use crate::links::budget::{Item, Lane};
 use crate::membership::Network;
 use crate::message::Message;
 use crate::types::{LinkId, PeerId, TxId};
@@ -177,6 +177,6 @@ fn send_chunks(
     net: &mut Network<'_>,
 ) {
     for (link, index) in handed {
-        server.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), false, tables, net);
+        server.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), Lane::Normal, tables, net);
     }
 }

@@ -16,11 +16,11 @@ use crate::data::envelope::Envelope;
 use crate::data::payload::Payload;
 use crate::dissemination::salts;
 use crate::dissemination::tables::references::carried_on;
-use crate::dissemination::tables::transfer::VerifiedChunk;
+use crate::dissemination::tables::transfer::ReceivedChunk;
 use crate::dissemination::tables::{DisseminationOperation, Tables};
 use crate::event::{LoadWhat, Loaded, Output, SendPriority};
 use crate::links::backlog_queue::DeferredPush;
-use crate::links::budget::Item;
+use crate::links::budget::{Item, Lane};
 use crate::links::session::SentFrame;
 use crate::membership::Network;
 use crate::message::{BacklogMessage, Message, Push};
@@ -77,16 +77,16 @@ impl Server {
                 .transactions
                 .refer_later(net.ctx.config.references_after.map(|after| net.ctx.now.time + after));
         }
-        self.queue_bulk(link, items.into_iter(), true, tables, net);
+        self.queue_bulk(link, items.into_iter(), Lane::Live, tables, net);
     }
 
-    /// Sends chunks over a link. `live`: they belong to a push, and are sent before bulk data.
+    /// Sends chunks over a link.
     pub(crate) fn serve_chunks(
         &mut self,
         link: LinkId,
         id: TxId,
         asked: Range<u32>,
-        live: bool,
+        lane: Lane,
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) {
@@ -102,15 +102,15 @@ impl Server {
         // `wait_for` notes the link for each chunk that has not arrived yet; the download sends it then.
         let to_load: Vec<u32> =
             asked.filter(|index| !(may_wait && tables.bodies.wait_for(&id, *index, link))).collect();
-        self.queue_bulk(link, to_load.into_iter().map(|index| Item::Chunk(id, index)), live, tables, net);
+        self.queue_bulk(link, to_load.into_iter().map(|index| Item::Chunk(id, index)), lane, tables, net);
     }
 
-    /// Queues items for a link. `live`: they are small and the remote peer is waiting for them.
+    /// Queues items for a link.
     pub(crate) fn queue_bulk(
         &mut self,
         link: LinkId,
         items: impl Iterator<Item = Item>,
-        live: bool,
+        lane: Lane,
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) {
@@ -127,7 +127,7 @@ impl Server {
             items.retain(|item| matches!(item, Item::Whole(_)) || !under_way.contains(&item.content()));
         }
         for item in items {
-            if !session.bulk.push(item, live) {
+            if !session.bulk.push(item, lane) {
                 break;
             }
         }
@@ -167,7 +167,7 @@ impl Server {
     /// once.
     fn load(&mut self, link: LinkId, item: Item, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         if let Item::Chunk(id, index) = item
-            && let Some(VerifiedChunk { data, proof }) = tables.unsynced_chunk(&id, index)
+            && let Some(ReceivedChunk { data, proof }) = tables.unsynced_chunk(&id, index)
         {
             let chunk = Some(Loaded::Chunk { data, proof, private: tables.intake.private_register_of(&id) });
             send_item(link, item, chunk, tables, net);

@@ -181,11 +181,12 @@ fn to_rows(
     for row in candidates.chunk_by_mut(|one, other| one.0 == other.0) {
         // Round trips up to `near` count as equal. Among those peers, a rank that depends on the transaction
         // decides.
-        let near = row[0].1.round_trip.saturating_add(row[0].1.round_trip / NEAR_DIVISOR + NEAR_MARGIN);
+        let (row_number, nearest) = row[0];
+        let near = nearest.round_trip.saturating_add(nearest.round_trip / NEAR_DIVISOR + NEAR_MARGIN);
         row.sort_by_key(|(_, to)| {
             (!to.live, !to.reachable, to.round_trip.max(near), grid::rank(tx, &to.peer))
         });
-        let best = row.iter().take(grid::heads(tx, row[0].0, heads));
+        let best = row.iter().take(grid::heads(tx, row_number, heads));
         targets.extend(best.map(|(_, to)| Target::head(to.link, rows)));
     }
     targets

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::swarm::{CHUNK_WAIT_MIN, Swarm};
-use super::transfer::{HolderLink, Request, SUSPENDED_FOR, Transfer, VerifiedChunk};
+use super::transfer::{HolderLink, ReceivedChunk, Request, SUSPENDED_FOR, Transfer};
 use crate::data::tree::Body;
 use crate::delivery::BACKLOG_PAUSE_MAX;
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
@@ -40,7 +40,7 @@ pub(crate) enum ChunkOutcome {
     Progress(Vec<LinkId>),
     /// The chunk completes the body. Contains the body, all its chunks as received, and the links that wait
     /// for this chunk.
-    Whole(Arc<Body>, Vec<VerifiedChunk>, Vec<LinkId>),
+    Whole(Arc<Body>, Vec<ReceivedChunk>, Vec<LinkId>),
 }
 
 /// All transfers.
@@ -59,10 +59,13 @@ pub(crate) struct Bodies {
     supplied_at: BTreeMap<PeerId, Time>,
 }
 
-/// The active transfers if `active`, and otherwise those that wait for memory, in the order in which their
+/// The transfers for which `is_chosen` is true, in the order in which their
 /// headers arrived.
-fn in_order(transfers: &mut BTreeMap<TxId, Transfer>, active: bool) -> Vec<(&TxId, &mut Transfer)> {
-    let mut chosen: Vec<_> = transfers.iter_mut().filter(|(_, transfer)| transfer.active == active).collect();
+fn in_order(
+    transfers: &mut BTreeMap<TxId, Transfer>,
+    is_chosen: impl Fn(&Transfer) -> bool,
+) -> Vec<(&TxId, &mut Transfer)> {
+    let mut chosen: Vec<_> = transfers.iter_mut().filter(|(_, transfer)| is_chosen(transfer)).collect();
     chosen.sort_unstable_by_key(|(_, transfer)| transfer.number);
     chosen
 }
@@ -144,7 +147,7 @@ impl Bodies {
     }
 
     /// A received chunk of an incomplete body.
-    pub(crate) fn piece(&self, id: &TxId, index: u32) -> Option<VerifiedChunk> {
+    pub(crate) fn piece(&self, id: &TxId, index: u32) -> Option<ReceivedChunk> {
         self.transfers.get(id)?.copy_piece(index)
     }
 
@@ -200,7 +203,7 @@ impl Bodies {
     /// Starts the waiting transfers that fit into the memory budget. A body larger than the budget starts
     /// when no memory is reserved.
     fn activate(&mut self, now: Time) {
-        for (_, transfer) in in_order(&mut self.transfers, false) {
+        for (_, transfer) in in_order(&mut self.transfers, |transfer| !transfer.active) {
             if self.bytes == 0 || self.bytes + transfer.reserved_bytes() <= self.bytes_max {
                 transfer.active = true;
                 transfer.progress = now;
@@ -241,7 +244,7 @@ impl Bodies {
         id: &TxId,
         from: &PeerId,
         index: u32,
-        piece: VerifiedChunk,
+        piece: ReceivedChunk,
         now: Time,
     ) -> ChunkOutcome {
         let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) else {
@@ -297,7 +300,7 @@ impl Bodies {
         link: impl Fn(&PeerId) -> Option<HolderLink>,
     ) -> Vec<Request> {
         let mut requests = Vec::new();
-        for (id, transfer) in in_order(&mut self.transfers, true) {
+        for (id, transfer) in in_order(&mut self.transfers, |transfer| transfer.active) {
             transfer.request(*id, now, &link, &mut requests);
         }
         requests
@@ -318,8 +321,8 @@ impl Bodies {
             // A transfer that has lost the links to its holders is kept longer, unless another transfer needs
             // its memory.
             let may_resume = transfer.is_interrupted() && !is_memory_wanted;
-            transfer.active
-                && now.since(transfer.progress) >= if may_resume { RESUMED_WITHIN } else { STALLED_AFTER }
+            let timeout = if may_resume { RESUMED_WITHIN } else { STALLED_AFTER };
+            transfer.active && now.since(transfer.progress) >= timeout
         };
         let ids: Vec<TxId> =
             self.transfers.iter().filter(|(_, transfer)| is_stalled(transfer)).map(|(id, _)| *id).collect();
@@ -351,10 +354,10 @@ mod tests {
         Some(HolderLink { link: LinkId(peer.prefix()), timeout: Duration::from_millis(10), is_busy: false })
     }
 
-    fn piece(body: &Body, index: u32) -> VerifiedChunk {
+    fn piece(body: &Body, index: u32) -> ReceivedChunk {
         let start = index as usize * CHUNK_BYTES;
         let data = body.bytes().slice(start..body.bytes().len().min(start + CHUNK_BYTES)).into();
-        VerifiedChunk {
+        ReceivedChunk {
             data,
             proof: tree::proof(body.leaves(), index as usize).expect("there is such a chunk"),
         }
@@ -377,7 +380,7 @@ mod tests {
                     let piece = piece(&body, index);
                     if request.link.0 == liar.prefix() {
                         let fake = Bytes::from(vec![9; piece.data.len()]).into();
-                        bodies.chunk(&id, &liar, index, VerifiedChunk { data: fake, ..piece }, now);
+                        bodies.chunk(&id, &liar, index, ReceivedChunk { data: fake, ..piece }, now);
                     } else if request.link.0 == good.prefix()
                         && let ChunkOutcome::Whole(whole, ..) = bodies.chunk(&id, &good, index, piece, now)
                     {

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::transfer::{SOURCES_MAX, VerifiedChunk};
+use super::transfer::{ReceivedChunk, SOURCES_MAX};
 use foldhash::HashMap;
 
 use crate::collections::generations::Generations;
@@ -85,7 +85,7 @@ pub(crate) struct Incoming {
     alternates: Vec<(PeerId, Push)>,
     /// Chunks that arrived before the header was checked, each with its index. They are compared with the
     /// body root afterwards.
-    early: Vec<(u32, VerifiedChunk)>,
+    early: Vec<(u32, ReceivedChunk)>,
 }
 
 impl Incoming {
@@ -95,7 +95,7 @@ impl Incoming {
             holders.push(push.envelope.header().origin);
         }
         Self {
-            pushed: push.hops > 0,
+            pushed: !push.was_requested(),
             push,
             from,
             holders,
@@ -124,7 +124,7 @@ pub(crate) enum VerifiedPart {
     Header,
     /// Header and body. The chunks of a large body are kept, to serve other peers' requests until the body is
     /// on the disk.
-    Whole(Payload, Vec<VerifiedChunk>),
+    Whole(Payload, Vec<ReceivedChunk>),
     /// Only the header. The body was erased, so the header is stored alone.
     Erased,
 }
@@ -201,7 +201,7 @@ impl Intake {
 
     /// Buffers a chunk of a transaction whose header is not checked yet, if `from` sent that header with
     /// `chunks_follow`. Returns whether the chunk was buffered.
-    pub(crate) fn keep_early(&mut self, id: &TxId, from: &PeerId, index: u32, chunk: &VerifiedChunk) -> bool {
+    pub(crate) fn keep_early(&mut self, id: &TxId, from: &PeerId, index: u32, chunk: &ReceivedChunk) -> bool {
         let Some(incoming) = self.pending.get_mut(id) else { return false };
         let is_expected = matches!(incoming.verified, VerifiedPart::Nothing)
             && incoming.push.chunks_follow
@@ -218,7 +218,7 @@ impl Intake {
     }
 
     /// Takes the buffered chunks.
-    pub(crate) fn take_early(&mut self, id: &TxId) -> Vec<(u32, VerifiedChunk)> {
+    pub(crate) fn take_early(&mut self, id: &TxId) -> Vec<(u32, ReceivedChunk)> {
         self.early.remove(id);
         self.pending.get_mut(id).map(|incoming| std::mem::take(&mut incoming.early)).unwrap_or_default()
     }
@@ -252,7 +252,7 @@ impl Intake {
         if incoming.holders.len() < SOURCES_MAX && !incoming.holders.contains(&from) {
             incoming.holders.push(from);
         }
-        incoming.pushed |= push.hops > 0;
+        incoming.pushed |= !push.was_requested();
         if push.head && !incoming.push.head {
             // Peers form `rows` groups, and a sender asks one peer of each, the head, to relay to the rest of
             // its group. This peer must relay even if only a later copy asks it to
@@ -361,7 +361,7 @@ mod tests {
         let from = PeerId::of_uri("from");
         let other = PeerId::of_uri("other");
         let mut intake = Intake::default();
-        let piece = VerifiedChunk { data: Bytes::from(vec![1; CHUNK_BYTES]).into(), proof: Vec::new() };
+        let piece = ReceivedChunk { data: Bytes::from(vec![1; CHUNK_BYTES]).into(), proof: Vec::new() };
         let take = |intake: &mut Intake, number, chunks_follow| {
             let push = Push { body: None, chunks_follow, ..push(number, 10) };
             let id = push.envelope.id();

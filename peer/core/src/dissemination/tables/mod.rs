@@ -7,6 +7,7 @@ pub(super) mod bodies;
 pub(super) mod intake;
 pub(super) mod misses;
 pub(super) mod references;
+pub(super) mod routing;
 pub(super) mod seen;
 pub(super) mod swarm;
 pub(super) mod transfer;
@@ -15,13 +16,13 @@ use self::bodies::Bodies;
 use self::intake::{Intake, VerifiedPart};
 use self::misses::LossEstimate;
 use self::references::CertificateDigests;
+use self::routing::Routing;
 use self::seen::RecentTransactions;
-use self::transfer::VerifiedChunk;
+use self::transfer::ReceivedChunk;
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
 use crate::event::Loaded;
 use crate::links::budget::Item;
-use crate::network::site::SiteId;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
@@ -41,8 +42,8 @@ pub(crate) enum DisseminationOperation {
     /// Reads an item that the remote peer of a link has requested.
     Load { link: LinkId, item: Item },
     /// Reads a stored transaction that this peer was asked to relay, usually to its row of the grid.
-    /// `holders` are the peers known to have it; the other fields are the routing fields of `Push`.
-    LoadForRow { rows: u32, head: bool, onward: Box<[SiteId]>, hops: u32, holders: Vec<PeerId> },
+    /// `holders` are the peers known to have it.
+    LoadForRow { routing: Routing, holders: Vec<PeerId> },
 }
 
 /// The tables, lent to a part of the subsystem for one input.
@@ -74,7 +75,7 @@ impl Tables<'_> {
     }
 
     /// Returns a chunk, with its proof, that is verified and not yet on the disk.
-    pub(crate) fn unsynced_chunk(&self, id: &TxId, index: u32) -> Option<VerifiedChunk> {
+    pub(crate) fn unsynced_chunk(&self, id: &TxId, index: u32) -> Option<ReceivedChunk> {
         match self.intake.get(id).map(|incoming| &incoming.verified) {
             Some(VerifiedPart::Whole(_, pieces)) => pieces.get(index as usize).cloned(),
             Some(_) => self.bodies.piece(id, index),

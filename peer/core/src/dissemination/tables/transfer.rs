@@ -30,10 +30,10 @@ pub(super) const WAITING_FOR_CHUNKS_MAX: usize = 4096;
 /// memory twice. Guess.
 const ASSEMBLED_AT_END_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// A chunk in the form in which it was received, with its Merkle proof. Despite the name, it is verified only
-/// once `Transfer::put` has accepted it.
+/// A chunk in the form in which it was received, with its Merkle proof. It is verified only once
+/// `Transfer::put` has accepted it.
 #[derive(Debug, Clone)]
-pub(crate) struct VerifiedChunk {
+pub(crate) struct ReceivedChunk {
     pub(crate) data: Payload,
     pub(crate) proof: Vec<Hash>,
 }
@@ -75,7 +75,7 @@ pub(super) struct Transfer {
     /// The number of chunks in the body.
     count: u32,
     /// The received chunks by index, each with its leaf hash in the Merkle tree.
-    pieces: Vec<Option<(Hash, VerifiedChunk)>>,
+    pieces: Vec<Option<(Hash, ReceivedChunk)>>,
     /// The uncompressed bytes of a body above `ASSEMBLED_AT_END_BYTES_MAX`, which are then left out of
     /// `pieces`. Empty for a shorter body.
     buffer: Vec<u8>,
@@ -176,7 +176,7 @@ impl Transfer {
     }
 
     /// Returns a copy of a chunk that has arrived. For a long body, its bytes are copied out of `buffer`.
-    pub(super) fn copy_piece(&self, index: u32) -> Option<VerifiedChunk> {
+    pub(super) fn copy_piece(&self, index: u32) -> Option<ReceivedChunk> {
         let mut piece = self.piece(index)?.clone();
         if let Some(plain) = self.buffer.chunks(CHUNK_BYTES).nth(index as usize) {
             piece.data = piece.data.kept_in(Bytes::copy_from_slice(plain));
@@ -184,7 +184,7 @@ impl Transfer {
         Some(piece)
     }
 
-    fn piece(&self, index: u32) -> Option<&VerifiedChunk> {
+    fn piece(&self, index: u32) -> Option<&ReceivedChunk> {
         self.pieces.get(index as usize)?.as_ref().map(|(_, piece)| piece)
     }
 
@@ -218,7 +218,7 @@ impl Transfer {
 
     /// Stores a chunk and returns the links that wait for it; `None` if it does not match the root. Memory
     /// grows with the chunks received, not with the size that a header claims.
-    pub(super) fn put(&mut self, index: u32, mut piece: VerifiedChunk, now: Time) -> Option<Vec<LinkId>> {
+    pub(super) fn put(&mut self, index: u32, mut piece: ReceivedChunk, now: Time) -> Option<Vec<LinkId>> {
         let leaf = tree::leaf(piece.data.plain());
         let at = index.into();
         let count = self.count.into();
@@ -256,8 +256,8 @@ impl Transfer {
 
     /// Assembles the body. Also returns the chunks as received, whose plain bytes now share the body's
     /// buffer.
-    pub(super) fn into_body(self) -> (Arc<Body>, Vec<VerifiedChunk>) {
-        let (leaves, mut pieces): (_, Vec<VerifiedChunk>) = self.pieces.into_iter().flatten().unzip();
+    pub(super) fn into_body(self) -> (Arc<Body>, Vec<ReceivedChunk>) {
+        let (leaves, mut pieces): (_, Vec<ReceivedChunk>) = self.pieces.into_iter().flatten().unzip();
         let mut bytes = self.buffer;
         if bytes.is_empty() {
             bytes.reserve_exact(self.length as usize);

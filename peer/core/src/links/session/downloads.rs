@@ -1,15 +1,14 @@
 //! Per-link state of reconciliation, in which two peers compare their stores in *rounds* and fetch the
 //! transactions that they lack. A *download* is the fetching of many such transactions (a *backlog*).
 
-use crate::data::register::RegisterId;
+use crate::data::register::{PerKind, RegisterId};
 use crate::types::{PeerId, Time};
 
 /// A series of transactions, identified by their origin and their private register. `None` stands for all
 /// open registers.
 pub(crate) type Series = (PeerId, Option<RegisterId>);
 
-/// The state of downloads on one link. Each array has the value for open registers, and then that for private
-/// ones.
+/// The state of downloads on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkDownloads {
     /// When a requested transaction or a chunk last arrived. Later requests wait behind those at the remote
@@ -17,10 +16,10 @@ pub(crate) struct LinkDownloads {
     pub(crate) served_at: Time,
     /// The series of the last requested transaction that arrived. It shows whether this link offers the same
     /// backlog as a download on another link.
-    pub(crate) last_series: [Option<Series>; 2],
+    pub(crate) last_series: PerKind<Option<Series>>,
     /// Until this time, no round runs on this link if it would only find a backlog that is being downloaded
     /// already.
-    pub(crate) paused_until: [Time; 2],
+    pub(crate) paused_until: PerKind<Time>,
     /// The rate of the last download, in transactions per second.
     pub(crate) rate: Option<f64>,
 }

@@ -128,10 +128,12 @@ impl Liveness {
         let pong_wait = timeout.max(PONG_WAIT_MIN);
         let is_overdue =
             |quiet: &QuietLink| quiet.probed().is_some_and(|probed| now.since(probed) > pong_wait);
-        now.since(self.last_received.time) > interval + interval / CHECKS_PER_INTERVAL + pong_wait
-            && self.quiet.as_ref().is_none_or(is_overdue)
-            || self.unanswered >= UNANSWERED_MIN
-                && self.owes_since.is_some_and(|since| now.since(since) > answer_wait)
+        let silence_max = interval + interval / CHECKS_PER_INTERVAL + pong_wait;
+        let is_silent =
+            now.since(self.last_received.time) > silence_max && self.quiet.as_ref().is_none_or(is_overdue);
+        let owes_acks = self.unanswered >= UNANSWERED_MIN
+            && self.owes_since.is_some_and(|since| now.since(since) > answer_wait);
+        is_silent || owes_acks
     }
 
     /// How long the link has been silent without being pinged (see [`QuietLink::idle`]); zero on a link that

@@ -6,6 +6,7 @@
 //! they check the certificate at that address.
 
 use core::net::{IpAddr, SocketAddr};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -77,6 +78,13 @@ pub struct AddressView {
     pub last_error: String,
     /// Time since the latest result.
     pub age: Duration,
+}
+
+/// How many peers have connected to one address, and how many have failed to.
+#[derive(Debug, Default)]
+struct DialCounts {
+    connected: usize,
+    failed: usize,
 }
 
 #[derive(Debug)]
@@ -152,16 +160,13 @@ impl DialBackResults {
     /// router does not route back. It is advertised alone only if most peers see this one at an address of
     /// its own machine: otherwise there is a NAT, and peers beyond it would dial another machine.
     pub fn advertised(&self) -> Vec<SocketAddr> {
-        let mut usable: Vec<(bool, usize, SocketAddr)> = self
+        let mut usable: Vec<(bool, Reverse<usize>, SocketAddr)> = self
             .count_by_address()
             .into_iter()
-            .filter(|(_, [connected, failed])| *connected > 0 && connected >= failed)
-            .map(|(address, [connected, _])| {
-                (
-                    AddressScope::of(address.ip()) != Some(AddressScope::Global),
-                    usize::MAX - connected,
-                    address,
-                )
+            .filter(|(_, counts)| counts.connected > 0 && counts.connected >= counts.failed)
+            .map(|(address, counts)| {
+                let is_private = AddressScope::of(address.ip()) != Some(AddressScope::Global);
+                (is_private, Reverse(counts.connected), address)
             })
             .collect();
         usable.sort_unstable();
@@ -189,7 +194,7 @@ impl DialBackResults {
         let view = |address: SocketAddr| {
             let mut results: Vec<&Received> =
                 self.results.values().filter(|received| received.result.address == address).collect();
-            results.sort_by_key(|received| std::cmp::Reverse(received.at));
+            results.sort_by_key(|received| Reverse(received.at));
             let errors = results.iter().filter_map(|received| received.result.outcome.as_ref().err());
             let connected = results.iter().filter(|received| received.result.outcome.is_ok());
             AddressView {
@@ -205,11 +210,16 @@ impl DialBackResults {
     }
 
     /// How many peers connected, and how many failed to.
-    fn count_by_address(&self) -> BTreeMap<SocketAddr, [usize; 2]> {
-        let mut counts: BTreeMap<SocketAddr, [usize; 2]> = BTreeMap::new();
+    fn count_by_address(&self) -> BTreeMap<SocketAddr, DialCounts> {
+        let mut counts: BTreeMap<SocketAddr, DialCounts> = BTreeMap::new();
         for DialBackResult { address, outcome, .. } in self.results.values().map(|received| &received.result)
         {
-            counts.entry(*address).or_default()[usize::from(outcome.is_err())] += 1;
+            let of_address = counts.entry(*address).or_default();
+            if outcome.is_ok() {
+                of_address.connected += 1;
+            } else {
+                of_address.failed += 1;
+            }
         }
         counts
     }

@@ -15,11 +15,11 @@ fn a_round_ends_when_all_requested_transactions_have_arrived() {
     let mut schedule = Schedule::default();
     let peer = PeerId::of_uri("a");
     let id = TxId::from_bytes([1; 32]);
-    schedule.enqueue(peer, false);
-    schedule.enqueue(peer, false);
-    assert_eq!(schedule.next(), Some((peer, false)));
+    schedule.enqueue(peer, RegisterKind::Open);
+    schedule.enqueue(peer, RegisterKind::Open);
+    assert_eq!(schedule.next(), Some((peer, RegisterKind::Open)));
     assert!(schedule.start(LinkId(1), Side::Own, peer, 9, Time::ZERO));
-    schedule.enqueue(peer, false);
+    schedule.enqueue(peer, RegisterKind::Open);
     assert_eq!(schedule.next(), None, "one at a time");
     schedule.want(LinkId(1), Side::Own, &[id]);
     assert!(!schedule.may_want(&id));
@@ -27,7 +27,7 @@ fn a_round_ends_when_all_requested_transactions_have_arrived() {
     assert!(finish(&mut schedule, Time::ZERO).is_empty());
     assert!(schedule.arrived(&id, true, Time::ZERO));
     assert_eq!(finish(&mut schedule, Time::ZERO)[0].1.received, 1);
-    assert_eq!(schedule.next(), Some((peer, false)));
+    assert_eq!(schedule.next(), Some((peer, RegisterKind::Open)));
 }
 
 #[test]
