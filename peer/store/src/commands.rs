@@ -46,15 +46,19 @@ fn read_folder<T>(directory: &Path, read: fn(&Path, &Path) -> Result<T, OpenErro
 pub fn check(directory: &Path) -> Result<CheckReport, OpenError> {
     let _lock = lock(directory)?;
     import::check_one_store(directory)?;
-    import::open_old(directory)?
-        .map_or_else(|| read_folder(directory, verify_folder), |old| Ok(inspect(old)?.0))
+    match import::open_old(directory)? {
+        Some(old) => Ok(inspect(old)?.check),
+        None => read_folder(directory, verify_folder),
+    }
 }
 
 /// Reads the statistics of the store in a state directory. Changes nothing but the lock file.
 pub fn read_stats(directory: &Path) -> Result<StatsReport, OpenError> {
     let _lock = lock(directory)?;
-    import::open_old(directory)?
-        .map_or_else(|| read_folder(directory, read_folder_stats), |old| Ok(inspect(old)?.1))
+    match import::open_old(directory)? {
+        Some(old) => Ok(inspect(old)?.stats),
+        None => read_folder(directory, read_folder_stats),
+    }
 }
 
 /// Repairs the store of a state directory that no peer uses: reads all of it, rebuilds its indices, and
@@ -119,7 +123,7 @@ fn open_and_compact(
     let stats = shared.stats();
     shared.close();
     let lost = findings.list_lost();
-    let [set_aside, journal_set_aside] = std::mem::take(&mut findings.kept);
+
     Ok(RepairReport {
         file: shared.folder.path().to_owned(),
         bytes_before,
@@ -130,7 +134,7 @@ fn open_and_compact(
         missing: stats.damaged_missing,
         more_may_be_lost: findings.more_may_be_lost || stats.damaged > 0,
         notes: findings.faults.into_iter().map(|fault| fault.message).chain(findings.notes).collect(),
-        set_aside,
-        journal_set_aside,
+        set_aside: findings.kept.data,
+        journal_set_aside: findings.kept.journal,
     })
 }

@@ -10,6 +10,7 @@ use crate::index::entry::Entry;
 use crate::index::open_totals::{EntryChange, OpenTotalsCache};
 use crate::index::private_totals::PrivateTotals;
 use crate::index::view::View;
+use crate::log::record::Visibility;
 use crate::log::segment::Segment;
 use crate::state::State;
 
@@ -31,29 +32,31 @@ pub(crate) struct Contents {
 /// These methods change only the index. The caller changes the state to match.
 impl Contents {
     /// Adds a transaction of the open segment to the index. `part_entries` is `Limits::part_entries`.
-    pub(crate) fn index(&mut self, entry: Entry, is_set_aside: bool, part_entries: usize) {
+    pub(crate) fn index(&mut self, entry: Entry, visibility: Visibility, part_entries: usize) {
         match entry.private_register() {
-            Some(register) => self.private.add(register, &entry.row, is_set_aside),
+            Some(register) => self.private.add(register, &entry.row, visibility),
             None => self.open_totals.apply(&entry, EntryChange::Added),
         }
-        self.view.append(&self.open_segment, part_entries, entry, is_set_aside);
+        self.view.append(&self.open_segment, part_entries, entry, visibility);
     }
 
     /// Removes a transaction from the index. Does nothing if the transaction has been lost since its entry
     /// was read.
     pub(crate) fn unindex(&mut self, entry: &Entry) {
-        let Some(was_set_aside) = self.view.remove(entry) else { return };
+        let Some(visibility) = self.view.remove(entry) else { return };
         match entry.private_register() {
-            Some(register) => self.private.remove(register, &entry.row, was_set_aside),
+            Some(register) => self.private.remove(register, &entry.row, visibility),
             None => self.open_totals.apply(entry, EntryChange::Removed),
         }
     }
 
     /// Marks a private transaction as set aside, in the index and in the totals of its register.
     pub(crate) fn index_as_set_aside(&mut self, entry: &Entry) {
-        if let Some(register) = entry.private_register().filter(|_| self.view.set_aside(entry)) {
-            self.private.add(register, &entry.row, true);
-            self.private.remove(register, &entry.row, false);
+        let Some(register) = entry.private_register() else { return };
+        let was_held = self.view.set_aside(entry);
+        if was_held {
+            self.private.add(register, &entry.row, Visibility::SetAside);
+            self.private.remove(register, &entry.row, Visibility::Held);
         }
     }
 }

@@ -56,9 +56,13 @@ pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<
     for (loss, name) in &segments {
         let file = name.with_extension(SEGMENT);
         let Ok(original) = folder.path().join(&file).metadata() else { continue };
-        let is_admitted = files.len() - replaceable.len() < USUAL_FILES
-            || *loss == Loss::UnreadableOnlyCopy
-            || *loss == Loss::OnlyCopy && files.values().sum::<u64>() + original.len() <= bytes_max;
+        let only_copies = files.len() - replaceable.len();
+        let is_admitted = only_copies < USUAL_FILES
+            || match loss {
+                Loss::UnreadableOnlyCopy => true,
+                Loss::OnlyCopy => files.values().sum::<u64>() + original.len() <= bytes_max,
+                Loss::HeldElsewhere => false,
+            };
         if files.contains_key(&file) || !is_admitted || !link(folder, &directory, &file) {
             continue;
         }

@@ -141,6 +141,11 @@ impl StoreError {
         }
     }
 
+    /// Whether this is the I/O error of a sector that the disk cannot read.
+    pub(crate) fn is_unreadable_sector(&self) -> bool {
+        matches!(self, Self::Io { error, .. } if is_unreadable(error))
+    }
+
     /// Whether a write has failed for lack of disk space, as reported by the disk or by the store's own
     /// accounting.
     pub(crate) fn is_lack_of_room(&self) -> bool {

@@ -61,12 +61,20 @@ pub(crate) trait Interceptor: Send + Sync {
     fn space(&self) -> Option<DiskSpace>;
 }
 
+/// Identifies a cached block.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct BlockKey {
+    reader_id: u64,
+    /// The number by which the reader knows the block: an offset, or the number of a page.
+    block: u64,
+}
+
 /// Weighs a cached block by the memory that it takes.
 #[derive(Clone)]
 struct BlockWeight;
 
-impl Weighter<(u64, u64), Bytes> for BlockWeight {
-    fn weight(&self, _: &(u64, u64), block: &Bytes) -> u64 {
+impl Weighter<BlockKey, Bytes> for BlockWeight {
+    fn weight(&self, _: &BlockKey, block: &Bytes) -> u64 {
         block.len() as u64 + BLOCK_OVERHEAD_BYTES
     }
 }
@@ -79,8 +87,8 @@ pub(crate) struct Folder {
     interceptor: Option<Arc<dyn Interceptor>>,
     /// The files that are open for reading, by the id of their [`FileReader`].
     open_files: Cache<u64, Arc<File>>,
-    /// Parts of files whose checksums are verified, by the id of their reader and their offset.
-    blocks: Cache<(u64, u64), Bytes, BlockWeight>,
+    /// Parts of files whose checksums are verified.
+    blocks: Cache<BlockKey, Bytes, BlockWeight>,
     next_reader_id: AtomicU64,
     /// The held files, by name. They stay open, so that they can be read after another program has deleted
     /// them.
@@ -265,13 +273,20 @@ impl Folder {
         let _loan = self.room.lend_to_compaction(length);
         let source = self.reader(name.to_owned());
         let copy = self.create(&unfinished)?;
-        let copy_part =
-            |offset| copy.write(offset, &source.read(offset, COPY_BYTES.min((length - offset) as usize))?);
-        let copied = (0..length).step_by(COPY_BYTES).try_for_each(copy_part).and_then(|()| copy.sync());
-        copied.and_then(|()| self.finish(name)).inspect_err(|_| drop(self.remove(&unfinished)))?;
+        let copy_and_rename = || {
+            for offset in (0..length).step_by(COPY_BYTES) {
+                let bytes = source.read(offset, COPY_BYTES.min((length - offset) as usize))?;
+                copy.write(offset, &bytes)?;
+            }
+            copy.sync()?;
+            self.finish(name)
+        };
+        copy_and_rename().inspect_err(|_| drop(self.remove(&unfinished)))?;
         let deleted = self.held_files.lock().insert(name.to_owned(), Arc::new(copy.file));
         // The deleted file takes space until its readers have closed it.
-        self.open_files.retain(|_, file| deleted.as_ref().is_none_or(|deleted| !Arc::ptr_eq(deleted, file)));
+        if let Some(deleted) = &deleted {
+            self.open_files.retain(|_, file| !Arc::ptr_eq(deleted, file));
+        }
         self.sync()
     }
 }
@@ -383,16 +398,18 @@ impl FileReader {
         })
     }
 
-    /// The cached block at an offset. `load` reads and verifies it where the cache lacks it.
+    /// Returns a cached block. `number` identifies it within this file. If the cache lacks the block, `load`
+    /// reads and verifies it.
     pub(crate) fn cached(
         &self,
-        offset: u64,
+        number: u64,
         load: impl FnOnce() -> Result<Bytes, StoreError>,
     ) -> Result<Bytes, StoreError> {
-        if let Some(block) = self.folder.blocks.get(&(self.id, offset)) {
+        let key = BlockKey { reader_id: self.id, block: number };
+        if let Some(block) = self.folder.blocks.get(&key) {
             return Ok(block);
         }
-        load().inspect(|block| self.folder.blocks.insert((self.id, offset), block.clone()))
+        load().inspect(|block| self.folder.blocks.insert(key, block.clone()))
     }
 }
 

@@ -18,7 +18,7 @@ use crate::import::old::schema::{
     CERTIFICATES, CURSORS, CURSORS_AHEAD, DATABASE_FILE, IDEMPOTENCY_KEYS, JOURNAL_FILE, LOG, META,
     META_FORMAT, META_STORE, PEER_RECORDS, SEGMENTS,
 };
-use crate::log::frame::{Framing, Kind};
+use crate::log::frame::{Framing, Kind, PlaceInGroup};
 use crate::log::name::{FileName, SEGMENT};
 use crate::recovery::listing::Listing;
 use crate::{Store, StoreOptions, check};
@@ -69,7 +69,7 @@ pub fn segment(frames: &[(u8, &[u8])], more: &[u8]) {
         let offset = bytes.len() as u64;
         let kind = Kind::from_byte(*kind).unwrap_or(Kind::Transaction);
         Framing { seed: name.seed() }
-            .append(&mut bytes, offset, (kind, true), |frame| frame.extend_from_slice(content));
+            .append(&mut bytes, offset, kind, PlaceInGroup::First, |frame| frame.extend_from_slice(content));
     }
     folder.write_file(&name.with_extension(SEGMENT), &[&bytes, more].concat()).expect("there is room");
     open_and_read(directory.path());

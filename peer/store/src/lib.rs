@@ -10,11 +10,11 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `room` | the account of the free space, which every write asks, and the reserve |
+//! | `room` | decides whether the disk has room for a write, and keeps a reserve |
 //! | `log` | the segment files and their records |
 //! | `state` | what the log says beside transactions (cursors, outbox, registers), and its snapshots |
 //! | `index` | finds transactions by position, time, register and id; computed from the log |
-//! | `recovery` | reads all three at a start, and finds what damage has cost |
+//! | `recovery` | loads log, state and index at a start, and finds the lost transactions |
 //! | `write`, `read` | the writer thread; the reads of a running store |
 //! | `maintenance` | the thread that writes indices and snapshots, frees space, and repairs |
 //! | `import` | stores of formats 3 to 6 |
@@ -591,15 +591,11 @@ impl Store {
     /// stored again. Always false if no lost transaction has returned since the store was opened. Does not
     /// block.
     pub fn is_repeat_for(&self, cursor: &str, position: u64) -> bool {
-        self.shared.damage.returned() > 0
-            && self
-                .shared
-                .contents
-                .lock()
-                .state
-                .cursors
-                .get(cursor)
-                .is_some_and(|stored| stored.state.has(position))
+        if self.shared.damage.returned() == 0 {
+            return false;
+        }
+        let contents = self.shared.contents.lock();
+        contents.state.cursors.get(cursor).is_some_and(|stored| stored.state.has(position))
     }
 
     /// The replica of a cursor. A deleted cursor may still have one, which records the deletion. Does not
@@ -693,12 +689,8 @@ impl Store {
     /// have none.
     pub fn cursor_filters(&self) -> Result<Vec<(String, CursorFilter)>, StoreFault> {
         self.read_contents(|contents| {
-            contents
-                .state
-                .cursors
-                .iter()
-                .filter_map(|(name, cursor)| Some((name.clone(), cursor.filter.clone()?)))
-                .collect()
+            let cursors = contents.state.cursors.iter();
+            cursors.filter_map(|(name, cursor)| Some((name.clone(), cursor.filter.clone()?))).collect()
         })
     }
 
@@ -710,12 +702,11 @@ impl Store {
                 contents.state.cursors.iter().map(|(name, _)| name.clone()).collect()
             })?,
         };
-        names
-            .iter()
-            .filter_map(|name| {
-                self.shared.read(|| summaries::read_cursor_lag(&self.shared, name)).transpose()
-            })
-            .collect()
+        let mut lags = Vec::new();
+        for name in &names {
+            lags.extend(self.shared.read(|| summaries::read_cursor_lag(&self.shared, name))?);
+        }
+        Ok(lags)
     }
 
     /// Runs `read` under the lock of the store's contents. Fails if the store is closed.

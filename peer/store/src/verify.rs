@@ -1,5 +1,8 @@
 //! Reads the folder of a store that no peer uses, without changing it. `store stats` reads only the snapshot
 //! and the index tables, and `store check` reads every byte of the log.
+//!
+//! The index consists of *parts*, about one for each segment (file of the log). A transaction in a part is
+//! *held* if readers get it, and *set aside* if its private register does not allow it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -40,7 +43,7 @@ fn open_read_only(path: &Path, directory: &Path) -> Result<(Arc<Folder>, Listing
 pub(crate) fn read_folder_stats(path: &Path, directory: &Path) -> Result<StatsReport, OpenError> {
     let (folder, listing) = open_read_only(path, directory)?;
     let stats = retry_with_rescan(Rescan::default(), |rescan| {
-        count(&folder, &load(&folder, &listing, rescan)?.contents)
+        compute_stats(&folder, &load(&folder, &listing, rescan)?.contents)
     });
     stats.map_err(|error| error.to_open_error(directory))
 }
@@ -52,11 +55,10 @@ pub(crate) fn verify_folder(path: &Path, directory: &Path) -> Result<CheckReport
     let verify = || {
         let mut loaded = load(&folder, &listing, &Rescan { all: true, ..Rescan::default() })?;
         let view = &loaded.contents.view;
-        let mut report = CheckReport::from(&count(&folder, &loaded.contents)?);
+        let mut report = CheckReport::from(&compute_stats(&folder, &loaded.contents)?);
         for part in view.parts() {
-            for positions in
-                (&part.held | &part.set_aside).iter().collect::<Vec<_>>().chunks(BATCH_TRANSACTIONS)
-            {
+            let kept: Vec<u64> = (&part.held | &part.set_aside).iter().collect();
+            for positions in kept.chunks(BATCH_TRANSACTIONS) {
                 for transaction in view.read(positions)? {
                     report.body_bytes += transaction.envelope.header().body_bytes;
                     if !matches_root(&transaction)? {
@@ -85,13 +87,8 @@ fn matches_root(transaction: &Transaction) -> Result<bool, StoreError> {
         return Ok(true);
     }
     for start in (0..header.body_bytes).step_by(BODY_PART_BYTES as usize) {
-        leaves.extend(
-            transaction
-                .read_body(start, BODY_PART_BYTES)?
-                .unwrap_or_default()
-                .chunks(CHUNK_BYTES)
-                .map(tree::leaf),
-        );
+        let bytes = transaction.read_body(start, BODY_PART_BYTES)?.unwrap_or_default();
+        leaves.extend(bytes.chunks(CHUNK_BYTES).map(tree::leaf));
     }
     if leaves.is_empty() {
         leaves.push(tree::leaf(&[]));
@@ -100,7 +97,10 @@ fn matches_root(transaction: &Transaction) -> Result<bool, StoreError> {
 }
 
 /// Computes the statistics from the state and the index.
-fn count(folder: &Folder, Contents { state, view, .. }: &Contents) -> Result<StatsReport, StoreError> {
+fn compute_stats(
+    folder: &Folder,
+    Contents { state, view, .. }: &Contents,
+) -> Result<StatsReport, StoreError> {
     let mut certificates = BTreeSet::new();
     let mut keys = 0;
     let mut newest = WallTime::default();
@@ -199,9 +199,9 @@ fn digest_ids(view: &View, count: u64) -> Result<String, StoreError> {
         let mut ids = Vec::new();
         for part in view.parts() {
             part.scan_kept(|row, _| {
-                if u64::from(row.key.id.as_bytes()[0]) * passes / 256 == pass
-                    && part.held.contains(row.position)
-                {
+                let first_byte = u64::from(row.key.id.as_bytes()[0]);
+                let is_in_pass = first_byte * passes / 256 == pass;
+                if is_in_pass && part.held.contains(row.position) {
                     ids.push(row.key.id);
                 }
             })?;

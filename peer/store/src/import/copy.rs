@@ -1,12 +1,17 @@
-//! Copies an old store into a new one that is open, through its writer: first the transactions at their old
-//! positions, then the rest of the database, and last the groups of the journal, which the writer applies as
-//! a released peer would have.
+//! Copies an *old* store (the database and journal of version 0.1.0) into a new store that is open.
+//! Everything goes through the new store's writer thread: first the transactions at their old positions, then
+//! the rest of the database, and last the journal, whose operations are applied as version 0.1.0 would have
+//! done.
+//!
+//! A *position* is a transaction's number in the order of arrival, and the *head* is the last assigned one. A
+//! *group* is a batch of writes that share one sync.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::types::TxId;
 
 use super::old::OldStore;
 use super::old::log_entry::OldTransaction;
@@ -23,10 +28,11 @@ use crate::room::MIB;
 use crate::shared::Shared;
 use crate::state::cursors::read_state;
 
-/// Records in one group.
+/// The most records that are sent to the writer as one operation, and the most operations in flight.
 const GROUP_RECORDS: usize = 2048;
-/// More than fit into a frame of an old journal, and more frames than that journal had room for.
+/// An upper bound on the transactions in one group of an old journal.
 const JOURNAL_GROUP_TRANSACTIONS_MAX: u64 = 8192;
+/// An upper bound on the groups that an old journal had room for.
 const LOST_GROUPS_MAX: u64 = 65_536;
 /// No key expires during an import. This is the most that `retention.idempotencyKeys` allows; the next start
 /// sets the real lifetime.
@@ -35,20 +41,24 @@ const KEY_AGE_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 /// Room for what follows the keys: cursors, registers, snapshots and the marker (guess).
 const STATE_BYTES: u64 = 4 * MIB;
 
-/// What the log of an import takes behind the transactions of the database. Indices are written only as far
-/// as they leave that free, and otherwise when the old store is gone.
+/// Estimates the disk space for what is copied after the database's transactions: idempotency keys, state
+/// and journal. An index is written only if it leaves this much free, and otherwise once the old store is
+/// gone.
 pub(super) fn estimate_rest_bytes(old: &OldStore) -> u64 {
     let journal = old.journal.iter().flat_map(|group| group.operations.iter().flatten());
     let journal_bytes: usize = journal.map(WriteOperation::bytes).sum();
     old.state.keys * IdempotencyKey::RECORD_BYTES + STATE_BYTES.max(journal_bytes as u64)
 }
 
-/// Hands operations to the writer, and reads on while it writes.
+/// Sends operations to the writer thread, and continues to read the old store while that thread writes.
 pub(super) struct Copier<'a> {
     shared: &'a Shared,
     directory: &'a Path,
+    /// The records that are not sent yet.
     records: Vec<Record>,
+    /// The size of the bodies in `records`.
     bytes: usize,
+    /// For each sent operation, a function that waits for its result.
     in_flight: Vec<Box<dyn FnOnce() -> Result<Outcome, StoreFault>>>,
 }
 
@@ -57,8 +67,8 @@ impl<'a> Copier<'a> {
         Self { shared, directory, records: Vec::new(), bytes: 0, in_flight: Vec::new() }
     }
 
-    /// Waits for the operations that the writer has. It refuses in the journal only what the released peer
-    /// has refused too.
+    /// Waits for the sent operations. A refusal is not an error: the writer refuses only those operations of
+    /// the journal that version 0.1.0 has refused too.
     fn wait(&mut self) -> Result<(), OpenError> {
         let failure = self
             .in_flight
@@ -68,6 +78,7 @@ impl<'a> Copier<'a> {
         failure.map_or(Ok(()), |fault| Err(StoreError::Refused(fault).to_open_error(self.directory)))
     }
 
+    /// Waits for the earlier operations, and then sends these without waiting for the last of them.
     fn send(&mut self, operations: impl IntoIterator<Item = WriteOperation>) -> Result<(), OpenError> {
         self.wait()?;
         for operation in operations {
@@ -117,21 +128,13 @@ impl<'a> Copier<'a> {
             let OldTransaction { position, envelope, body, received } = transaction;
             count += 1;
             on_transaction(count, has_damage)?;
+            // The writer must have stored the earlier record before it can move that transaction.
             if placement.moved_from.is_some() {
                 self.send_records()?;
             }
             let bytes = body.bytes().len();
-            self.add(
-                Record::Transaction(Transaction {
-                    position,
-                    envelope,
-                    received,
-                    body: body.into(),
-                    placement,
-                    key: None,
-                }),
-                bytes,
-            )
+            let copy = Transaction { position, envelope, received, body: body.into(), placement, key: None };
+            self.add(Record::Transaction(copy), bytes)
         })?;
         self.write(Change::Lose((&old.findings.lost).into()))?;
         // The key of a lost transaction is dropped, so that a retry submits it again.
@@ -141,13 +144,15 @@ impl<'a> Copier<'a> {
         old.visit_keys(|key| {
             rest_bytes = rest_bytes.saturating_sub(IdempotencyKey::RECORD_BYTES).max(STATE_BYTES);
             self.shared.folder.room.keep_for_import(rest_bytes);
-            let is_lost = has_loss
-                && !self
-                    .shared
-                    .read(|| self.shared.find(&key.id, Search::All))
-                    .is_ok_and(|found| found.is_some());
+            let is_lost = has_loss && !self.is_stored(&key.id);
             if is_lost { Ok(()) } else { self.add(Record::IdempotencyKey(key), 0) }
         })
+    }
+
+    /// Whether the new store has this transaction. A failed read counts as false.
+    fn is_stored(&self, id: &TxId) -> bool {
+        let found = self.shared.read(|| self.shared.find(id, Search::All));
+        matches!(found, Ok(Some(_)))
     }
 
     /// Copies the rest of the database, and applies the journal.
@@ -155,7 +160,8 @@ impl<'a> Copier<'a> {
         let state = std::mem::take(&mut old.state);
         let kept = self.shared.contents.lock().state.positions.kept();
         let mut summary = state.summary;
-        // The repair of a released peer may have taken other rows for starts.
+        // Each start of the peer skips the positions `last + 1..=head`. A repair by version 0.1.0 may have
+        // mistaken other rows for starts, so keep only those that skip no transaction.
         summary.starts.retain(|head, last| *last < *head && kept.range_cardinality(*last + 1..=*head) == 0);
         self.write(Change::Restore(Box::new(summary)))?;
         self.send(state.cursors.into_iter().map(|cursor| WriteOperation::Acknowledge {
@@ -164,20 +170,28 @@ impl<'a> Copier<'a> {
             filter: cursor.filter,
         }))?;
         self.send(state.peers.into_iter().map(|record| WriteOperation::SaveRecord(Arc::new(record))))?;
-        // This also sets aside what a raw page has brought back.
+        // Saving a register also hides the transactions that it does not allow. The scan of a damaged
+        // database may have found such transactions on outdated pages.
         let updates = state.registers.iter().filter_map(RegisterRecord::to_update);
         self.send(
             updates.map(|update| WriteOperation::SaveRegister { update: Arc::new(update), own: None }),
         )?;
+        self.replay_journal(old, state.group)
+    }
+
+    /// Applies the groups of the journal. `last_intact` is the number of the last group that the database
+    /// has.
+    fn replay_journal(&mut self, old: &mut OldStore, mut last_intact: u64) -> Result<(), OpenError> {
         let has_heads = old.journal.iter().any(|group| group.head.is_some());
-        let mut last_intact = state.group;
+
         for group in std::mem::take(&mut old.journal) {
             self.wait()?;
-            // Without heads, the lost groups may have taken any number of positions, which subscribers may
-            // have acknowledged.
+            // If the journal records no heads, skip as many positions as the lost groups may have assigned,
+            // because subscribers may have acknowledged those positions.
             let lost_groups =
                 if has_heads { 0 } else { (group.number - last_intact - 1).min(LOST_GROUPS_MAX) };
-            last_intact = group.number - u64::from(!group.is_intact);
+            // A damaged group counts as lost when the next group is applied.
+            last_intact = if group.is_intact { group.number } else { group.number - 1 };
             let head = group.head.unwrap_or(self.head() + lost_groups * JOURNAL_GROUP_TRANSACTIONS_MAX);
             if head > self.head() {
                 self.skip_to(head)?;
@@ -188,6 +202,7 @@ impl<'a> Copier<'a> {
                     intact.push(operation);
                     continue;
                 }
+                // The damaged operation may have been a transaction, so the next position counts as lost.
                 self.send(std::mem::take(&mut intact))?;
                 self.wait()?;
                 let position = self.head() + 1;
@@ -205,6 +220,7 @@ impl<'a> Copier<'a> {
 
     /// Continues after positions whose groups are missing in the journal.
     fn skip_to(&mut self, head: u64) -> Result<(), OpenError> {
+        // A label without an origin tells every subscriber that it may have missed transactions up to here.
         let removed_labels = vec![RemovedLabel { position: head, ..RemovedLabel::default() }];
         self.write(Change::Restore(Box::new(Summary { head, removed_labels, ..Summary::default() })))
     }

@@ -1,5 +1,8 @@
-//! `store check` and `store stats` for a store that is not imported yet. Both read all of it, and change
-//! nothing.
+//! `store check` and `store stats` for an *old* store: one of an earlier format that is not imported yet.
+//! Both read all of it, and change nothing.
+//!
+//! An old store is a database, and a *journal* of the operations that the database has not synced yet. A
+//! transaction is *set aside* (hidden) while its private register does not allow it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,46 +13,58 @@ use super::old::OldStore;
 use super::old::transactions::ReadPoint;
 use crate::error::OpenError;
 use crate::log::change::Change;
-use crate::log::record::digest_key;
+use crate::log::record::{Visibility, digest_key};
 use crate::operation::WriteOperation;
 use crate::report::{CheckReport, StatsReport};
 use crate::state::State;
 use crate::state::cursors::Cursor;
 use crate::verify::{IdsDigest, add_findings, list_cursors};
 
-/// What the transactions add up to.
+/// The results of both commands.
+pub(crate) struct Reports {
+    pub(crate) check: CheckReport,
+    pub(crate) stats: StatsReport,
+}
+
+/// The totals of the transactions.
 #[derive(Default)]
 struct Census {
+    /// The ids of the transactions that are not set aside.
     ids: Vec<TxId>,
     certificates: BTreeSet<Hash>,
+    /// How many of `ids` belong to private registers.
     private: u64,
     body_bytes: u64,
-    /// The first and the last publication time of the open ones.
+    /// The first and the last publication time of the transactions in open registers.
     open_times: Option<(u64, u64)>,
 }
 
 impl Census {
-    fn add(&mut self, envelope: &Envelope, is_set_aside: bool) {
+    fn add(&mut self, envelope: &Envelope, visibility: Visibility) {
+        let is_held = visibility == Visibility::Held;
         self.certificates.insert(*envelope.certificate_digest());
         self.body_bytes += envelope.header().body_bytes;
         let published = envelope.key().published.as_unix_ms();
         if envelope.header().private.is_none() {
             let (oldest, newest) = self.open_times.unwrap_or((published, published));
             self.open_times = Some((oldest.min(published), newest.max(published)));
-        } else if !is_set_aside {
+        } else if is_held {
             self.private += 1;
         }
-        self.ids.extend((!is_set_aside).then(|| envelope.id()));
+        if is_held {
+            self.ids.push(envelope.id());
+        }
     }
 }
 
-/// Both reports. What the journal's declarations would set aside or restore is not counted.
-pub(crate) fn inspect(mut old: OldStore) -> Result<(CheckReport, StatsReport), OpenError> {
+/// Reads the database, and then adds the operations in the journal. A change of a register in the journal
+/// may set transactions aside or restore them; the counts ignore that.
+pub(crate) fn inspect(mut old: OldStore) -> Result<Reports, OpenError> {
     let mut census = Census::default();
     let mut keys = 0;
     let mut state = State::default();
     old.visit_transactions(ReadPoint::default(), |transaction, placement, _| {
-        census.add(&transaction.envelope, placement.is_set_aside);
+        census.add(&transaction.envelope, placement.visibility());
         Ok(())
     })?;
     old.visit_keys(|_| {
@@ -61,23 +76,27 @@ pub(crate) fn inspect(mut old: OldStore) -> Result<(CheckReport, StatsReport), O
     state.apply(&Change::Restore(Box::new(old.state.summary.clone())));
     old.state.cursors.iter().for_each(|cursor| state.apply(&Change::SaveCursor(cursor.clone())));
     let mut peers: BTreeSet<PeerId> = old.state.peers.iter().map(|record| record.peer).collect();
+    // Whether each register has declarations. A register without any is forgotten.
     let mut registers: BTreeMap<Vec<u8>, bool> =
         old.state.registers.iter().map(|record| (record.id.to_vec(), !record.name.is_empty())).collect();
 
+    // The first ids are those of the database, sorted. The journal's ids are appended after them.
     let stored = census.ids.len();
     let mut new_ids = BTreeSet::new();
     let mut new_keys = BTreeSet::new();
     for operation in old.journal.iter().flat_map(|group| &group.operations).flatten() {
         match operation {
             WriteOperation::Persist { envelope, source, .. } => {
-                if census.ids[..stored].binary_search(&envelope.id()).is_err()
-                    && new_ids.insert(envelope.id())
-                {
-                    census.add(envelope, false);
+                let is_in_database = census.ids[..stored].binary_search(&envelope.id()).is_ok();
+                if !is_in_database && new_ids.insert(envelope.id()) {
+                    census.add(envelope, Visibility::Held);
                     state.positions.head += 1;
                     old.state.outbox.extend(source.is_client().then(|| envelope.id()));
                 }
-                new_keys.extend(Some(source.idempotency_key()).filter(|key| !key.is_empty()).map(digest_key));
+                let key = source.idempotency_key();
+                if !key.is_empty() {
+                    new_keys.insert(digest_key(key));
+                }
             }
             WriteOperation::RemoveFromOutbox(keys) => {
                 for key in keys {
@@ -85,9 +104,8 @@ pub(crate) fn inspect(mut old: OldStore) -> Result<(CheckReport, StatsReport), O
                 }
             }
             WriteOperation::Acknowledge { name, state: acknowledged, .. } => {
-                state.apply(&Change::SaveCursor(
-                    Cursor { state: acknowledged.clone(), filter: None }.to_record(name, false),
-                ));
+                let cursor = Cursor { state: acknowledged.clone(), filter: None };
+                state.apply(&Change::SaveCursor(cursor.to_progress_record(name)));
             }
             WriteOperation::DeleteCursor(name) => state.apply(&Change::DeleteCursor(name.clone())),
             WriteOperation::SaveRecord(record) => peers.extend([record.peer]),
@@ -129,5 +147,5 @@ pub(crate) fn inspect(mut old: OldStore) -> Result<(CheckReport, StatsReport), O
         ..CheckReport::from(&stats)
     };
     add_findings(&mut check, old.findings);
-    Ok((check, stats))
+    Ok(Reports { check, stats })
 }

@@ -1,5 +1,6 @@
-//! The file `store.redb` beside a store of this format. It is a database that has nothing but the format's
-//! number, so that a released peer refuses the state directory instead of starting with an empty store.
+//! The *marker* is the file `store.redb` beside a store of the current format. Version 0.1.0 keeps its whole
+//! store in a database of that name. The marker is such a database with nothing but a later format number, so
+//! version 0.1.0 refuses the state directory instead of starting with an empty store.
 
 use std::io;
 use std::path::Path;
@@ -11,9 +12,10 @@ use super::old::schema::{DATABASE_FILE, META, META_FORMAT};
 use crate::folder::{IfExists, UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
 use crate::recovery::listing::FORMAT;
 
-/// By this a start tells the marker from a database without opening it.
+/// The marker contains this text, so that a start can recognise it without opening it as a database.
 const TEXT: &str =
     "This file only keeps sorcha-peer 0.1.0 away. The store is in the folder 'store' beside it.";
+/// A larger file is a real database, and is not searched for the text.
 const MARKER_BYTES_MAX: u64 = 2 * 1024 * 1024;
 
 /// Whether a state directory has the marker.
@@ -24,10 +26,10 @@ pub(super) fn exists(directory: &Path) -> bool {
             .is_ok_and(|bytes| bytes.windows(TEXT.len()).any(|window| window == TEXT.as_bytes()))
 }
 
-/// Writes the marker, in one step in the place of the old database.
+/// Writes the marker, which atomically replaces the old database.
 pub(super) fn write(directory: &Path) -> io::Result<()> {
     let unfinished = directory.join(format!("{DATABASE_FILE}{UNFINISHED_SUFFIX}"));
-    // It may be a link that an interrupted `via` has left.
+    // An interrupted `store import --via` may have left a link of this name, which must not be followed.
     ignore_missing(std::fs::remove_file(&unfinished))?;
     let file = open_or_create(&unfinished, IfExists::Truncate)?;
     let fill = || {

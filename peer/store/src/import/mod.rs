@@ -1,4 +1,6 @@
-//! Imports a store of formats 3 to 6. This is the only module that knows redb.
+//! Imports an *old* store: one of the formats 3 to 6, which version 0.1.0 wrote as a redb database and a
+//! journal. This is the only module that knows redb. Afterwards a small *marker* file takes the name of the
+//! database, so that version 0.1.0 refuses to start here.
 //!
 //! The new store is written beside the old one, verified, and renamed; only then is the old one deleted. A
 //! kill leaves one of these states, and the next start continues from each:
@@ -10,7 +12,8 @@
 //! | `store.new` with neither | begin again |
 //! | `store` with the file `copied` | replace the old files by the `marker` |
 //!
-//! Both files name the old store as it was. If a released peer has run since, the import begins again.
+//! Both files contain a fingerprint of the old store. If version 0.1.0 has changed that store since, the
+//! import begins again.
 
 mod copy;
 pub(crate) mod inspect;
@@ -19,7 +22,7 @@ pub(crate) mod old;
 pub(crate) mod via;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use self::copy::{Copier, estimate_rest_bytes};
@@ -29,7 +32,7 @@ use crate::directory::{NEW_STORE_FOLDER, STORE_FOLDER, create_store, install_sto
 use crate::error::OpenError;
 use crate::folder::{Folder, ignore_missing, sync_directory, write_synced};
 use crate::open::{Settings, open_folder};
-use crate::recovery::findings::Findings;
+use crate::recovery::findings::{Findings, KeptFiles};
 use crate::report::FaultKind;
 use crate::room::{DiskSpace, MIB};
 use crate::shared::Shared;
@@ -46,7 +49,7 @@ const PROGRESS_INTERVAL: u64 = 4096;
 /// How far an import is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ImportProgress {
-    /// So many transactions are copied, of all that the old store is known to have.
+    /// The number of copied transactions, and the number in the old store if that is known.
     Copied(u64, Option<u64>),
     /// The new store is being read back.
     Verifying,
@@ -58,7 +61,8 @@ pub fn has_store(directory: &Path) -> bool {
     directory.join(STORE_FOLDER).is_dir() || database.is_file() || database.is_symlink()
 }
 
-/// The old store of a state directory, unless that has a store of this format.
+/// Opens the old store of a state directory. Returns `None` if there is none, or if the directory already has
+/// a store of the current format.
 pub(crate) fn open_old(directory: &Path) -> Result<Option<OldStore>, OpenError> {
     let has_old =
         !directory.join(STORE_FOLDER).exists() && directory.join(DATABASE_FILE).symlink_metadata().is_ok();
@@ -69,10 +73,13 @@ pub(crate) fn open_old(directory: &Path) -> Result<Option<OldStore>, OpenError> 
 pub(crate) fn check_one_store(directory: &Path) -> Result<(), OpenError> {
     let store = directory.join(STORE_FOLDER);
     let may_have_two = store.exists() && !store.join(COPIED_FILE).exists() && !marker::exists(directory);
-    match may_have_two.then(|| OldStore::open(directory)) {
-        Some(Ok(Some(old))) if !is_empty(&old) => Err(two_stores(directory)),
-        _ => Ok(()),
+    if may_have_two
+        && let Ok(Some(old)) = OldStore::open(directory)
+        && !is_empty(&old)
+    {
+        return Err(two_stores(directory));
     }
+    Ok(())
 }
 
 fn is_empty(old: &OldStore) -> bool {
@@ -88,17 +95,20 @@ fn two_stores(directory: &Path) -> OpenError {
 
 /// The free space that the import of a store needs.
 pub(crate) fn needed_bytes(old: &OldStore) -> u64 {
-    if old.state.live_bytes == 0 && old.state.transactions != Some(0) {
+    let is_size_unknown = old.state.live_bytes == 0 && old.state.transactions != Some(0);
+    if is_size_unknown {
         return old.bytes + ROOM_MARGIN_BYTES;
     }
     old.state.live_bytes + ROOM_MARGIN_BYTES.max(estimate_rest_bytes(old))
 }
 
 /// The most free space that the first start needs to import the store of a state directory; `None`: there is
-/// nothing to import. Reads no file, so the released peer may be running.
+/// nothing to import. Reads no file, so version 0.1.0 may be running.
 pub fn estimate_import_bytes(directory: &Path) -> Option<u64> {
-    let database =
-        directory.join(DATABASE_FILE).metadata().ok().filter(|_| !directory.join(STORE_FOLDER).exists())?;
+    if directory.join(STORE_FOLDER).exists() {
+        return None;
+    }
+    let database = directory.join(DATABASE_FILE).metadata().ok()?;
     Some(ROOM_MARGIN_BYTES + database.len())
 }
 
@@ -131,7 +141,8 @@ pub(crate) fn prepare(
     match old {
         Some(old) if !store.exists() => return import(directory, old, settings, progress),
         Some(old) if store.join(COPIED_FILE).exists() => {
-            // No peer has run on the new store, and a released one may have run on the old.
+            // No peer has run on the new store yet, but version 0.1.0 may have changed the old one. Give the
+            // new store its temporary name again, so that `import` compares the fingerprints.
             let _earlier = std::fs::remove_dir_all(directory.join(NEW_STORE_FOLDER));
             std::fs::rename(&store, directory.join(NEW_STORE_FOLDER)).map_err(failed)?;
             return import(directory, old, settings, progress);
@@ -157,6 +168,7 @@ pub(crate) fn prepare(
     Ok(findings)
 }
 
+/// Copies the old store unless that is done already, verifies the copy, and installs it.
 fn import(
     directory: &Path,
     mut old: OldStore,
@@ -166,11 +178,11 @@ fn import(
     let new = directory.join(NEW_STORE_FOLDER);
     let failed = |error| OpenError::of_directory(directory, &error);
     let fingerprint = old.fingerprint();
-    let is_of_old =
+    let has_fingerprint =
         |file| std::fs::read(new.join(file)).is_ok_and(|content| content == fingerprint.as_bytes());
-    if !is_of_old(COPIED_FILE) {
+    if !has_fingerprint(COPIED_FILE) {
         let needed_bytes = needed_bytes(&old);
-        let shared = match is_of_old(COPYING_FILE).then(|| resume(&new, &old, settings)).flatten() {
+        let shared = match has_fingerprint(COPYING_FILE).then(|| resume(&new, &old, settings)).flatten() {
             Some(shared) => shared,
             None => begin(directory, &old, settings)?,
         };
@@ -179,12 +191,13 @@ fn import(
         if copied.is_err()
             && DiskSpace::at(directory).is_some_and(|space| space.free_bytes < ROOM_MARGIN_BYTES)
         {
-            // The released peer may have to run again, and needs the room.
+            // Free the space, because the administrator may have to run version 0.1.0 again.
             let _removed = std::fs::remove_dir_all(&new);
             return Err(lack_of_room(directory, needed_bytes.max(old.bytes)));
         }
         copied?;
-        // After damage the next start finds it again, and reports it.
+        // A damaged store gets no fingerprint. If the process is killed now, the next start then repeats the
+        // import, and so finds and reports the damage again.
         let content = if old.findings.has_damage() { "" } else { &fingerprint };
         write_synced(&new.join(COPIED_FILE), content.as_bytes()).map_err(failed)?;
     }
@@ -247,7 +260,8 @@ fn open_new(new: &Path, old: &OldStore, settings: &Settings) -> Result<(Arc<Shar
     open_folder(folder, settings, None)
 }
 
-/// Opens the store of an interrupted import, unless it lacks a transaction before its last one.
+/// Opens the store of an interrupted import. Returns `None` if it cannot be opened or has a gap, because the
+/// import continues after the last copied transaction and would never fill that gap.
 fn resume(new: &Path, old: &OldStore, settings: &Settings) -> Option<Arc<Shared>> {
     let (shared, findings) = open_new(new, old, settings).ok()?;
     let contents = shared.contents.lock();
@@ -260,6 +274,8 @@ fn resume(new: &Path, old: &OldStore, settings: &Settings) -> Option<Arc<Shared>
     is_whole.then_some(shared)
 }
 
+/// Copies the old store into the open new one. The copy can be resumed only while it is copying transactions
+/// and has found no damage; after that, the file `copying` is removed.
 fn copy(
     shared: &Shared,
     directory: &Path,
@@ -287,7 +303,8 @@ fn copy(
     })?;
     forbid_resuming()?;
     copier.copy_state(old)?;
-    // So that the next start finds the tables and runs written, as far as there is room for them.
+    // Wait until the indices are written, as far as there is room, so that the next start need not build
+    // them.
     shared.tasks.run(|_| ()).map_err(|fault| OpenError::failed(directory, &fault))
 }
 
@@ -299,9 +316,8 @@ fn remove_old(directory: &Path) -> io::Result<()> {
     sync_directory(&directory.join(STORE_FOLDER))
 }
 
-/// Gives the damaged database and its journal second names, with the first number that is free. Returns
-/// those.
-fn keep_damaged(directory: &Path) -> io::Result<[Option<PathBuf>; 2]> {
+/// Keeps the damaged database and its journal by hard links, whose names end in the first free number.
+fn keep_damaged(directory: &Path) -> io::Result<KeptFiles> {
     let path_of = |file: &str, number: u32| directory.join(format!("{file}.damaged-{number}"));
     let is_free = |number: &u32| {
         [DATABASE_FILE, JOURNAL_FILE].iter().all(|file| path_of(file, *number).symlink_metadata().is_err())
@@ -311,7 +327,7 @@ fn keep_damaged(directory: &Path) -> io::Result<[Option<PathBuf>; 2]> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         linked => linked.map(|()| Some(path_of(file, number))),
     };
-    Ok([keep(DATABASE_FILE)?, keep(JOURNAL_FILE)?])
+    Ok(KeptFiles { data: keep(DATABASE_FILE)?, journal: keep(JOURNAL_FILE)? })
 }
 
 #[cfg(test)]
@@ -342,7 +358,10 @@ mod tests {
         let path = directory.path();
         std::fs::write(path.join(DATABASE_FILE), "old").expect("written");
         for name in ["store.redb.damaged-1", "store.redb.damaged-2"] {
-            assert_eq!(keep_damaged(path).expect("kept"), [Some(path.join(name)), None]);
+            assert_eq!(
+                keep_damaged(path).expect("kept"),
+                KeptFiles { data: Some(path.join(name)), journal: None }
+            );
         }
         // A folder cannot get a second name.
         std::fs::create_dir(path.join(JOURNAL_FILE)).expect("created");

@@ -1,6 +1,6 @@
 //! Makes room for an import on a disk that cannot hold both stores: the old files move to a folder on another
-//! disk, and links take their place. Each file is replaced in one step after its copy was compared, so that a
-//! released peer can run at any point.
+//! disk, and links take their place. Each file is replaced in one step after its copy was compared, so that
+//! version 0.1.0 can run at any point.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -14,13 +14,15 @@ use twox_hash::XxHash3_64;
 use super::old::schema::{DATABASE_FILE, JOURNAL_FILE};
 use crate::error::OpenError;
 use crate::folder::{IfExists, UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
-use crate::room::DiskSpace;
+use crate::room::{DiskSpace, MIB};
 
 const COMPARED_BYTES: u64 = 1024 * 1024;
 
-/// Where the old files of a state directory go. Several peers may use one folder.
+/// The place on another disk for the old files of one state directory.
 pub(crate) struct Detour {
+    /// The state directory.
     directory: PathBuf,
+    /// A subfolder of `--via`. Its name has a hash of `directory`, so that several peers can share `--via`.
     folder: PathBuf,
 }
 
@@ -39,7 +41,7 @@ impl Detour {
         Ok(Self { directory, folder })
     }
 
-    /// Moves the files that are not links yet, for an import that needs so many free bytes.
+    /// Moves the files that are not links yet, for an import that needs `needed_bytes` of free space.
     pub(crate) fn move_old_files(&self, needed_bytes: u64) -> Result<(), OpenError> {
         let via = self.folder.parent().unwrap_or(&self.folder);
         let length = |file: &str| {
@@ -74,8 +76,8 @@ impl Detour {
             {
                 return Err(refuse(&format_args!(
                     "it needs {} MiB, and {} MiB are free",
-                    length.div_ceil(1 << 20),
-                    free_bytes >> 20
+                    length.div_ceil(MIB),
+                    free_bytes / MIB
                 )));
             }
             self.move_file(file).map_err(|error| refuse(&error))?;
@@ -109,7 +111,8 @@ impl Detour {
         let mut written = open_or_create(&unfinished, IfExists::Truncate)?;
         io::copy(&mut File::open(&original)?, &mut written)?;
         written.sync_all()?;
-        // Only advice: where the system ignores it, the comparison reads its cache.
+        // Drop the copy from the page cache, so that the comparison reads the disk. The system may ignore
+        // this.
         let _dropped = rustix::fs::fadvise(&written, 0, None, rustix::fs::Advice::DontNeed);
         if !have_same_content(&original, &unfinished)? {
             return Err(io::Error::other("the copy differs from the original"));
@@ -154,10 +157,12 @@ fn have_same_content(one: &Path, other: &Path) -> io::Result<bool> {
         file.take(COMPARED_BYTES).read_to_end(&mut bytes).map(|_| bytes)
     };
     loop {
-        match (read(&one)?, read(&other)?) {
-            (one, other) if one != other => return Ok(false),
-            (end, _) if end.is_empty() => return Ok(true),
-            _ => {}
+        let bytes = read(&one)?;
+        if bytes != read(&other)? {
+            return Ok(false);
+        }
+        if bytes.is_empty() {
+            return Ok(true);
         }
     }
 }

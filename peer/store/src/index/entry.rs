@@ -85,12 +85,21 @@ impl Entry {
     }
 }
 
+/// The fields of a header that decide its label, apart from the name of the register.
+#[derive(PartialEq, Eq, Hash)]
+struct LabelSource {
+    origin: PeerId,
+    incarnation: u64,
+    private: Option<RegisterId>,
+}
+
 type LabelsByName = HashMap<String, Arc<Label>>;
 
-/// Makes the entries of one segment, and lets entries with equal labels share one allocation. The labels are
-/// cached by origin, incarnation and private register, and then by register name.
+/// Makes the entries of one segment, and lets entries with equal labels share one allocation.
 #[derive(Default)]
-pub(crate) struct EntryMaker(HashMap<(PeerId, u64, Option<RegisterId>), LabelsByName>);
+pub(crate) struct EntryMaker {
+    labels: HashMap<LabelSource, LabelsByName>,
+}
 
 impl EntryMaker {
     /// The entry of a transaction that was written at `extent`.
@@ -126,7 +135,9 @@ impl EntryMaker {
     }
 
     fn label(&mut self, header: &Header) -> Arc<Label> {
-        let by_name = self.0.entry((header.origin, header.incarnation, header.private)).or_default();
+        let source =
+            LabelSource { origin: header.origin, incarnation: header.incarnation, private: header.private };
+        let by_name = self.labels.entry(source).or_default();
         if let Some(label) = by_name.get(&header.register) {
             return Arc::clone(label);
         }
@@ -158,7 +169,8 @@ pub(crate) struct Entries {
 impl Entries {
     /// The transactions at the positions `from..=to`.
     pub(crate) fn within(&self, (from, to): Run) -> &[Entry] {
-        let rest = &self.transactions[self.transactions.partition_point(|entry| entry.row.position < from)..];
+        let start = self.transactions.partition_point(|entry| entry.row.position < from);
+        let rest = &self.transactions[start..];
         &rest[..rest.partition_point(|entry| entry.row.position <= to)]
     }
 
@@ -212,7 +224,9 @@ struct Candidate {
     entry: Entry,
     key: Option<IdempotencyKey>,
     has_body: bool,
+    /// The offset of the first copy of the certificate.
     certificate: u32,
+    /// The offset of the first copy of the signature's end, if other transactions share that end.
     signature_end: Option<u32>,
 }
 
@@ -253,18 +267,22 @@ impl EntryCollector {
     pub(crate) fn finish(self, scan: &ScanResult) -> (Entries, Vec<Row>) {
         let mut entries = self.entries;
         let mut incomplete = Vec::new();
+        // The length of the shared frame that was first written at the offset `name`, if a copy is intact.
         let shared_bytes =
             |name, kind| Some(scan.shared.get(&name).filter(|frame| frame.kind == kind)?.content.len());
         for Candidate { mut entry, key, has_body, certificate, signature_end } in self.candidates {
             let end_bytes = signature_end.map_or(Some(0), |name| shared_bytes(name, Kind::SignatureEnd));
-            match end_bytes.filter(|_| has_body && shared_bytes(certificate, Kind::Certificate).is_some()) {
-                Some(end_bytes) => {
-                    entry.row.bytes += end_bytes as u32;
-                    entries.transaction_bytes += u64::from(entry.row.bytes);
-                    entries.transactions.push(entry);
-                    entries.keys.extend(key);
-                }
-                None => incomplete.push(entry.row),
+            let has_certificate = shared_bytes(certificate, Kind::Certificate).is_some();
+            if has_body
+                && has_certificate
+                && let Some(end_bytes) = end_bytes
+            {
+                entry.row.bytes += end_bytes as u32;
+                entries.transaction_bytes += u64::from(entry.row.bytes);
+                entries.transactions.push(entry);
+                entries.keys.extend(key);
+            } else {
+                incomplete.push(entry.row);
             }
         }
         for frame in scan.shared.values().filter(|frame| frame.kind == Kind::Certificate) {

@@ -9,14 +9,19 @@ use foldhash::HashMap;
 use parking_lot::Mutex;
 use sorcha_peer_core::types::TxId;
 
-/// The cache always has the last this many ids, and at most twice as many, in 1 MiB. That is more than one
-/// peer lists ahead of its requests.
+/// The cache has at least this many of the latest ids, and at most twice as many, in 1 MiB. That is more
+/// than one peer lists ahead of its requests.
 const IDS_PER_GENERATION: usize = 28_672;
 
-/// Two generations of positions, the young and the old, keyed by the first bytes of the id. When the young
-/// generation is full, it replaces the old one.
+/// Positions by the first bytes of the id. When the young generation is full, it replaces the old one.
 #[derive(Default)]
-pub(crate) struct ListedPositions(Mutex<[HashMap<[u8; 8], u64>; 2]>);
+struct Generations {
+    young: HashMap<[u8; 8], u64>,
+    old: HashMap<[u8; 8], u64>,
+}
+
+#[derive(Default)]
+pub(crate) struct ListedPositions(Mutex<Generations>);
 
 fn shorten(id: &TxId) -> [u8; 8] {
     *id.as_bytes().first_chunk().expect("an id has 32 bytes")
@@ -24,7 +29,7 @@ fn shorten(id: &TxId) -> [u8; 8] {
 
 impl ListedPositions {
     pub(crate) fn add(&self, listed: impl Iterator<Item = (TxId, u64)>) {
-        let [young, old] = &mut *self.0.lock();
+        let Generations { young, old } = &mut *self.0.lock();
         for (id, position) in listed {
             if young.len() >= IDS_PER_GENERATION {
                 std::mem::swap(young, old);
@@ -36,7 +41,7 @@ impl ListedPositions {
 
     /// Where each transaction was when it was listed.
     pub(crate) fn positions_of(&self, ids: &[TxId]) -> Vec<Option<u64>> {
-        let [young, old] = &*self.0.lock();
+        let Generations { young, old } = &*self.0.lock();
         ids.iter().map(shorten).map(|id| young.get(&id).or_else(|| old.get(&id)).copied()).collect()
     }
 }

@@ -66,11 +66,11 @@ impl<'a, T: Copy> LabelCache<'a, T> {
     fn get(
         &mut self,
         index: u32,
-        conclude: impl FnOnce(&LabelRow) -> Result<T, StoreError>,
+        compute: impl FnOnce(&LabelRow) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         match &mut self.known[index as usize] {
             Some(known) => Ok(*known),
-            unknown => Ok(*unknown.insert(conclude(&self.table.label_row(index)?)?)),
+            unknown => Ok(*unknown.insert(compute(&self.table.label_row(index)?)?)),
         }
     }
 }
@@ -162,7 +162,7 @@ impl<'a> Matcher<'a> {
                 continue;
             }
             let table = part.table();
-            let labels = self.labels(part.table())?;
+            let labels = self.labels(table)?;
             // If all rows match, none match, or all are unread, the count needs no scan of the rows.
             if labels.rows == table.positions.len() {
                 count += unread.len();

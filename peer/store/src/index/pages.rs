@@ -92,9 +92,12 @@ impl Pages {
         let skipped = range.start % PAGE_CONTENT_BYTES;
         Ok(match last - first {
             0 => file.page(first)?.slice(skipped..skipped + range.len()),
-            1 => [&file.page(first)?[skipped..], &file.page(last)?[..range.end - last * PAGE_CONTENT_BYTES]]
-                .concat()
-                .into(),
+            1 => {
+                let first_page = file.page(first)?;
+                let last_page = file.page(last)?;
+                let bytes_in_last = range.end - last * PAGE_CONTENT_BYTES;
+                [&first_page[skipped..], &last_page[..bytes_in_last]].concat().into()
+            }
             _ => file.read_pages(first..last + 1)?.slice(skipped..skipped + range.len()),
         })
     }
@@ -115,11 +118,14 @@ impl PageFile {
         let read = self.file.read((numbers.start * PAGE_BYTES) as u64, numbers.len() * PAGE_BYTES);
         let mut bytes = read.map_err(|error| error.blame(suspect))?;
         for (index, number) in numbers.clone().enumerate() {
-            let content = index * PAGE_BYTES + CHECKSUM_BYTES..(index + 1) * PAGE_BYTES;
-            if bytes[index * PAGE_BYTES..content.start] != self.checksum(number, &bytes[content.clone()]) {
+            let page_start = index * PAGE_BYTES;
+            let content = page_start + CHECKSUM_BYTES..page_start + PAGE_BYTES;
+            let stored_checksum = &bytes[page_start..content.start];
+            if *stored_checksum != self.checksum(number, &bytes[content.clone()]) {
                 let detail = format!("page {number} is corrupt");
                 return Err(StoreError::damaged(suspect, &self.file.path(), detail));
             }
+            // Move the content over the checksums, so that the pages join without a gap.
             bytes.copy_within(content, index * PAGE_CONTENT_BYTES);
         }
         bytes.truncate(numbers.len() * PAGE_CONTENT_BYTES);

@@ -24,6 +24,7 @@ use super::entry::{Entries, Entry, Label, RegisterKey, Row};
 use super::table::{Order, SegmentFacts, Table};
 use super::table_format::{LabelRow, SUM_INTERVAL, TableRow, Times, Totals};
 use crate::error::StoreError;
+use crate::log::record::Visibility;
 use crate::log::segment::Segment;
 
 /// The entries of a part of the open segment. Their table is built when a query first needs them sorted.
@@ -99,9 +100,10 @@ impl Part {
         let mut part = Self::empty(segment);
         for entry in &entries.transactions {
             part.extend_position_range(entry);
-            let is_set_aside = set_aside.remove(entry.row.position);
-            if is_set_aside || held.remove(entry.row.position) {
-                part.keep(entry, is_set_aside);
+            if set_aside.remove(entry.row.position) {
+                part.keep(entry, Visibility::SetAside);
+            } else if held.remove(entry.row.position) {
+                part.keep(entry, Visibility::Held);
             }
         }
         Self { rows: Rows::Memory(Arc::new(MemoryRows { entries, table: OnceLock::new() })), ..part }
@@ -151,8 +153,11 @@ impl Part {
         self.last = self.last.max(row.position);
     }
 
-    fn keep(&mut self, Entry { row, label }: &Entry, is_set_aside: bool) {
-        let positions = if is_set_aside { &mut self.set_aside } else { &mut self.held };
+    fn keep(&mut self, Entry { row, label }: &Entry, visibility: Visibility) {
+        let positions = match visibility {
+            Visibility::Held => &mut self.held,
+            Visibility::SetAside => &mut self.set_aside,
+        };
         positions.insert(row.position);
         self.totals.add(row, label.register.is_private);
         self.times.add(row.key.published, label.register.is_private);
@@ -168,21 +173,25 @@ impl Part {
         &mut rows.entries
     }
 
-    pub(super) fn append(&mut self, entry: Entry, is_set_aside: bool) {
+    pub(super) fn append(&mut self, entry: Entry, visibility: Visibility) {
         self.extend_position_range(&entry);
-        self.keep(&entry, is_set_aside);
+        self.keep(&entry, visibility);
         self.entries_mut().insert(entry);
     }
 
-    /// Removes a transaction that this part [keeps](Self::keeps). Returns whether it was set aside.
-    pub(super) fn remove(&mut self, Entry { row, label }: &Entry) -> bool {
+    /// Removes a transaction that this part [keeps](Self::keeps). Returns the visibility that it had.
+    pub(super) fn remove(&mut self, Entry { row, label }: &Entry) -> Visibility {
         self.totals.remove(row, label.register.is_private);
         if self.totals.open.count == 0 {
             // Reset the bound, because a part of the open segment may get further open transactions.
             self.times.oldest_open = Times::NEVER;
         }
         self.held_sums = Default::default();
-        !self.held.remove(row.position) && self.set_aside.remove(row.position)
+        if self.held.remove(row.position) {
+            return Visibility::Held;
+        }
+        self.set_aside.remove(row.position);
+        Visibility::SetAside
     }
 
     /// Sets a transaction aside. Returns whether it was held.
@@ -347,6 +356,7 @@ impl Part {
             return Ok(sums);
         }
         let table = self.table();
+        // The id in each slot, or `None` if that transaction is not held.
         let mut ids = Vec::new();
         table.scan(0, u64::MAX, |row, _| ids.push(self.held.contains(row.position).then_some(row.key.id)))?;
         let mut sums = vec![Fingerprint::default()];

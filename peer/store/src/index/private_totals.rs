@@ -15,6 +15,7 @@ use super::entry::Row;
 use super::table_format::Times;
 use super::view::View;
 use crate::error::StoreError;
+use crate::log::record::Visibility;
 
 /// What the store has of one private register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,9 +61,11 @@ impl PrivateTotals {
                 continue;
             }
             part.scan_kept(|row, label| {
-                if let Some(label) = label.checked_sub(indices.start) {
-                    totals.add(labels[label as usize].register.id, &row, !part.held.contains(row.position));
-                }
+                // The labels of open registers come before `indices`.
+                let Some(index) = label.checked_sub(indices.start) else { return };
+                let is_held = part.held.contains(row.position);
+                let visibility = if is_held { Visibility::Held } else { Visibility::SetAside };
+                totals.add(labels[index as usize].register.id, &row, visibility);
             })?;
         }
         Ok(totals)
@@ -72,22 +75,20 @@ impl PrivateTotals {
         self.0.get(&register).copied().unwrap_or_default()
     }
 
-    pub(crate) fn add(&mut self, register: RegisterId, row: &Row, is_set_aside: bool) {
+    pub(crate) fn add(&mut self, register: RegisterId, row: &Row, visibility: Visibility) {
         let total = self.0.entry(register).or_default();
         total.oldest = total.oldest.min(row.key.published);
-        if is_set_aside {
-            total.set_aside += 1;
-        } else {
-            total.held.add(&row.key.id);
+        match visibility {
+            Visibility::Held => total.held.add(&row.key.id),
+            Visibility::SetAside => total.set_aside += 1,
         }
     }
 
-    pub(crate) fn remove(&mut self, register: RegisterId, row: &Row, was_set_aside: bool) {
+    pub(crate) fn remove(&mut self, register: RegisterId, row: &Row, visibility: Visibility) {
         let Some(total) = self.0.get_mut(&register) else { return };
-        if was_set_aside {
-            total.set_aside -= 1;
-        } else {
-            total.held.remove(&row.key.id);
+        match visibility {
+            Visibility::Held => total.held.remove(&row.key.id),
+            Visibility::SetAside => total.set_aside -= 1,
         }
         if total.is_empty() {
             self.0.remove(&register);

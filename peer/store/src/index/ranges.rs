@@ -132,10 +132,9 @@ fn find_spans(
             from,
             to: (register.id == upper.register).then(|| key_of(upper)),
         };
+        let covers_all = |total: &PrivateTotal| span.covers_from(total.oldest) && span.to.is_none();
         let fingerprint = match total {
-            Some(total) if total.held.count == 0 || span.covers_from(total.oldest) && span.to.is_none() => {
-                total.held
-            }
+            Some(total) if total.held.count == 0 || covers_all(total) => total.held,
             _ => span.fingerprint(view)?,
         };
         if fingerprint.count > 0 {
@@ -334,7 +333,7 @@ fn take_first(
         let middles = open.map(|(slice, window)| slice.key_at(window.start.midpoint(window.end)));
         let mut middles = middles.collect::<Result<Vec<_>, _>>()?;
         let median = middles.len() / 2;
-        let pivot = *middles.select_nth_unstable(median).1;
+        let (_, &mut pivot, _) = middles.select_nth_unstable(median);
         let mut cuts = Vec::with_capacity(slices.len());
         let mut below = 0;
         for (slice, window) in slices.iter().zip(&windows) {

@@ -86,7 +86,8 @@ impl Table {
 
     /// Returns `None` if the header is malformed.
     fn from_pages(pages: Pages) -> Result<Option<Self>, StoreError> {
-        let sections_start = HEADER_START + u32::read(&pages.read(ID_BYTES..HEADER_START)?) as usize;
+        let header_bytes = u32::read(&pages.read(ID_BYTES..HEADER_START)?);
+        let sections_start = HEADER_START + header_bytes as usize;
         let header = TableHeader::decode(&pages.read(HEADER_START..sections_start)?[..]).ok();
         let header = header.filter(|header| {
             header.section_ends.len() == SECTIONS && header.open.len() == Fingerprint::BYTES
@@ -99,7 +100,7 @@ impl Table {
 
     /// Writes the table of a segment, and returns one that reads the file.
     pub(crate) fn write(&self, folder: &Arc<Folder>, name: FileName) -> Result<Self, StoreError> {
-        let pages = self.pages.write(folder, name, self.section(Section::Certificates).end)?;
+        let pages = self.pages.write(folder, name, self.content_bytes())?;
         let header = self.header.clone();
         let positions = self.positions.clone();
         Ok(Self { pages, header, sections_start: self.sections_start, positions })
@@ -111,7 +112,7 @@ impl Table {
 
     /// Verifies the checksum of every page of this table, and returns whether `other` has the same content.
     pub(crate) fn verify_equal(&self, other: &Self) -> Result<bool, StoreError> {
-        self.pages.read(0..self.section(Section::Certificates).end)?;
+        self.pages.read(0..self.content_bytes())?;
         Ok(self.pages.id() == other.pages.id())
     }
 
@@ -128,9 +129,17 @@ impl Table {
         }
     }
 
+    /// The length of the whole table, which ends with its last section.
+    fn content_bytes(&self) -> usize {
+        self.section(Section::Certificates).end
+    }
+
+    /// The byte range of a section.
     fn section(&self, section: Section) -> Range<usize> {
         let end_of = |index: usize| self.sections_start + self.header.section_ends[index] as usize;
-        (section as usize).checked_sub(1).map_or(self.sections_start, end_of)..end_of(section as usize)
+        let index = section as usize;
+        let start = index.checked_sub(1).map_or(self.sections_start, end_of);
+        start..end_of(index)
     }
 
     fn count<T: Item>(&self, section: Section) -> u32 {
@@ -179,8 +188,10 @@ impl Table {
 
     /// The slots of the positions `from..=to`.
     pub(crate) fn slots(&self, from: u64, to: u64) -> Range<u32> {
-        from.checked_sub(1).map_or(0, |before| self.positions.rank(before)) as u32
-            ..self.positions.rank(to) as u32
+        // `rank` counts the positions up to and including its argument.
+        let start = from.checked_sub(1).map_or(0, |before| self.positions.rank(before));
+        let end = self.positions.rank(to);
+        start as u32..end as u32
     }
 
     /// Divides slots into the ranges that a scan reads at a time.

@@ -28,7 +28,7 @@ use super::view::View;
 use crate::filter::CursorFilter;
 use crate::folder::Folder;
 use crate::log::name::FileName;
-use crate::log::record::IdempotencyKey;
+use crate::log::record::{IdempotencyKey, Visibility};
 use crate::log::segment::{Extent, Segment};
 
 /// The id of the private register "secret".
@@ -282,13 +282,13 @@ fn a_private_register_counts_held_transactions_apart_from_those_set_aside() {
             totals.get(SECRET),
             PrivateTotal { held: fingerprint_of([16]), set_aside: 1, oldest: at(16) }
         );
-        totals.remove(SECRET, &entry(16, "secret").row, false);
+        totals.remove(SECRET, &entry(16, "secret").row, Visibility::Held);
         totals.set_oldest(SECRET, at(18));
         assert_eq!(
             totals.get(SECRET),
             PrivateTotal { set_aside: 1, oldest: at(18), ..PrivateTotal::default() }
         );
-        totals.remove(SECRET, &entry(18, "secret").row, true);
+        totals.remove(SECRET, &entry(18, "secret").row, Visibility::SetAside);
         assert_eq!(totals.get(SECRET), PrivateTotal::default());
 
         assert_eq!(positions_of(&view.entries_of_private(SECRET).expect("readable")), [16, 18]);
@@ -306,7 +306,7 @@ fn a_view_follows_removals_and_refuses_a_replacement_that_has_missed_them() {
         assert_eq!([view.set_aside(&secret), view.set_aside(&secret)], [true, false]);
         assert_eq!(
             [&secret, &first, &first].map(|entry| view.remove(entry)),
-            [Some(true), Some(false), None]
+            [Some(Visibility::SetAside), Some(Visibility::Held), None]
         );
         assert_eq!((view.totals().open_bytes, view.totals().private_bytes), (1400, 200));
         let count_outdated = |until| view.find_oldest_open(at(until)).expect("readable").len();
@@ -321,7 +321,7 @@ fn a_view_follows_removals_and_refuses_a_replacement_that_has_missed_them() {
 fn a_new_part_begins_when_the_last_is_full_or_of_another_segment() {
     let mut view = View::default();
     for (position, number) in (1..).zip([1, 1, 1, 2, 2]) {
-        view.append(&segment(number), 2, entry(position, "orders"), false);
+        view.append(&segment(number), 2, entry(position, "orders"), Visibility::Held);
     }
     let bounds: Vec<_> = view.parts().iter().map(|part| (part.first, part.last)).collect();
     assert_eq!(bounds, [(1, 2), (3, 3), (4, 5)]);

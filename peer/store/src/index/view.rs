@@ -21,7 +21,7 @@ use super::table::{Order, Table};
 use super::table_format::{LabelRow, Times, Totals};
 use crate::error::StoreError;
 use crate::log::name::FileName;
-use crate::log::record::Transaction;
+use crate::log::record::{Transaction, Visibility};
 use crate::log::segment::{Extent, Segment};
 
 /// Records that are at most this far apart are read with one call (guess: reading the gap costs as much as
@@ -81,9 +81,9 @@ impl View {
         segment: &Arc<Segment>,
         entries_max: usize,
         entry: Entry,
-        is_set_aside: bool,
+        visibility: Visibility,
     ) {
-        self.last_part(segment, entries_max).append(entry, is_set_aside);
+        self.last_part(segment, entries_max).append(entry, visibility);
     }
 
     /// The entries of the last part, to which the caller adds what is not a transaction, such as idempotency
@@ -92,8 +92,8 @@ impl View {
         self.last_part(segment, entries_max).entries_mut()
     }
 
-    /// Removes a transaction. Returns whether it was set aside, or `None` if it is not in the store.
-    pub(crate) fn remove(&mut self, entry: &Entry) -> Option<bool> {
+    /// Removes a transaction. Returns the visibility that it had, or `None` if it is not in the store.
+    pub(crate) fn remove(&mut self, entry: &Entry) -> Option<Visibility> {
         let index = self.index_of(entry.row.position)?;
         Some(self.part_mut(index).remove(entry))
     }
@@ -114,8 +114,9 @@ impl View {
         }
         let parts = Arc::make_mut(&mut self.0);
         parts.retain(|part| !segments.contains(&part.segment.name));
-        for new in new {
-            parts.insert(parts.partition_point(|part| part.segment.name < new.segment.name), Arc::new(new));
+        for part in new {
+            let index = parts.partition_point(|other| other.segment.name < part.segment.name);
+            parts.insert(index, Arc::new(part));
         }
         true
     }
@@ -192,16 +193,9 @@ impl View {
         // Read each series of records that lie near each other with one call.
         let mut rest = &located[..];
         while let Some((segment, first)) = rest.first() {
-            let is_near = |pair: &&[(&Arc<Segment>, Extent)]| {
-                let previous = pair[0].1;
-                let (next_segment, next) = pair[1];
-                next_segment.name == segment.name
-                    && next.offset.checked_sub(previous.end()).is_some_and(|gap| gap <= READ_GAP_BYTES_MAX)
-                    && next.end() - first.offset <= READ_BYTES_MAX
-            };
-            let (near, later) = rest.split_at(1 + rest.windows(2).take_while(is_near).count());
-            let end = near[near.len() - 1].1.end();
-            let bytes = segment.read(first.offset.into(), (end - first.offset) as usize);
+            let (near, later) = rest.split_at(count_near(rest));
+            let (_, last) = near[near.len() - 1];
+            let bytes = segment.read(first.offset.into(), (last.end() - first.offset) as usize);
             for (_, extent) in near {
                 let start = (extent.offset - first.offset) as usize;
                 let frame = match &bytes {
@@ -233,7 +227,8 @@ impl View {
             {
                 break;
             }
-            oldest.extend(part.entries_among(&((&part.held | &part.set_aside) & positions))?);
+            let wanted = (&part.held | &part.set_aside) & positions;
+            oldest.extend(part.entries_among(&wanted)?);
             oldest.sort_by_key(|entry| entry.row.key);
             oldest.truncate(limit);
         }
@@ -363,6 +358,20 @@ pub(crate) fn read_newest_first(
     let mut entries = read_register(part, &labels, |position| part.keeps(position))?;
     entries.sort_by_key(|entry| std::cmp::Reverse(entry.row.position));
     Ok(entries)
+}
+
+/// How many of these records, from the first on, lie near enough to each other to be read with one call.
+/// `records` must not be empty.
+fn count_near(records: &[(&Arc<Segment>, Extent)]) -> usize {
+    let (segment, first) = records[0];
+    let is_near = |pair: &&[(&Arc<Segment>, Extent)]| {
+        let (_, previous) = pair[0];
+        let (next_segment, next) = pair[1];
+        next_segment.name == segment.name
+            && next.offset.checked_sub(previous.end()).is_some_and(|gap| gap <= READ_GAP_BYTES_MAX)
+            && next.end() - first.offset <= READ_BYTES_MAX
+    };
+    1 + records.windows(2).take_while(is_near).count()
 }
 
 fn highest_number(label: &LabelRow) -> TransactionNumber {

@@ -43,6 +43,14 @@ impl Kind {
     }
 }
 
+/// Where a frame lies in its group.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum PlaceInGroup {
+    /// The frame begins a group, so all earlier frames were synced before it was written.
+    First,
+    Later,
+}
+
 /// A frame header whose checksum has been verified.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FrameHeader {
@@ -65,7 +73,8 @@ impl Framing {
         self,
         buffer: &mut Vec<u8>,
         offset: u64,
-        (kind, begins_group): (Kind, bool),
+        kind: Kind,
+        place: PlaceInGroup,
         write: impl FnOnce(&mut Vec<u8>),
     ) {
         let start = buffer.len();
@@ -73,7 +82,11 @@ impl Framing {
         buffer.push(kind as u8);
         write(buffer);
         let (header, payload) = buffer[start..].split_at_mut(HEADER_BYTES);
-        let word = payload.len() as u32 | if begins_group { BEGINS_GROUP } else { 0 };
+        let length = payload.len() as u32;
+        let word = match place {
+            PlaceInGroup::First => length | BEGINS_GROUP,
+            PlaceInGroup::Later => length,
+        };
         header[..4].copy_from_slice(&word.to_le_bytes());
         header[4..8].copy_from_slice(&self.word_checksum(offset, word));
         header[8..].copy_from_slice(&self.payload_checksum(offset, payload));
@@ -84,8 +97,9 @@ impl Framing {
     pub(crate) fn header(self, offset: u64, bytes: &[u8]) -> Option<FrameHeader> {
         let word = u32::from_le_bytes(*bytes.first_chunk()?);
         let length = (word & !BEGINS_GROUP) as usize;
-        (length > 0 && *bytes.get(4..8)? == self.word_checksum(offset, word))
-            .then_some(FrameHeader { bytes: HEADER_BYTES + length, begins_group: word & BEGINS_GROUP != 0 })
+        let is_intact = length > 0 && *bytes.get(4..8)? == self.word_checksum(offset, word);
+        let begins_group = word & BEGINS_GROUP != 0;
+        is_intact.then_some(FrameHeader { bytes: HEADER_BYTES + length, begins_group })
     }
 
     /// Returns the kind of the frame if `frame` is exactly one intact frame. Its content begins after
@@ -117,7 +131,8 @@ mod tests {
     fn a_frame_verifies_only_unchanged_at_its_offset_in_its_file() {
         let framing = Framing { seed: 7 };
         let mut frame = Vec::new();
-        framing.append(&mut frame, 100, (Kind::Piece, true), |content| content.extend(b"content"));
+        framing
+            .append(&mut frame, 100, Kind::Piece, PlaceInGroup::First, |content| content.extend(b"content"));
         assert_eq!(framing.verify(100, &frame), Some(Kind::Piece));
         assert_eq!((framing.verify(101, &frame), Framing { seed: 8 }.verify(100, &frame)), (None, None));
         for bit in 0..frame.len() * 8 {

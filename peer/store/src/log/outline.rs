@@ -14,7 +14,7 @@ use prost::Message as _;
 use sorcha_peer_core::types::TxId;
 
 use super::change::{Change, ChangeRecord};
-use super::frame::{Framing, Kind, OVERHEAD_BYTES};
+use super::frame::{Framing, Kind, OVERHEAD_BYTES, PlaceInGroup};
 use super::name::{FileName, OUTLINE};
 use super::record::{Placement, Record};
 use super::segment::Extent;
@@ -146,21 +146,22 @@ impl OutlineWriter {
     /// `segment_bytes` is the segment's new length.
     pub(crate) fn append(&mut self, records: &[Record], extents: &[Extent], segment_bytes: u64) {
         let mut items = Vec::with_capacity(records.len());
-        items.extend(
-            records
-                .iter()
-                .zip(extents)
-                .filter_map(|(record, extent)| OutlineItem::of_record(record, *extent)),
-        );
+        for (record, extent) in records.iter().zip(extents) {
+            items.extend(OutlineItem::of_record(record, *extent));
+        }
         if items.is_empty() {
             return;
         }
         let group = OutlineGroup { segment_bytes, items };
         let mut frame = Vec::with_capacity(OVERHEAD_BYTES + group.encoded_len());
-        self.framing.append(&mut frame, self.file_bytes, (Kind::Change, true), |content| {
+        self.framing.append(&mut frame, self.file_bytes, Kind::Change, PlaceInGroup::First, |content| {
             group.encode(content).expect("a vector has room");
         });
-        self.file.take_if(|file| file.write(self.file_bytes, &frame).is_err());
+        if let Some(file) = &self.file
+            && file.write(self.file_bytes, &frame).is_err()
+        {
+            self.file = None;
+        }
         self.file_bytes += frame.len() as u64;
     }
 }

@@ -76,6 +76,22 @@ pub(crate) struct Placement {
     pub(crate) moved_from: Option<u64>,
 }
 
+impl Placement {
+    pub(crate) fn visibility(self) -> Visibility {
+        if self.is_set_aside { Visibility::SetAside } else { Visibility::Held }
+    }
+}
+
+/// Whether readers get a transaction that is in the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Visibility {
+    /// Readers get the transaction.
+    Held,
+    /// The transaction is hidden, because its private register does not allow it.
+    SetAside,
+}
+
+/// Where the body of a transaction is.
 #[derive(Clone)]
 pub(crate) enum StoredBody {
     /// A body that is small enough to be sent to other peers with its header. It lies in the transaction's
@@ -326,8 +342,8 @@ impl Transaction {
     pub(crate) fn read_proof(&self, chunk: u64) -> Result<Vec<Hash>, StoreError> {
         let StoredBody::Pieces { body, tree: nodes } = &self.body else { return Ok(Vec::new()) };
         let read_node = |(level, node): (u32, u64)| {
-            let start =
-                (tree_levels(body.content_bytes).take(level as usize).sum::<u64>() + node) * HASH_BYTES;
+            let nodes_below: u64 = tree_levels(body.content_bytes).take(level as usize).sum();
+            let start = (nodes_below + node) * HASH_BYTES;
             Ok(Hash::from_slice(&nodes.read(start..start + HASH_BYTES)?).expect("32 bytes were read"))
         };
         tree::proof_nodes(chunk, tree::chunk_count(body.content_bytes)).into_iter().map(read_node).collect()

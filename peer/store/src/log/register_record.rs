@@ -72,12 +72,12 @@ impl RegisterRecord {
         let follows_first = first.is_some_and(|first| last_valid_by(&first.declaration) == update.last_valid);
         let declarations = update.declarations.iter().map(|signed| declaration::to_proto(signed)).collect();
         let plain = v1::RegisterDeclarations { declarations, ..Default::default() }.encode_to_vec();
-        let last_valid =
-            update.last_valid.iter().filter(|_| !follows_first).map(|(origin, last)| LastValidRecord {
-                origin: Bytes::copy_from_slice(origin.as_bytes()),
-                incarnation: last.incarnation,
-                sequence: last.sequence,
-            });
+        let stored_numbers = if follows_first { &[][..] } else { &update.last_valid[..] };
+        let last_valid = stored_numbers.iter().map(|(origin, last)| LastValidRecord {
+            origin: Bytes::copy_from_slice(origin.as_bytes()),
+            incarnation: last.incarnation,
+            sequence: last.sequence,
+        });
         Self {
             id: Bytes::copy_from_slice(&update.id.0),
             declarations: lz4_flex::block::compress_prepend_size(&plain).into(),
@@ -107,6 +107,7 @@ impl RegisterRecord {
             let number = TransactionNumber { incarnation: last.incarnation, sequence: last.sequence };
             PeerId::from_slice(&last.origin).map(|origin| (origin, number))
         });
+        let bases = self.bases.iter().map(|basis| Basis::ALL.get(usize::from(*basis)).copied());
         Some(RegisterUpdate {
             id: RegisterId(self.id[..].try_into().ok()?),
             participation: self.participation(),
@@ -118,11 +119,7 @@ impl RegisterRecord {
             },
             declarations,
             reports: self.reports.clone().into(),
-            bases: self
-                .bases
-                .iter()
-                .map(|basis| Basis::ALL.get(usize::from(*basis)).copied())
-                .collect::<Option<_>>()?,
+            bases: bases.collect::<Option<_>>()?,
         })
     }
 }

@@ -18,7 +18,7 @@ use super::frame::{FrameHeader, Framing, HEADER_BYTES, Kind, OVERHEAD_BYTES};
 use super::name::{FileName, SEGMENT};
 use super::record::{IdempotencyKey, TransactionRecord};
 use super::segment::Extent;
-use crate::error::{StoreError, is_unreadable};
+use crate::error::StoreError;
 use crate::folder::{FileReader, Folder};
 use crate::read_retries::ReadRetries;
 
@@ -84,13 +84,13 @@ pub(crate) fn scan(
     };
     let framing = Framing { seed: name.seed() };
     let mut result = ScanResult::default();
-    // `intact_end` is where the last intact frame ends. `pieces_from` is where the unbroken series of intact
-    // pieces before `offset` begins.
     let mut offset = 0;
+    // Where the last intact frame ends.
     let mut intact_end = 0;
+    // Where the unbroken series of intact pieces before `offset` begins.
     let mut pieces_from = 0;
     while offset < length {
-        let Some((header, kind, content)) = window.frame_at(framing, offset)? else {
+        let Some(IntactFrame { header, kind, content }) = window.frame_at(framing, offset)? else {
             offset += 1;
             continue;
         };
@@ -158,6 +158,13 @@ fn decode(
     })
 }
 
+/// A frame that matches its checksums.
+struct IntactFrame {
+    header: FrameHeader,
+    kind: Kind,
+    content: Bytes,
+}
+
 /// A read buffer that moves forward through a file.
 struct Window<'a> {
     retries: &'a ReadRetries,
@@ -177,19 +184,17 @@ struct Window<'a> {
 
 impl Window<'_> {
     /// The intact frame at an offset, if there is one.
-    fn frame_at(
-        &mut self,
-        framing: Framing,
-        offset: u64,
-    ) -> Result<Option<(FrameHeader, Kind, Bytes)>, StoreError> {
-        let Some(header) = self.cover(offset, HEADER_BYTES)? else { return Ok(None) };
-        let Some(header) = framing.header(offset, &self.bytes[header]) else { return Ok(None) };
+    fn frame_at(&mut self, framing: Framing, offset: u64) -> Result<Option<IntactFrame>, StoreError> {
+        let Some(header_range) = self.cover(offset, HEADER_BYTES)? else { return Ok(None) };
+        let Some(header) = framing.header(offset, &self.bytes[header_range]) else { return Ok(None) };
         let Some(frame) = self.cover(offset, header.bytes)? else { return Ok(None) };
         // A frame that has only zeros on an unreadable page would verify here, and fail in every later read.
         let pages = offset - offset % PAGE_BYTES..offset + header.bytes as u64;
         let is_readable = self.unreadable_pages.range(pages).next().is_none();
         let kind = framing.verify(offset, &self.bytes[frame.clone()]).filter(|_| is_readable);
-        Ok(kind.map(|kind| (header, kind, self.bytes.slice(frame.start + OVERHEAD_BYTES..frame.end))))
+        let Some(kind) = kind else { return Ok(None) };
+        let content = self.bytes.slice(frame.start + OVERHEAD_BYTES..frame.end);
+        Ok(Some(IntactFrame { header, kind, content }))
     }
 
     /// Makes sure that the buffer has the `length` bytes at `offset`, and returns their range in the buffer.
@@ -215,9 +220,7 @@ impl Window<'_> {
                 self.has_read = true;
                 Ok(bytes)
             }
-            Err(failed) if !matches!(&failed, StoreError::Io { error, .. } if is_unreadable(error)) => {
-                Err(failed)
-            }
+            Err(failed) if !failed.is_unreadable_sector() => Err(failed),
             Err(failed) if length <= PAGE_BYTES => {
                 self.error.get_or_insert(failed);
                 self.unreadable_pages.insert(range.start);

@@ -85,8 +85,9 @@ impl Segment {
     pub(crate) fn read_shared(&self, name: u32, kind: Kind) -> Result<Bytes, StoreError> {
         let offset = u64::from(self.substitutes.get(&name).copied().unwrap_or(name));
         self.file.cached(offset, || {
-            let header = self.framing.header(offset, &self.read(offset, HEADER_BYTES)?);
-            let frame = self.read(offset, header.ok_or_else(|| self.damaged_at(offset))?.bytes)?;
+            let header_bytes = self.read(offset, HEADER_BYTES)?;
+            let header = self.framing.header(offset, &header_bytes).ok_or_else(|| self.damaged_at(offset))?;
+            let frame = self.read(offset, header.bytes)?;
             let content = self.content(offset, &frame, kind)?;
             if !content.starts_with(&name.to_le_bytes()) {
                 return Err(self.damaged_at(offset));
@@ -111,6 +112,7 @@ impl Pieces {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
+        // `first..end` is the range, widened to whole pieces. `start` is its offset in the segment.
         let first = range.start - range.start % PIECE_BYTES as u64;
         let end = range.end.next_multiple_of(PIECE_BYTES as u64).min(self.content_bytes);
         let start = self.offset + framed_bytes(first);

@@ -19,7 +19,7 @@ use super::change::{Change, PeerRecord};
 use super::frame::{Framing, Kind};
 use super::name::{FileName, SEGMENT};
 use super::outline::{Outline, OutlineWriter};
-use super::record::{IdempotencyKey, Placement, Record, Transaction, counted_bytes};
+use super::record::{IdempotencyKey, Placement, Record, Transaction, Visibility, counted_bytes};
 use super::scan::{Scanned, scan};
 use super::segment::{PIECE_BYTES, Segment};
 use super::writer::SegmentWriter;
@@ -252,7 +252,7 @@ fn records_that_lie_close_together_are_read_with_one_call() {
         let reader = Segment::new(&segment.folder, NAME, BTreeMap::new());
         for (record, extent) in records.iter().zip(segment.writer.append(&records).expect("written")) {
             if let Record::Transaction(written) = record {
-                view.append(&reader, 1000, EntryMaker::default().written(written, extent), false);
+                view.append(&reader, 1000, EntryMaker::default().written(written, extent), Visibility::Held);
             }
         }
         // The first read puts the shared frames into the cache.

@@ -15,7 +15,7 @@ use prost::Message as _;
 use sorcha_peer_core::types::WallTime;
 
 use super::change::ChangeRecord;
-use super::frame::{Framing, Kind};
+use super::frame::{Framing, Kind, PlaceInGroup};
 use super::name::FileName;
 use super::padding::Padding;
 use super::record::{Record, StoredBody, Transaction, TransactionRecord, encode_tree};
@@ -62,7 +62,7 @@ pub(crate) struct SegmentWriter {
     buffer: Vec<u8>,
     /// The file may still have bytes of a failed group after `synced_bytes`, because truncating it failed
     /// too.
-    has_failed: bool,
+    needs_truncation: bool,
     padding: Padding,
     /// Whether the next group may add padding (filler that later groups overwrite). The caller sets this,
     /// because it knows whether the disk has room.
@@ -85,7 +85,7 @@ impl SegmentWriter {
             synced_bytes: length,
             written_bytes: length,
             buffer: Vec::new(),
-            has_failed: false,
+            needs_truncation: false,
             padding: Padding::default(),
             may_pad: false,
             certificates: HashMap::default(),
@@ -134,9 +134,9 @@ impl SegmentWriter {
 
     /// Writes records without a sync. Returns where each lies.
     pub(crate) fn append(&mut self, records: &[Record]) -> Result<Vec<Extent>, StoreError> {
-        if self.has_failed {
+        if self.needs_truncation {
             self.file.truncate(self.synced_bytes)?;
-            self.has_failed = false;
+            self.needs_truncation = false;
         }
         // Count how many transactions of the group have each signature end.
         let mut end_users: HashMap<&[u8], usize> = HashMap::default();
@@ -186,7 +186,7 @@ impl SegmentWriter {
         self.buffer.clear();
         self.padding.reset();
         self.written_bytes = self.synced_bytes;
-        self.has_failed = self.file.truncate(self.synced_bytes).is_err();
+        self.needs_truncation = self.file.truncate(self.synced_bytes).is_err();
         let is_synced = |name: u32| u64::from(name) < self.synced_bytes;
         self.certificates.retain(|_, name| is_synced(*name));
         self.signature_ends.retain(|_, name| is_synced(*name));
@@ -200,11 +200,10 @@ impl SegmentWriter {
     ) -> Result<Extent, StoreError> {
         let Transaction { position, envelope, received, body, placement, key } = transaction;
         let certificate = self.share_certificate(envelope.certificate());
-        let signature_end = signature_end(transaction)
-            .filter(|end| {
-                end_users[end] >= SHARING_TRANSACTIONS_MIN || self.signature_ends.contains_key(*end)
-            })
-            .map(|end| self.share(Kind::SignatureEnd, end));
+        let shared_end = signature_end(transaction).filter(|end| {
+            end_users[end] >= SHARING_TRANSACTIONS_MIN || self.signature_ends.contains_key(*end)
+        });
+        let signature_end = shared_end.map(|end| self.share(Kind::SignatureEnd, end));
         let own_signature_bytes = signature_end.map_or(envelope.signature().len(), |_| OWN_SIGNATURE_BYTES);
         match body {
             StoredBody::Unwritten(body) => {
@@ -246,9 +245,8 @@ impl SegmentWriter {
     /// Copies pieces from where they were written before, a megabyte at a time.
     fn copy_pieces(&mut self, pieces: &Pieces) -> Result<(), StoreError> {
         for start in (0..pieces.content_bytes).step_by(BUFFER_BYTES_MAX) {
-            self.append_pieces(
-                &pieces.read(start..pieces.content_bytes.min(start + BUFFER_BYTES_MAX as u64))?,
-            )?;
+            let end = pieces.content_bytes.min(start + BUFFER_BYTES_MAX as u64);
+            self.append_pieces(&pieces.read(start..end)?)?;
         }
         Ok(())
     }
@@ -258,7 +256,8 @@ impl SegmentWriter {
     fn share_certificate(&mut self, certificate: &[u8]) -> u32 {
         let name = self.share(Kind::Certificate, certificate);
         let users = *self.certificate_users.entry(name).and_modify(|users| *users += 1).or_insert(1);
-        if users >= CERTIFICATE_USERS_MIN && 4_u32.pow(users.ilog(4)) == users {
+        let is_power_of_four = 4_u32.pow(users.ilog(4)) == users;
+        if users >= CERTIFICATE_USERS_MIN && is_power_of_four {
             self.append_shared(Kind::Certificate, name, certificate);
         }
         name
@@ -276,7 +275,7 @@ impl SegmentWriter {
         self.append_shared(kind, name, content);
         let content = content.to_vec();
         let far_from = self.len() + COPY_DISTANCE_BYTES;
-        let last_from = far_from + if kind == Kind::Certificate { COPY_DISTANCE_BYTES } else { 0 };
+        let last_from = if kind == Kind::Certificate { far_from + COPY_DISTANCE_BYTES } else { far_from };
         self.pending_copies.push(PendingCopy {
             kind,
             name,
@@ -313,7 +312,8 @@ impl SegmentWriter {
 
     fn append_frame(&mut self, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) -> Extent {
         let offset = self.len();
-        self.framing.append(&mut self.buffer, offset, (kind, offset == self.synced_bytes), write);
+        let place = if offset == self.synced_bytes { PlaceInGroup::First } else { PlaceInGroup::Later };
+        self.framing.append(&mut self.buffer, offset, kind, place, write);
         Extent { offset: offset as u32, bytes: (self.len() - offset) as u32 }
     }
 

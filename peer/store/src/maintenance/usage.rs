@@ -29,26 +29,44 @@ pub(super) struct Usage {
     pub(super) is_damaged: bool,
 }
 
+/// What was written to one part of a segment, including what has been removed since.
+struct Written {
+    transaction_bytes: u64,
+    change_bytes: u64,
+    /// When the last idempotency key was accepted.
+    newest_key: WallTime,
+    is_damaged: bool,
+}
+
+impl Written {
+    fn of(part: &Part) -> Self {
+        if let Some(entries) = part.entries() {
+            return Self {
+                transaction_bytes: entries.transaction_bytes,
+                change_bytes: entries.change_bytes,
+                newest_key: entries.keys.last().map(|key| key.accepted).unwrap_or_default(),
+                is_damaged: false,
+            };
+        }
+        let header = &part.table().header;
+        Self {
+            transaction_bytes: header.transaction_bytes,
+            change_bytes: header.change_bytes,
+            newest_key: WallTime::from_unix_ms(header.newest_key_unix_ms),
+            is_damaged: header.is_damaged,
+        }
+    }
+}
+
 impl Usage {
     /// Sums the parts of the index that belong to one segment number. Keys that were accepted before
     /// `keys_from` have expired.
     pub(super) fn of(parts: &[Arc<Part>], keys_from: WallTime) -> Self {
         let mut usage = Self::default();
         for part in parts {
-            let (transaction_bytes, change_bytes, keys, newest_key) = if let Some(entries) = part.entries() {
-                let newest_key = entries.keys.last().map(|key| key.accepted).unwrap_or_default();
-                (entries.transaction_bytes, entries.change_bytes, entries.keys.len() as u64, newest_key)
-            } else {
-                let table = part.table();
-                let header = &part.table().header;
-                usage.is_damaged |= header.is_damaged;
-                (
-                    header.transaction_bytes,
-                    header.change_bytes,
-                    table.key_count(),
-                    WallTime::from_unix_ms(header.newest_key_unix_ms),
-                )
-            };
+            let Written { transaction_bytes, change_bytes, newest_key, is_damaged } = Written::of(part);
+            let keys = part.key_count();
+            usage.is_damaged |= is_damaged;
             // All keys of a part count as needed until its newest key has expired.
             let needed_keys = if newest_key >= keys_from { keys } else { 0 };
             usage.names.push(part.segment.name);

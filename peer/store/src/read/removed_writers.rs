@@ -51,7 +51,8 @@ pub(crate) fn read_transactions(
             let origin = entry.label.origin;
             let is_void = part.set_aside.contains(position);
             let list = if is_void { &mut void } else { &mut late };
-            if list.len() >= limit || !is_void && !pending_writers.contains_key(&origin) {
+            let is_candidate = is_void || pending_writers.contains_key(&origin);
+            if list.len() >= limit || !is_candidate {
                 continue;
             }
             let Some(received) = view.read(&[position])?.pop().map(|stored| stored.received) else {

@@ -84,7 +84,8 @@ pub(crate) fn read_last_numbers(
     let update = contents.state.registers.last_update(register);
     let is_empty = contents.private.get(register).is_empty();
     drop(contents);
-    for (origin, number) in if is_empty { BTreeMap::new() } else { view.highest_numbers(register)? } {
+    let stored = if is_empty { BTreeMap::new() } else { view.highest_numbers(register)? };
+    for (origin, number) in stored {
         let known = highest.entry(origin).or_default();
         *known = number.max(*known);
     }

@@ -27,6 +27,15 @@ use crate::state::losses::LOST_IDS_MAX;
 /// The most faults, ranges of positions and single transactions that are logged, each.
 const LOGGED_MAX: usize = 20;
 
+/// The second names under which damaged files are kept.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeptFiles {
+    /// The most valuable damaged segment, or the database of an imported store.
+    pub(crate) data: Option<PathBuf>,
+    /// The journal of that database.
+    pub(crate) journal: Option<PathBuf>,
+}
+
 /// What is known of the damage in one segment.
 #[derive(Default)]
 struct SegmentDamage {
@@ -54,9 +63,7 @@ pub(crate) struct Findings {
     /// Whether an unknown number of transactions may be lost in addition to `lost`.
     pub(crate) more_may_be_lost: bool,
     damaged_segments: BTreeMap<FileName, SegmentDamage>,
-    /// Damaged files that are kept under another name: first a segment or an imported database, then the
-    /// journal of that database.
-    pub(crate) kept: [Option<PathBuf>; 2],
+    pub(crate) kept: KeptFiles,
     /// Whether to write a new snapshot, because the state differs from what the log says, or a copy of the
     /// last snapshot is missing.
     pub(crate) needs_snapshot: bool,
@@ -103,6 +110,7 @@ impl Findings {
         }
     }
 
+    /// Notes that the transaction of this row lies damaged in a segment.
     pub(crate) fn add_id(&mut self, segment: FileName, row: &Row) {
         self.damaged_segments.entry(segment).or_default().positions.insert(row.position);
         if self.ids.len() < 2 * LOST_IDS_MAX {
@@ -114,7 +122,11 @@ impl Findings {
     /// outline (the list of its records).
     pub(crate) fn add_unreadable(&mut self, position: u64, id: Option<TxId>) {
         self.lost.insert(position);
-        self.ids.extend(id.filter(|_| self.ids.len() < LOST_IDS_MAX).map(|id| (position, id)));
+        if let Some(id) = id
+            && self.ids.len() < LOST_IDS_MAX
+        {
+            self.ids.insert(position, id);
+        }
     }
 
     pub(crate) fn has_damage(&self) -> bool {
@@ -129,9 +141,11 @@ impl Findings {
         self.add_lost(&later.lost, &later.lost_from_outbox);
         self.ids.extend(later.ids);
         self.more_may_be_lost |= later.more_may_be_lost;
-        self.kept = [self.kept[0].take().or(later.kept[0].clone()), self.kept[1].take()];
+        // Only an import keeps a journal, and an import always comes first.
+        self.kept.data = self.kept.data.take().or(later.kept.data);
     }
 
+    /// Adds lost positions. `outbox` is the outbox as it was before the loss.
     pub(crate) fn add_lost(&mut self, positions: &RoaringTreemap, outbox: &RoaringTreemap) {
         self.needs_snapshot |= !positions.is_empty();
         self.lost |= positions;
@@ -186,13 +200,15 @@ impl Findings {
             || (&self.lost - located).iter().any(|position| {
                 self.lost_from_outbox.contains(position) || !self.ids.contains_key(&position)
             });
-        let classify = |damage: &SegmentDamage| match (
-            only_copy_may_be_anywhere || !damage.positions.is_disjoint(&self.lost_from_outbox),
-            damage.has_read_errors,
-        ) {
-            (true, true) => Loss::UnreadableOnlyCopy,
-            (true, false) => Loss::OnlyCopy,
-            (false, _) => Loss::HeldElsewhere,
+        let classify = |damage: &SegmentDamage| {
+            let has_only_copy = !damage.positions.is_disjoint(&self.lost_from_outbox);
+            if !has_only_copy && !only_copy_may_be_anywhere {
+                Loss::HeldElsewhere
+            } else if damage.has_read_errors {
+                Loss::UnreadableOnlyCopy
+            } else {
+                Loss::OnlyCopy
+            }
         };
         // Even if every segment may contain an only copy, prefer the segments that are known to contain one.
         let mut segments = Vec::from_iter(&self.damaged_segments);
@@ -204,7 +220,7 @@ impl Findings {
         if (1..segments.len()).contains(&kept.len()) {
             self.notes.push(format!("{} of the {} damaged segments are kept", kept.len(), segments.len()));
         }
-        self.kept[0] = kept.into_iter().next();
+        self.kept.data = kept.into_iter().next();
     }
 
     pub(crate) fn log(&self, folder: &Path) {
@@ -230,7 +246,9 @@ impl Findings {
         let positions =
             if runs.is_empty() { String::new() } else { format!(" (positions {})", positions.join(", ")) };
         let lost = describe_lost(self.lost.len(), self.more_may_be_lost);
-        let kept = self.kept[0]
+        let kept = self
+            .kept
+            .data
             .as_ref()
             .map_or(String::new(), |kept| format!("; the damaged file is kept as {}", kept.display()));
         tracing::error!(

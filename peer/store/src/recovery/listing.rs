@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::error::{OpenError, StoreError, is_unreadable};
+use crate::error::{OpenError, StoreError};
 use crate::folder::{Folder, UNFINISHED_SUFFIX};
 use crate::log::name::{FileName, OUTLINE, SEGMENT, SNAPSHOT, TABLE};
 use crate::log::tail::{TAIL_FILE, Tail};
@@ -64,16 +64,10 @@ impl Listing {
                 names.join(" and ")
             )));
         }
-        let tail = match files
-            .contains_key(TAIL_FILE)
-            .then(|| folder.retries.run(|| folder.read_file(TAIL_FILE)))
-        {
-            Some(Ok(bytes)) => Tail::decode(&bytes),
-            Some(Err(failed)) if !matches!(&failed, StoreError::Io { error, .. } if is_unreadable(error)) => {
-                return Err(failed.to_open_error(directory));
-            }
-            // A `tail` that the disk cannot read is treated like a missing one.
-            _ => None,
+        let tail = if files.contains_key(TAIL_FILE) {
+            read_tail(folder).map_err(|error| error.to_open_error(directory))?
+        } else {
+            None
         };
         let store = stores
             .first()
@@ -91,5 +85,14 @@ impl Listing {
             lookups: numbered(LOOKUP_PREFIX).collect(),
             unfinished: files.keys().filter(|file| file.ends_with(UNFINISHED_SUFFIX)).cloned().collect(),
         })
+    }
+}
+
+/// Reads the file `tail`. Returns `None` if it is damaged, or if the disk cannot read it.
+fn read_tail(folder: &Folder) -> Result<Option<Tail>, StoreError> {
+    match folder.retries.run(|| folder.read_file(TAIL_FILE)) {
+        Ok(bytes) => Ok(Tail::decode(&bytes)),
+        Err(error) if error.is_unreadable_sector() => Ok(None),
+        Err(error) => Err(error),
     }
 }

@@ -35,9 +35,11 @@ pub(crate) fn catch_up(
     let mut runs = 0;
     let mut may_write = true;
     let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
-    for parts in segments.filter(|parts| (covered + 1..=last_segment).contains(&parts[0].segment.name.number))
-    {
+    for parts in segments {
         let number = parts[0].segment.name.number;
+        if number <= covered || number > last_segment {
+            continue;
+        }
         for part in parts {
             let mut ids = Vec::new();
             let keys = if let Some(entries) = part.entries() {

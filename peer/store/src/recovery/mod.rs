@@ -81,7 +81,6 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     let snapshot_segment = snapshot.as_ref().map_or(1, |(number, _)| *number);
     let mut tables = Vec::new();
     let mut replay = Replay::new(folder, listing, snapshot, &mut findings);
-    let mut open = None;
     let mut last_scanned = None;
     for (name, length) in &listing.segments {
         if name.number < snapshot_segment {
@@ -89,27 +88,31 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
             continue;
         }
         let scanned = replay.replay_segment(*name, *length)?;
-        if let Some((name, earlier)) = last_scanned.replace((*name, scanned)) {
-            tables.push((name, ScannedSegment::into_table(earlier, folder, name)));
+        // Only the last segment can stay open, so the one before this segment gets its table now.
+        if let Some((previous_name, previous)) = last_scanned.replace((*name, scanned)) {
+            tables.push((previous_name, ScannedSegment::into_table(previous, folder, previous_name)));
         }
     }
     let (mut state, ending) = replay.finish();
     // The writer continues the last segment only if it is undamaged. Otherwise a new segment is begun.
-    match last_scanned {
-        Some((name, scanned)) if ending.continues_last_segment => open = Some((name, scanned)),
-        Some((name, scanned)) => tables.push((name, scanned.into_table(folder, name))),
-        None => {}
+    let mut open_name = FileName::new(listing.store, ending.next_segment);
+    let mut entries = Entries::default();
+    let mut open_bytes = 0;
+    if let Some((name, scanned)) = last_scanned {
+        if ending.continues_last_segment {
+            open_name = name;
+            entries = scanned.entries;
+            open_bytes = scanned.intact_bytes;
+        } else {
+            tables.push((name, scanned.into_table(folder, name)));
+        }
     }
-    let (name, entries, open_bytes) = match open {
-        Some((name, scanned)) => (name, scanned.entries, scanned.intact_bytes),
-        None => (FileName::new(listing.store, ending.next_segment), Entries::default(), 0),
-    };
 
     // If a position has several records, the last one counts. So the parts of the index are built from the
     // last segment backwards, and each removes the positions that it has from `held` and `set_aside`.
     let mut held = state.positions.held.clone();
     let mut set_aside = state.positions.set_aside.clone();
-    let open_segment = Segment::new(folder, name, BTreeMap::new());
+    let open_segment = Segment::new(folder, open_name, BTreeMap::new());
     let mut parts = vec![Part::open(Arc::clone(&open_segment), entries, &mut held, &mut set_aside)];
     for (name, table) in tables.into_iter().rev() {
         let segment = Segment::new(folder, name, table.header.substitutes.clone());
@@ -193,9 +196,8 @@ fn read_snapshot(
         }
         match (state, error) {
             (Some(state), _) => {
-                findings.needs_snapshot |=
-                    listing.snapshots.iter().filter(|name| name.number == number).count()
-                        < snapshot::COPIES as usize;
+                let copies = listing.snapshots.iter().filter(|name| name.number == number).count();
+                findings.needs_snapshot |= copies < snapshot::COPIES as usize;
                 return Ok(Some((number, state)));
             }
             (None, Some(error)) => return Err(error),
@@ -215,14 +217,10 @@ fn open_table(
     rescan: &Rescan,
     findings: &mut Findings,
 ) -> Result<Table, StoreError> {
-    let old = match listing.tables.contains(&name).then(|| Table::open(folder, name)).transpose() {
-        Ok(Some(table))
-            if table.header.segment_bytes == length
-                && !rescan.all
-                && !rescan.numbers.contains(&name.number) =>
-        {
-            return Ok(table);
-        }
+    let must_rescan = rescan.all || rescan.numbers.contains(&name.number);
+    let stored = listing.tables.contains(&name).then(|| Table::open(folder, name));
+    let old = match stored.transpose() {
+        Ok(Some(table)) if table.header.segment_bytes == length && !must_rescan => return Ok(table),
         Ok(old) => old,
         Err(damage @ StoreError::Damaged { .. }) => {
             findings.add_fault(FaultKind::Index, damage.to_string());
@@ -251,5 +249,6 @@ fn open_table(
         }
         findings.add_ids(name, &old, &(&old.positions - &new.positions));
     }
+    // If the write fails, the table stays in memory.
     Ok(new.write(folder, name).unwrap_or(new))
 }

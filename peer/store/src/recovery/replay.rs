@@ -148,29 +148,25 @@ impl<'a> Replay<'a> {
                 let to = found.record.position;
                 let placement = found.record.placement();
                 self.claim_up_to(to.saturating_sub(1), damage_end);
-                let was_missing =
-                    placement.moved_from.is_some_and(|from| self.state.losses.missing.contains(from));
-                let from = placement
-                    .moved_from
-                    .filter(|from| was_missing || self.state.positions.set_aside.contains(*from));
-                moves.extend(from.map(|from| Move {
-                    from,
-                    to,
-                    was_in_outbox: self.state.outbox.contains(from),
-                    was_missing,
-                }));
+                moves.extend(placement.moved_from.and_then(|from| self.describe_move(from, to)));
                 self.state.add_transaction(to, placement);
             }
             Scanned::Change(change, _) => self.apply(change, name, damage_end),
             Scanned::IdempotencyKey(_) => {}
         })?;
         self.apply_outline(name, length..u64::MAX);
-        let has_read_errors = !scanned.unreadable_pages.is_empty();
         self.next_segment = name.number + 1;
         self.previous_bytes = Some(length);
         let incomplete: BTreeSet<u64> = scanned.incomplete.iter().map(|row| row.position).collect();
         self.incomplete_moves.extend(moves.into_iter().filter(|moved| incomplete.contains(&moved.to)));
+        self.assess_damage(name, length, &scanned);
+        Ok(scanned)
+    }
 
+    /// Tells the damage in a replayed segment from an interrupted write, reports both, and decides whether
+    /// the writer can continue the segment.
+    fn assess_damage(&mut self, name: FileName, length: u64, scanned: &ScannedSegment) {
+        let has_read_errors = !scanned.unreadable_pages.is_empty();
         let tail = self.tail.filter(|tail| tail.segment >= name.number);
         let is_last = Some(name) == self.last_segment && tail.is_none_or(|tail| tail.segment == name.number);
         let synced_bytes =
@@ -178,9 +174,12 @@ impl<'a> Replay<'a> {
         // Damage in synced bytes is certain. Damage after them may be a write that a crash has interrupted.
         let (certain, doubtful): (Vec<_>, Vec<_>) =
             scanned.damage.iter().cloned().partition(|range| range.start < synced_bytes || has_read_errors);
-        self.findings.add_damage(name, &certain, &scanned);
+        self.findings.add_damage(name, &certain, scanned);
+        let is_final_padding = |range: &Range<u64>| {
+            range.end == length && is_padding(&self.folder.reader(name.with_extension(SEGMENT)), range)
+        };
         if let Some(first) = doubtful.first()
-            && !(first.end == length && is_padding(&self.folder.reader(name.with_extension(SEGMENT)), first))
+            && !is_final_padding(first)
         {
             self.findings.notes.push(format!(
                 "the last write to segment {} is incomplete from byte {} on, as after a crash; the peer cannot tell that from damage, but has no record of having acknowledged it",
@@ -200,7 +199,15 @@ impl<'a> Replay<'a> {
             && is_only_end_damaged
             && synced_bytes <= length
             && scanned.incomplete.is_empty();
-        Ok(scanned)
+    }
+
+    /// Describes a move before it is applied. Returns `None` if the transaction was neither missing nor set
+    /// aside.
+    fn describe_move(&self, from: u64, to: u64) -> Option<Move> {
+        let was_missing = self.state.losses.missing.contains(from);
+        let was_set_aside = self.state.positions.set_aside.contains(from);
+        let was_in_outbox = self.state.outbox.contains(from);
+        (was_missing || was_set_aside).then_some(Move { from, to, was_in_outbox, was_missing })
     }
 
     /// Notes that a group begins at this offset, which proves that all earlier records were synced.
@@ -235,9 +242,7 @@ impl<'a> Replay<'a> {
         if bytes.start >= synced_bytes {
             return;
         }
-        self.outline.take_if(|(read, _)| *read != name);
-        let read = || (name, Arc::new(Outline::read(self.folder, name, synced_bytes)));
-        let outline = Arc::clone(&self.outline.get_or_insert_with(read).1);
+        let outline = self.read_outline(name, synced_bytes);
         let first = outline.items.partition_point(|item| item.offset < bytes.start);
         let missing_max = self.missing_max;
         for item in outline.items[first..].iter().take_while(|item| item.offset < bytes.end) {
@@ -254,6 +259,18 @@ impl<'a> Replay<'a> {
             }
         }
         self.missing_max = missing_max;
+    }
+
+    /// The outline of the first `synced_bytes` of a segment. Consecutive calls for one segment read it once.
+    fn read_outline(&mut self, name: FileName, synced_bytes: u64) -> Arc<Outline> {
+        if let Some((cached_name, outline)) = &self.outline
+            && *cached_name == name
+        {
+            return Arc::clone(outline);
+        }
+        let outline = Arc::new(Outline::read(self.folder, name, synced_bytes));
+        self.outline = Some((name, Arc::clone(&outline)));
+        outline
     }
 
     /// Reports the segments that are missing before segment `number`, and applies their outlines.
@@ -273,7 +290,9 @@ impl<'a> Replay<'a> {
                 self.apply_outline(*name, 0..u64::MAX);
             }
         }
-        self.previous_bytes.take_if(|_| count > 0);
+        if count > 0 {
+            self.previous_bytes = None;
+        }
     }
 
     /// Reports a segment that is shorter than the next segment or `tail` says.
@@ -301,10 +320,8 @@ impl<'a> Replay<'a> {
         }
         // Positions jump ahead at each start of the peer. If the damage has taken the record of the last
         // start, `tail` still tells where the jump ended.
-        if let Some(run_head) = self
-            .tail
-            .map(|tail| tail.run_head)
-            .filter(|run_head| (positions.head + 1..=last).contains(run_head))
+        if let Some(Tail { run_head, .. }) = self.tail
+            && (positions.head + 1..=last).contains(&run_head)
         {
             let message = format!(
                 "the record of the last start is missing: an unknown number of transactions between position {} and that start may be lost too",

@@ -65,7 +65,8 @@ impl ReserveFile {
             let allocated = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes);
             self.measure();
             // ZFS reports a success and allocates nothing.
-            if allocated == Err(Errno::OPNOTSUPP) || allocated.is_ok() && self.bytes == 0 {
+            let had_no_effect = allocated.is_ok() && self.bytes == 0;
+            if allocated == Err(Errno::OPNOTSUPP) || had_no_effect {
                 self.bytes_max = 0;
             }
         } else {

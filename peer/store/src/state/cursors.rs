@@ -34,14 +34,18 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// The record that saves this cursor. It includes the filter only if `with_filter` is set, because a
-    /// filter may be long and seldom changes.
-    pub(crate) fn to_record(&self, name: &str, with_filter: bool) -> CursorRecord {
+    /// The record that saves this cursor with its filter.
+    pub(crate) fn to_record(&self, name: &str) -> CursorRecord {
+        CursorRecord { filter: self.filter.clone(), ..self.to_progress_record(name) }
+    }
+
+    /// The record that saves only the acknowledged positions. A filter may be long and seldom changes.
+    pub(crate) fn to_progress_record(&self, name: &str) -> CursorRecord {
         CursorRecord {
             name: name.to_owned(),
             position: self.state.position,
             ahead: self.state.ahead.iter().flat_map(|(from, to)| [*from, *to]).collect(),
-            filter: self.filter.as_ref().filter(|_| with_filter).cloned(),
+            filter: None,
         }
     }
 }
@@ -163,7 +167,7 @@ impl Cursors {
             update: sorcha_peer_wire::encode_replica(name, replica),
             exported_to: self.exported_to(name),
         });
-        let cursors = self.by_name.iter().map(|(name, cursor)| cursor.to_record(name, true));
+        let cursors = self.by_name.iter().map(|(name, cursor)| cursor.to_record(name));
         replicas.map(Change::MergeReplica).chain(cursors.map(Change::SaveCursor))
     }
 }

@@ -40,14 +40,12 @@ pub(crate) fn confirmations_to_change(confirmations: &Confirmations) -> Change {
 impl Erasures {
     /// Applies the record of an erasure. Ignores a duplicate, and a record that cannot be decoded.
     pub(super) fn save(&mut self, record: &ErasureRecord) {
-        let decoded = v1::SignedErasure::decode(&record.erasure[..])
-            .ok()
-            .and_then(|proto| erasure::from_proto(&proto).ok());
-        let Some(signed) =
-            decoded.filter(|signed| self.marks.insert((signed.erasure.register, signed.mark())))
-        else {
+        let Ok(proto) = v1::SignedErasure::decode(&record.erasure[..]) else { return };
+        let Ok(signed) = erasure::from_proto(&proto) else { return };
+        let is_new = self.marks.insert((signed.erasure.register, signed.mark()));
+        if !is_new {
             return;
-        };
+        }
         let by_id = self.by_id.entry(signed.erasure.register).or_default();
         for id in erased_ids(&signed) {
             self.unsaved.remove(&(signed.erasure.register, id));

@@ -45,7 +45,8 @@ pub(crate) struct State {
     /// An import could not read the old store's outbox. The next start of the peer rebuilds it, because only
     /// then does the store know which transactions are the peer's own.
     pub(crate) is_outbox_lost: bool,
-    /// Retention has removed all open transactions published before this time, except those in the outbox.
+    /// Retention has removed all open (not private) transactions that were published before this time, except
+    /// those in the outbox.
     pub(crate) floor: WallTime,
     /// The floor has risen in memory since it was last written to the log.
     pub(crate) is_floor_unrecorded: bool,
@@ -79,7 +80,7 @@ impl State {
             }
         }
         self.losses.settle(position);
-        self.positions.add(position, placement.is_set_aside);
+        self.positions.add(position, placement.visibility());
         if enters_outbox {
             self.outbox.insert(position);
         }
@@ -119,11 +120,14 @@ impl State {
             Change::MergeReplica(record) => self.merge_replica(record),
             Change::DeleteCursor(name) => self.cursors.delete(name),
             Change::SavePeer(PeerRecord { peer, record }) => {
-                self.peers
-                    .extend(PeerId::from_slice(peer).map(|peer| (peer, Bytes::copy_from_slice(record))));
+                if let Some(peer) = PeerId::from_slice(peer) {
+                    self.peers.insert(peer, Bytes::copy_from_slice(record));
+                }
             }
             Change::DeletePeer(peer) => {
-                drop(PeerId::from_slice(peer).and_then(|peer| self.peers.remove(&peer)));
+                if let Some(peer) = PeerId::from_slice(peer) {
+                    self.peers.remove(&peer);
+                }
             }
             Change::SaveRegister(change) => {
                 self.registers.save(&change.register);

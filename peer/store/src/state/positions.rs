@@ -16,6 +16,7 @@ use roaring::RoaringTreemap;
 use sorcha_peer_core::delivery::{CursorState, Run, RunSet};
 
 use crate::log::change::Summary;
+use crate::log::record::Visibility;
 use crate::types::LogItem;
 
 /// Most starts that are remembered (guess: enough for years). When the oldest is dropped, the positions that
@@ -60,14 +61,17 @@ impl Positions {
         self.head = self.head.max(position);
     }
 
-    pub(super) fn add(&mut self, position: u64, is_set_aside: bool) {
+    pub(super) fn add(&mut self, position: u64, visibility: Visibility) {
         self.raise_head(position);
         self.lost.remove(position);
-        if is_set_aside {
-            self.vacate(position);
-            self.set_aside.insert(position);
-        } else {
-            self.held.insert(position);
+        match visibility {
+            Visibility::Held => {
+                self.held.insert(position);
+            }
+            Visibility::SetAside => {
+                self.vacate(position);
+                self.set_aside.insert(position);
+            }
         }
     }
 
@@ -161,8 +165,8 @@ impl Positions {
     /// Whether a reader that continues at `position` got its place from another store: the position before it
     /// was never assigned here.
     pub(crate) fn is_foreign(&self, position: u64) -> bool {
-        let first = self.unassigned((position, u64::MAX)).next();
-        first.is_some_and(|(first, last)| (first + 1..=last).contains(&position))
+        let next_run = self.unassigned((position, u64::MAX)).next();
+        next_run.is_some_and(|(first, last)| (first + 1..=last).contains(&position))
     }
 
     /// Describes positions without transactions to a reader that has read everything before `from`.
@@ -194,11 +198,13 @@ impl Positions {
     /// Counts the positions up to `to` that a cursor has not acknowledged. Unassigned and vacated positions
     /// do not count; removed ones do.
     pub(crate) fn count_unacknowledged(&self, state: &CursorState, to: u64) -> u64 {
-        let run = (state.position.saturating_add(1), to);
-        let mut state = state.clone();
-        if run.0 > to {
+        let from = state.position.saturating_add(1);
+        if from > to {
             return 0;
         }
+        let run = (from, to);
+        // Treat the unassigned positions as acknowledged.
+        let mut state = state.clone();
         self.unassigned(run).for_each(|unassigned| state.add(unassigned));
         let count = |(from, to): Run| to - from + 1 - self.vacated.range_cardinality(from..=to);
         state.lacks(run).into_iter().map(count).sum()

@@ -18,6 +18,7 @@ use crate::log::name::{FileName, SNAPSHOT};
 
 /// The number of files in which each snapshot is stored. Their names differ in the revision.
 pub(crate) const COPIES: u32 = 2;
+const CHECKSUM_BYTES: usize = 8;
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Changes {
@@ -40,10 +41,10 @@ impl Snapshot {
 
     /// Makes both copies durable, and then removes all other snapshots.
     pub(crate) fn write(&self, folder: &Arc<Folder>) -> Result<(), StoreError> {
-        let mut bytes = vec![0; 8];
+        let mut bytes = vec![0; CHECKSUM_BYTES];
         self.changes.encode(&mut bytes).expect("a vector has room");
-        let checksum = checksum(self.segment, &bytes[8..]);
-        bytes[..8].copy_from_slice(&checksum);
+        let checksum = checksum(self.segment, &bytes[CHECKSUM_BYTES..]);
+        bytes[..CHECKSUM_BYTES].copy_from_slice(&checksum);
         let all_bytes = u64::from(COPIES) * bytes.len() as u64;
         folder.room.note_snapshot_size(all_bytes);
         let _loan = folder.room.lend(all_bytes);
@@ -51,19 +52,21 @@ impl Snapshot {
             folder.write_file(&FileName { revision, ..self.segment }.with_extension(SNAPSHOT), &bytes)?;
         }
         folder.sync()?;
-        let is_other = |name: &FileName| name.number != self.segment.number;
-        let mut others = folder
-            .list()?
-            .into_keys()
-            .filter(|file| FileName::parse(file, SNAPSHOT).as_ref().is_some_and(is_other));
-        others.try_for_each(|file| folder.remove(&file))
+        for file in folder.list()?.into_keys() {
+            if FileName::parse(&file, SNAPSHOT).is_some_and(|name| name.number != self.segment.number) {
+                folder.remove(&file)?;
+            }
+        }
+        Ok(())
     }
 }
 
 /// The state in one copy of a snapshot; `None`: it is damaged.
 pub(crate) fn decode(name: FileName, bytes: &[u8]) -> Option<State> {
-    let (_, content) =
-        bytes.split_first_chunk().filter(|(found, content)| **found == checksum(name, content))?;
+    let (stored_checksum, content) = bytes.split_first_chunk()?;
+    if *stored_checksum != checksum(name, content) {
+        return None;
+    }
     let mut state = State::default();
     for change in Changes::decode(content).ok()?.records.into_iter().filter_map(|record| record.change) {
         state.apply(&change);
@@ -73,6 +76,6 @@ pub(crate) fn decode(name: FileName, bytes: &[u8]) -> Option<State> {
 
 /// The checksum is seeded with the snapshot's name, without the revision, so that both copies have the same
 /// bytes.
-fn checksum(name: FileName, content: &[u8]) -> [u8; 8] {
+fn checksum(name: FileName, content: &[u8]) -> [u8; CHECKSUM_BYTES] {
     XxHash3_64::oneshot_with_seed(FileName { revision: 0, ..name }.seed(), content).to_le_bytes()
 }

@@ -61,7 +61,9 @@ impl CursorPlanner<'_> {
     fn save(&mut self, name: &str, before: Option<&Cursor>, cursor: Cursor) {
         if before != Some(&cursor) {
             let has_new_filter = before.is_none_or(|before| before.filter != cursor.filter);
-            self.group.add_change(Change::SaveCursor(cursor.to_record(name, has_new_filter)));
+            let record =
+                if has_new_filter { cursor.to_record(name) } else { cursor.to_progress_record(name) };
+            self.group.add_change(Change::SaveCursor(record));
             self.group.footprint.cursors.insert(name.to_owned(), cursor);
         }
     }

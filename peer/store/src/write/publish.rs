@@ -67,7 +67,7 @@ fn apply(shared: &Shared, group: &Group, contents: &mut Contents, written: &Writ
                 let certificate = transaction.envelope.certificate();
                 contents.state.add_transaction(transaction.position, placement);
                 let entry = entries.next().expect("each transaction was written");
-                contents.index(entry.clone(), placement.is_set_aside, part_entries);
+                contents.index(entry.clone(), placement.visibility(), part_entries);
                 if last_certificate.replace(certificate) != Some(certificate) {
                     contents.view.last_entries(&segment, part_entries).add_certificate(certificate);
                 }

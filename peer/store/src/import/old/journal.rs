@@ -30,6 +30,10 @@ use crate::operation::WriteOperation;
 const PAGE_BYTES: usize = 4096;
 const FRAME_HEADER_BYTES: usize = 40;
 const CHECKSUM_BYTES: usize = 16;
+/// The offsets of the numbers in the header of a frame.
+const STORE_OFFSET: usize = 16;
+const GROUP_OFFSET: usize = 24;
+const LENGTH_OFFSET: usize = 32;
 /// The unit in which the journal was allocated. No frame is longer than this, and no intact journal is
 /// shorter.
 pub(super) const JOURNAL_BLOCK_BYTES: u64 = 1024 * 1024;
@@ -80,7 +84,7 @@ pub(super) fn read_groups(bytes: &Bytes, store: Option<u64>, applied: u64) -> Ve
         // If the database cannot tell the store's number, take it from the intact frame with the highest
         // group number.
         let intact = (0..bytes.len()).step_by(PAGE_BYTES).filter_map(|at| {
-            let store = number_at(bytes, at + 16)?;
+            let store = number_at(bytes, at + STORE_OFFSET)?;
             frame_at(bytes, at, store).filter(|frame| frame.is_intact).map(|frame| (frame.number, store))
         });
         intact.max().map(|(_, store)| store)
@@ -119,12 +123,12 @@ fn number_at(bytes: &Bytes, at: usize) -> Option<u64> {
 /// Reads the frame that begins at the offset `at`. Returns `None` if no plausible frame of this store is
 /// there.
 fn frame_at(bytes: &Bytes, at: usize, store: u64) -> Option<Frame> {
-    if number_at(bytes, at + 16)? != store {
+    if number_at(bytes, at + STORE_OFFSET)? != store {
         return None;
     }
     // No group has the highest number, because none could follow it.
-    let number = number_at(bytes, at + 24).filter(|number| *number < u64::MAX)?;
-    let length = usize::try_from(number_at(bytes, at + 32)?).ok()?;
+    let number = number_at(bytes, at + GROUP_OFFSET).filter(|number| *number < u64::MAX)?;
+    let length = usize::try_from(number_at(bytes, at + LENGTH_OFFSET)?).ok()?;
     let begin = at + FRAME_HEADER_BYTES;
     let end = begin.checked_add(length).filter(|end| *end <= bytes.len())?;
     let (expected, content) = bytes[at..end].split_at(CHECKSUM_BYTES);

@@ -1,4 +1,8 @@
-//! Everything in a store of formats 3 to 6 beside its transactions and idempotency keys.
+//! Reads the state of an old store (formats 3 to 6): everything in its redb database except the transactions
+//! and idempotency keys. A damaged table is read as far as possible, and the damage is reported.
+//!
+//! A private transaction is *set aside* (hidden) while its register does not allow it, and its position is
+//! then *vacated*. The *outbox* lists the transactions that no other peer is known to hold.
 
 use std::collections::BTreeSet;
 
@@ -23,13 +27,14 @@ use crate::log::register_record::RegisterRecord;
 use crate::recovery::findings::Findings;
 use crate::report::FaultKind;
 
-/// Before the name of a private register in [`REMOVED_LABELS`].
+/// The prefix of the name of a private register in [`REMOVED_LABELS`].
 const PRIVATE_MARK: char = '\0';
 /// A longer run of vacated positions is damage (guess: more than a peer has ever set aside).
 const VACATED_RUN_MAX: u64 = 1 << 28;
+/// The size of one range of acknowledged positions in [`CURSORS_AHEAD`].
 const RUN_BYTES: usize = 16;
 
-/// Runs work on the database. redb panics on pages that it never wrote.
+/// Runs `work` on the database, and turns a panic into an error, because redb panics on corrupt pages.
 pub(super) fn attempt<T>(work: impl FnOnce() -> Result<T, redb::Error>) -> Result<T, String> {
     match catch_panic(work) {
         Ok(result) => result.map_err(|error| error.to_string()),
@@ -39,15 +44,15 @@ pub(super) fn attempt<T>(work: impl FnOnce() -> Result<T, redb::Error>) -> Resul
 
 #[derive(Default)]
 pub(crate) struct OldState {
-    /// The number that ties the journal to the database, and the last group of the journal that the database
-    /// has.
+    /// The number that ties the journal to the database.
     pub(super) store: Option<u64>,
+    /// The number of the last group of journal operations that the database has.
     pub(crate) group: u64,
-    /// Without the positions of the transactions.
+    /// The state in the new store's form. It does not list the positions of the transactions.
     pub(crate) summary: Summary,
-    /// Those in the log and those that are set aside; `None`: not known.
+    /// The number of transactions, including those that are set aside; `None` if it is not known.
     pub(crate) transactions: Option<u64>,
-    /// What they take, with an estimate for the indices; 0: not known.
+    /// The size of the transactions, with an estimate for the indices; 0 if it is not known.
     pub(crate) live_bytes: u64,
     pub(crate) private_bytes: u64,
     /// The number of idempotency keys; 0: none, or not known.
@@ -56,7 +61,7 @@ pub(crate) struct OldState {
     pub(crate) set_aside: RoaringTreemap,
     pub(crate) cursors: Vec<CursorRecord>,
     pub(crate) peers: Vec<SignedRecord>,
-    /// Also forgotten ones.
+    /// The private registers, including those that the peer has forgotten.
     pub(crate) registers: Vec<RegisterRecord>,
 }
 
@@ -67,7 +72,8 @@ struct TableReader<'a> {
 }
 
 impl TableReader<'_> {
-    /// Calls `visit` for each row of a table, if that exists. Returns whether all could be read.
+    /// Calls `visit` for each row of a table, if that exists. Returns whether all rows could be read.
+    /// `content` describes the table in the message about damage.
     fn visit<K: Key + 'static, V: Value + 'static>(
         &mut self,
         table: TableDefinition<'_, K, V>,
@@ -146,7 +152,7 @@ impl OldState {
         });
         self.transactions =
             attempt(|| Ok(tables.snapshot.open_table(LOG)?.len()? + self.set_aside.len())).ok();
-        // Its keys are a publication time and an id.
+        // A key of the outbox is a publication time of 8 bytes, followed by an id.
         let is_whole =
             tables.visit(OUTBOX, "the outbox", |key, ()| self.outbox.extend(TxId::from_slice(&key[8..])));
         self.summary.is_outbox_lost |= !is_whole;
@@ -199,12 +205,9 @@ impl OldState {
         tables.visit(CURSORS_AHEAD, "the acknowledgements of cursors", |name, row| {
             let Ok(cursor) = find(cursors, name).map(|index| &mut cursors[index]) else { return };
             // Pairs of numbers, and since format 4 a checksum of the whole cursor.
-            let (runs, found) = row.split_at(row.len() - row.len() % RUN_BYTES);
-            if found.is_empty()
-                || found
-                    == checksum::compute(runs, checksum::compute(name.as_bytes(), cursor.position))
-                        .to_le_bytes()
-            {
+            let (runs, stored_checksum) = row.split_at(row.len() - row.len() % RUN_BYTES);
+            let expected = checksum::compute(runs, checksum::compute(name.as_bytes(), cursor.position));
+            if stored_checksum.is_empty() || stored_checksum == expected.to_le_bytes() {
                 cursor.ahead = runs.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
             } else {
                 cursor.position = 0;
