@@ -50,7 +50,7 @@ pub(crate) async fn run(directories: &[PathBuf]) -> Result<()> {
 }
 
 async fn follow(node: NodeHandle, number: usize, received: Received) {
-    let mut events = node.events();
+    let mut events = node.history().subscribe();
     loop {
         match events.recv().await {
             Ok(event) => {

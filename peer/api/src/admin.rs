@@ -77,7 +77,7 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
     let now = wall_now();
     let status = tokio::time::timeout(DRIVER_TIMEOUT, admin.node.status()).await.ok().and_then(Result::ok);
     let outbox = match &status {
-        Some(status) if status.outbox > 0 => admin.node.outbox(1).await.unwrap_or_default(),
+        Some(status) if status.outbox > 0 => admin.node.transactions().outbox(1).await.unwrap_or_default(),
         _ => Vec::new(),
     };
     let store = admin.node.store().clone();
@@ -93,7 +93,7 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
     if !is_admin {
         cursors.clear();
     }
-    let reach = admin.node.reach().view();
+    let reach = admin.node.network().reach().view();
     let backups = admin.node.backups().worst_first(now);
     let problems = admin.node.problems().latest();
     let snapshot = Snapshot {
@@ -106,8 +106,8 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
         status: status.as_ref(),
         store: admin.node.store().stats(),
         cursors: &cursors,
-        members: &admin.node.members(),
-        missed: admin.node.removed_while_away().count(),
+        members: &admin.node.network().members(),
+        missed: admin.node.sync().missed().count(),
         backups: &backups,
         problems: problems.as_deref().unwrap_or_default(),
         certificate: admin.readiness.certificate(),

@@ -51,13 +51,13 @@ pub struct LocalApi {
 impl LocalApi {
     /// Starts the cursor service. `shutdown` ends it, and all streams.
     pub fn new(node: NodeHandle, readiness: Readiness, shutdown: CancellationToken) -> Self {
-        let settings = node.submit_settings();
+        let settings = node.transactions().settings();
         let body_budget = BodyBudget::new(settings.body_bytes_max, settings.total_bytes_max);
         let cursors = CursorDriver::new(node.clone());
         spawn_essential("cursors", shutdown.clone().run_until_cancelled_owned(Arc::clone(&cursors).run()));
         Self {
             cursors,
-            mutes: Arc::new(Mutes::load(node.state_directory())),
+            mutes: Arc::new(Mutes::load(Some(node.state_directory()))),
             metrics: Metrics::default(),
             node,
             readiness,

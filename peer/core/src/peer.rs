@@ -26,6 +26,7 @@ mod rounds;
 mod shutdown;
 mod signals;
 mod start;
+mod sync_state;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -231,6 +232,7 @@ impl Peer {
                 membership.connector.set_bootstrap(addresses, &membership.directory, ctx);
             }
             Input::Excluded(peers) => membership.set_excluded(peers, links, ctx),
+            Input::Roster(members) => membership.connector.dial_scheduler.roster = members,
             Input::CursorKeepers(keepers) => membership.connector.set_cursor_keepers(keepers, ctx),
             Input::Ban(ban) => BanEnforcer::of(self).ban(ban),
             Input::Unban(subject) => BanEnforcer::of(self).unban(subject),

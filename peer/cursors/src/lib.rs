@@ -23,6 +23,7 @@
 //! | `keeper`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
 //! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
 //! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
+//! | [`ledger`] | a state machine of its own, which tells what the whole peer has missed |
 
 mod diagnosis;
 mod effects;
@@ -35,6 +36,7 @@ mod hand_over;
 mod hidden_registers;
 mod inbox;
 mod keeper;
+pub mod ledger;
 mod limits;
 mod parking;
 mod queued_event;

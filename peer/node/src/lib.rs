@@ -6,13 +6,12 @@
 //! | `certificates/` | applies new certificates; `sources/` gets them from an operator or from the roster |
 //! | `driver/` | the main loop: passes inputs to the core, and carries out its effects |
 //! | `members/` | keeps and exchanges the roster of a network without an operator |
-//! | `lag` | tells for how long this peer has been behind its network |
-//! | `absences` | looks for transactions that expired while this peer was stopped or cut off |
+//! | `absences/` | runs the ledger that finds the transactions that expired while this peer was stopped or cut off |
 //! | `registers/` | signs the changes of the private registers that this peer owns |
 //! | `partners` | dials the addresses of other trust domains, and asks their peers for reports |
 //! | `presence/` | decides which other peers are connected, and collects their reports |
 //! | `telemetry/` | metrics, traces, readiness, and the log lines of the core's events |
-//! | `handle/` | [`handle::NodeHandle`]: commands to the driver, and the state that the APIs read |
+//! | `handle/` | [`handle::NodeHandle`]: its parts send commands to the driver, and own the state that the APIs read |
 //! | `bans/` | parses, loads and saves bans |
 //! | `admin_log/` | keeps the log of administrative actions |
 //! | `address_book/` | remembers the addresses of other peers across restarts |
@@ -28,7 +27,6 @@ pub mod bans;
 pub mod certificates;
 pub mod driver;
 pub mod handle;
-pub mod lag;
 pub mod members;
 pub mod partners;
 pub mod presence;

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use sorcha_cli::Console;
-use sorcha_peer_api::testing::{TestPeer, amend_reply, get, noise};
+use sorcha_peer_api::testing::{TestPeer, amend_inspection, get, noise};
 use sorcha_peer_core::path::{Detour, Obstacle};
-use sorcha_peer_node::handle::{Command, PeerWithTraffic};
+use sorcha_peer_node::handle::PeerWithTraffic;
 use sorcha_peer_node::testing::status_view;
 
 /// The result of a command.
@@ -267,11 +267,8 @@ async fn tables_are_readable_and_escape_control_characters() {
     let peer = TestPeer::start().await;
     let _linked = (peer.add_linked_peer("test-peers-1").await, peer.add_linked_peer("test-peers-2").await);
     peer.set_hook(|command| {
-        Some(match command {
-            Command::Peers(reply) => Command::Peers(amend_reply(reply, |peers| spoil_peers(peers))),
-            Command::Status(reply) => Command::Status(amend_reply(reply, |status| *status = status_view())),
-            other => other,
-        })
+        let command = amend_inspection(command, |peers: &mut Vec<PeerWithTraffic>| spoil_peers(peers));
+        Some(amend_inspection(command, |status| *status = status_view()))
     });
     let peers = at(&peer, &["peers"]).await.text();
     let lines: Vec<_> = peers.lines().collect();
@@ -306,10 +303,7 @@ async fn peers_behind_nats_add_the_path_as_the_last_column() {
     let _linked = peer.add_linked_peer("test-peers-1").await;
     assert!(at(&peer, &["peers"]).await.text().contains("LAST ERROR\n"));
     peer.set_hook(|command| {
-        Some(match command {
-            Command::Peers(reply) => Command::Peers(amend_reply(reply, |peers| put_behind_nat(peers))),
-            other => other,
-        })
+        Some(amend_inspection(command, |peers: &mut Vec<PeerWithTraffic>| put_behind_nat(peers)))
     });
     let peers = at(&peer, &["peers"]).await.text();
     assert!(peers.contains("LAST ERROR  PATH\n"), "{peers}");

@@ -12,6 +12,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("sorcha_peer_api", "::api*"),
     ("sorcha_peer_identity", "*"),
     ("sorcha_peer_net", "*"),
+    ("sorcha_peer_node::absences::storage", "::absences::expired::expected"),
     ("sorcha_peer_node::address_book::fallback", "::members::upkeep"),
     ("sorcha_peer_node::address_book::neighbours", "::neighbours"),
     ("sorcha_peer_node::assembly", "::run"),
@@ -49,6 +50,7 @@ mod tests {
     fn modules_have_their_released_targets() {
         for (module, target) in [
             ("sorcha_peer::embedded", "sorcha_peer::embedded"),
+            ("sorcha_peer::removed_while_away", "sorcha_peer::removed_while_away"),
             ("sorcha_peer::run::signals", "sorcha_peer::run"),
             ("sorcha_peer_api::auth", "sorcha_peer::api::auth"),
             ("sorcha_peer_identity::tls::reload", "sorcha_peer::tls::reload"),
@@ -58,7 +60,7 @@ mod tests {
             ("sorcha_peer_node::certificates", "sorcha_peer::certificates"),
             ("sorcha_peer_node::certificates::sources::enrolment", "sorcha_peer::enrolment"),
             ("sorcha_peer_node::driver::effects", "sorcha_peer::effects"),
-            ("sorcha_peer_node::handle::removed_while_away", "sorcha_peer::removed_while_away"),
+            ("sorcha_peer_node::handle::serving", "sorcha_peer::serving"),
             ("sorcha_peer_node::members::exchange", "sorcha_peer::members::exchange"),
             ("sorcha_peer_node::telemetry::event_log", "sorcha_peer::log"),
             ("sorcha_peer_node::telemetry::traces", "sorcha_peer::traces"),

@@ -80,7 +80,7 @@ impl ApiListeners {
         let local_auth = if file.is_api_open { ApiAuth::open_to_all() } else { auth.clone() };
         let local = spawn_essential("local API", serve_local(self.local, local_auth, api.clone()));
         if self.applications.is_none() {
-            node.set_serving_peers(None);
+            node.serving().set_peers(None);
         } else {
             spawn_essential("cursor replication", api.clone().keep_cursors(parts.transport.clone()));
         }

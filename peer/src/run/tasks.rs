@@ -5,15 +5,13 @@ use std::sync::Arc;
 use futures::future::OptionFuture;
 use sorcha_config::Config;
 use sorcha_peer_core::Input;
-use sorcha_peer_core::types::bounds::RETAINED_AGE_MIN;
 use sorcha_peer_net::reach;
-use sorcha_peer_node::absences::{compare_expired, track_absences};
+use sorcha_peer_node::absences::track_absences;
 use sorcha_peer_node::assembly::Parts;
 use sorcha_peer_node::certificates::kept_roots::keep_roots;
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::certificates::trust_log::record_trust_changes;
 use sorcha_peer_node::certificates::{CertificateUsers, maintain_certificates};
-use sorcha_peer_node::lag::track_lag;
 use sorcha_peer_node::members::{MembershipContext, RosterBackup, RosterExchange, maintain_membership};
 use sorcha_peer_node::presence::reports::Reports;
 use sorcha_peer_node::registers::maintain_declarations;
@@ -58,7 +56,7 @@ impl BackgroundTasks {
         abortable.push(spawn_file_warnings(config, file, parts));
         abortable.push(spawn_kept_roots(config, parts));
         abortable.push(spawn_declarations(parts));
-        abortable.push(spawn_essential("lag", track_lag(node.clone())));
+        abortable.push(spawn_lag_tracking(parts));
         abortable.push(spawn_essential(
             "trust log",
             record_trust_changes(Arc::clone(&parts.tls), node.admin_log().clone()),
@@ -67,7 +65,7 @@ impl BackgroundTasks {
         let reach = spawn_address_detection(config, parts, stopping);
         abortable.push(spawn_essential("LAN discovery", Arc::clone(&parts.lan).run(config.discovers_lan)));
         abortable.extend(spawn_addresses_file(config, file, parts));
-        abortable.extend(spawn_removed_while_away(config, parts));
+        abortable.push(spawn_essential("absences", track_absences(node.clone(), parts.transport.clone())));
         // The peer works without traces.
         let traces = config.traces.clone().map(|traces| {
             tokio::spawn(export_traces(traces, node.clone(), metrics.clone(), stopping.clone()))
@@ -159,10 +157,12 @@ fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &Cancellati
     let completions = parts.completions.clone();
     let peers: reach::ListPeers = Box::new(move || {
         let node = node.clone();
-        Box::pin(async move { node.peers().await.into_iter().flatten().map(|known| known.peer).collect() })
+        Box::pin(async move {
+            node.network().peers().await.into_iter().flatten().map(|known| known.peer).collect()
+        })
     });
     let publish = move |addresses| completions.send(Input::Addresses { addresses });
-    let handle = parts.node.reach().clone();
+    let handle = parts.node.network().reach().clone();
     spawn_essential(
         "address detection",
         reach::detect(settings, handle, parts.transport.clone(), peers, publish, stopping.clone()),
@@ -178,21 +178,7 @@ fn spawn_addresses_file(config: &Config, file: &ConfigFile, parts: &Parts) -> Op
     ))
 }
 
-/// Finds the transactions that retention removed from all peers before this one got them.
-fn spawn_removed_while_away(config: &Config, parts: &Parts) -> [JoinHandle<()>; 2] {
-    let by_size = config.retention_bytes.map(|_| RETAINED_AGE_MIN);
-    let open_age = by_size.into_iter().chain(config.retention_age).min();
-    let node = &parts.node;
-    let start = *parts.node.store().head().borrow();
-    [
-        // A partial peer sees only a part of each origin's open sequence numbers.
-        spawn_essential(
-            "absences",
-            track_absences(node.clone(), start, open_age.filter(|_| !node.is_partial())),
-        ),
-        spawn_essential(
-            "expired transactions",
-            compare_expired(node.clone(), parts.transport.clone(), start, open_age),
-        ),
-    ]
+fn spawn_lag_tracking(parts: &Parts) -> JoinHandle<()> {
+    let node = parts.node.clone();
+    spawn_essential("lag", async move { node.sync().track_lag().await })
 }

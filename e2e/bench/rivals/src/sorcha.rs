@@ -87,14 +87,15 @@ impl<const DURABLE: bool> Rival for Sorcha<DURABLE> {
     }
 
     async fn send(&self, payload: Vec<u8>) -> Result<()> {
-        let accepted = self.peer.node.submit("rivals".to_owned(), payload.into(), String::new()).await?;
+        let accepted =
+            self.peer.node.transactions().submit("rivals".to_owned(), payload.into(), String::new()).await?;
         ensure!(!accepted.duplicate, "the transaction was known");
         Ok(())
     }
 }
 
 async fn follow(peer: NodeHandle, node: usize, log: Log) {
-    let mut events = peer.events();
+    let mut events = peer.history().subscribe();
     loop {
         match events.recv().await {
             Ok(event) => {

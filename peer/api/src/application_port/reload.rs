@@ -168,7 +168,7 @@ impl Reloader {
             "loaded the applications"
         );
         // Before the first request that relies on them.
-        self.node.set_serving_peers(serving.clone());
+        self.node.serving().set_peers(serving.clone());
         self.metrics
             .set_applications(list.entries.iter().map(|entry| entry.application.name.clone()).collect());
         let table = self.tables.borrow().successor(list, Some(&self.pool)).with_serving_peers(serving);

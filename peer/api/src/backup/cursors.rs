@@ -26,7 +26,7 @@ fn add_numbers(
     numbers: &mut AcknowledgedNumbers,
 ) -> Result<(), StoreFault> {
     while from <= to {
-        let step = node.store().numbers_in(&[(from, to)], STEP, node.is_partial())?;
+        let step = node.store().numbers_in(&[(from, to)], STEP, node.registers().is_partial())?;
         from = step.get(STEP - 1).map_or(to, |last| last.position) + 1;
         numbers.merge(&step.into_iter().collect());
     }
@@ -91,7 +91,8 @@ pub(super) async fn restore(node: &NodeHandle, encoded: &[u8]) -> Result<Result<
 /// quote the body. Such an entry loses against the complete one, so the members keep their reason.
 async fn remove_foreign_reasons(node: &NodeHandle, parked: &ParkedSet) -> Result<ParkedSet, ApiError> {
     let registers = parked.with_private_reason().map(|(register, _)| register).collect();
-    let own = node.disclosable(vec![node.identity().id], registers).await?.pop().unwrap_or_default();
+    let own =
+        node.registers().disclosable(vec![node.identity().id], registers).await?.pop().unwrap_or_default();
     let entries = parked.iter().map(|(id, entry)| {
         let mut entry = entry.clone();
         if entry.private.is_some_and(|register| !own.contains(&register)) {
@@ -106,7 +107,7 @@ async fn remove_foreign_reasons(node: &NodeHandle, parked: &ParkedSet) -> Result
 /// behind.
 pub(crate) async fn skip_acknowledged(node: &NodeHandle) -> Result<(), ApiError> {
     let store = node.store();
-    let is_partial = node.is_partial();
+    let is_partial = node.registers().is_partial();
     let head = *store.head().borrow();
     for (name, state) in store.cursor_states()? {
         let mut after = state.position;

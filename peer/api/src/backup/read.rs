@@ -10,7 +10,6 @@ use sorcha_peer_core::register::{Basis, RegisterUpdate, Role};
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
 use sorcha_peer_node::handle::NodeHandle;
-use sorcha_peer_node::lag::measure_lag;
 use sorcha_peer_store::{LogItem, Store, StoredTransaction};
 use sorcha_peer_wire::{BATCH_TRANSACTIONS_MAX, add_to_batch};
 use sorcha_pki::Denied;
@@ -33,18 +32,18 @@ pub(crate) async fn describe(
 ) -> Result<v1::BackupSource, ApiError> {
     let store = node.store();
     // Before the head is read, so that the head includes all that the peer had when it was caught up.
-    let lag = measure_lag(node).await?;
+    let lag = node.sync().measure_lag().await?;
     // The head first: a position up to it that `held` lacks has been removed.
     let head = *store.head().borrow();
     let held = if request.with_held { read_store(store, Store::held_positions).await? } else { Vec::new() };
-    let credentials = node.register_settings().tls.as_ref().map(|tls| tls.current());
+    let credentials = node.registers().settings().tls.as_ref().map(|tls| tls.current());
     let roots =
         credentials.iter().flat_map(|it| it.all_roots.roots()).map(|root| Bytes::copy_from_slice(root.der()));
     let own_domain = trust_domain_of(&node.identity().uri);
     let current_roots =
         credentials.iter().flat_map(|it| it.bundle.roots()).filter(|root| root.trust_domain() == own_domain);
     let revoked = credentials.as_ref().map_or_else(BTreeMap::new, |it| it.deny_list.denied.revoked.clone());
-    let kept = node.register_settings().tls.as_ref().map(|tls| tls.kept_roots()).unwrap_or_default();
+    let kept = node.registers().settings().tls.as_ref().map(|tls| tls.kept_roots()).unwrap_or_default();
     let lost = kept.iter().filter(|root| root.lost_at_position.is_some());
     let lost_roots = lost.map(|root| Bytes::copy_from_slice(&root.der)).collect();
     let clock_offset_ms = node.status().await?.clock.offset_ms;

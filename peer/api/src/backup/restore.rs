@@ -71,7 +71,7 @@ pub(crate) async fn restore_transactions(
         )
     });
     let mut tally = Tally::default();
-    for outcome in node.restore(decoding.await.map_err(|_| ApiError::draining())??).await? {
+    for outcome in node.transactions().restore(decoding.await.map_err(|_| ApiError::draining())??).await? {
         match outcome {
             RestoreOutcome::Stored => tally.stored += 1,
             RestoreOutcome::Present => tally.present += 1,
@@ -116,7 +116,7 @@ async fn restore_erasure(
     signed: &v1::SignedErasure,
 ) -> Result<Result<(), String>, ApiError> {
     match erasure::from_proto(signed) {
-        Ok(signed) => Ok(node.admit(Admission::RestoredErasure(Arc::new(signed))).await?),
+        Ok(signed) => Ok(node.registers().admit(Admission::RestoredErasure(Arc::new(signed))).await?),
         Err(reason) => Ok(Err(reason)),
     }
 }
@@ -128,12 +128,15 @@ async fn restore_register(
     register: &v1::BackedUpRegister,
 ) -> Result<Result<(), String>, ApiError> {
     let was_left = register.left_by == node.identity().uri;
-    if was_left && node.register(register.name.clone()).await?.is_some() {
+    if was_left && node.registers().find(register.name.clone()).await?.is_some() {
         return Ok(Ok(()));
     }
     let result = restore_declarations(node, register).await?;
-    if was_left && let Some(view) = node.register(register.name.clone()).await? {
-        return Ok(node.admit(Admission::Participation(view.id, ParticipationChange::Leave)).await?);
+    if was_left && let Some(view) = node.registers().find(register.name.clone()).await? {
+        return Ok(node
+            .registers()
+            .admit(Admission::Participation(view.id, ParticipationChange::Leave))
+            .await?);
     }
     Ok(result)
 }
@@ -169,7 +172,7 @@ async fn restore_declarations(
         for (declaration, is_witnessed) in waiting.iter().cloned() {
             let admission =
                 Admission::RestoredDeclaration { declaration: Arc::clone(&declaration), is_witnessed };
-            if let Err(reason) = node.admit(admission).await? {
+            if let Err(reason) = node.registers().admit(admission).await? {
                 if latest.as_ref() == Some(&declaration) {
                     result = Err(reason);
                 }

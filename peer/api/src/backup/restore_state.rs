@@ -17,14 +17,14 @@ const POLICY: Policy<RestoreState> = Policy {
     on_failed_write: OnFailedWrite::ReturnError,
 };
 
-fn find_file(node: &NodeHandle) -> Option<StateFile<RestoreState>> {
-    node.state_directory().map(|directory| StateFile::new(directory.join(STATE_FILE), POLICY))
+fn open_file(node: &NodeHandle) -> StateFile<RestoreState> {
+    StateFile::new(node.state_directory().join(STATE_FILE), POLICY)
 }
 
 /// The saved state. It is empty if the file is missing, is damaged or belongs to another store, and the
 /// restore then starts again.
 pub(crate) async fn read(node: &NodeHandle) -> RestoreState {
-    let Some(file) = find_file(node) else { return RestoreState::default() };
+    let file = open_file(node);
     let saved = spawn_blocking(move || file.load()).await.ok().flatten();
     let mut state = saved.filter(|state| node.store().has_assigned(state.position)).unwrap_or_default();
     let stats = node.store().stats();
@@ -37,7 +37,7 @@ pub(crate) async fn read(node: &NodeHandle) -> RestoreState {
 
 /// Replaces the saved state.
 pub(crate) async fn save(node: &NodeHandle, state: RestoreState) -> Result<(), ApiError> {
-    let Some(file) = find_file(node) else { return Ok(()) };
+    let file = open_file(node);
     let position = *node.store().head().borrow();
     let writing = spawn_blocking(move || file.save(&RestoreState { position, ..state }));
     writing.await.map_err(|_| ApiError::draining())?.map_err(|error| {

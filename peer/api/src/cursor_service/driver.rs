@@ -207,7 +207,9 @@ impl CursorDriver {
             Output::CheckDisclosure(keepers, registers) => {
                 let node = self.node.clone();
                 return self.start(async move {
-                    Input::Disclosable(node.disclosable(keepers, registers).await.unwrap_or_default())
+                    Input::Disclosable(
+                        node.registers().disclosable(keepers, registers).await.unwrap_or_default(),
+                    )
                 });
             }
             Output::Send(keeper, message) => self.send_message(&keeper, &message),

@@ -49,19 +49,20 @@ async fn report_health(
         }
         let is_starting = !driver.inspect(CursorService::has_started);
         if is_shared {
-            let status = node.status().await?;
-            let knows_keeper =
-                is_starting && node.peers().await?.iter().any(|known| keepers.contains(&known.peer.id));
+            let (sync, store_fault) =
+                node.inspect(|peer| (peer.view.sync_state(), peer.view.status().store_fault)).await?;
+            let knows_keeper = is_starting
+                && node.network().peers().await?.iter().any(|known| keepers.contains(&known.peer.id));
             driver.handle(Input::Health(PeerHealth {
-                is_caught_up: status.caught_up,
+                is_caught_up: sync.is_caught_up,
                 knows_keeper,
-                has_links: status.peers_linked > 0,
-                has_store_fault: status.store_fault.is_some(),
+                has_links: sync.has_links(),
+                has_store_fault: store_fault.is_some(),
             }));
         }
         driver.handle(Input::Time(node.time_bounds().await?));
         let keeps_clients = !keepers.is_empty() && {
-            let hears_any_peer = node.hears_any_peer().await?;
+            let hears_any_peer = node.inspect(|peer| peer.view.hears_any_peer(peer.now)).await?;
             let shut_out = ShutOut::at(node);
             !shut_out.excludes(&node.identity().uri)
                 && is_best_keeper(&keepers, |peer| shut_out.excludes_id(peer), hears_any_peer)

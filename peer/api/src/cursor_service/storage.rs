@@ -105,8 +105,9 @@ impl CursorStorage {
 
     pub(crate) fn to_selection(&self, filter: &CursorFilter) -> Selection {
         let names = filter.registers.iter().map(|name| {
-            let private =
-                self.private_id(name).or_else(|| self.0.is_private_name(name).then_some(UNKNOWN_REGISTER));
+            let private = self
+                .private_id(name)
+                .or_else(|| self.0.registers().is_private_name(name).then_some(UNKNOWN_REGISTER));
             (RegisterLabel::Name(name.clone()), private)
         });
         let patterns = filter.patterns.iter().cloned().map(RegisterLabel::Pattern);
@@ -229,7 +230,7 @@ fn after(position: u64) -> CursorState {
 
 impl StoreView for CursorStorage {
     fn awaits_backlog(&self, origin: &PeerId) -> bool {
-        self.0.awaited_origins.contains(origin)
+        self.0.sync().awaited_origins().contains(origin)
     }
 
     fn head(&self) -> u64 {
@@ -237,7 +238,7 @@ impl StoreView for CursorStorage {
     }
 
     fn is_partial(&self) -> bool {
-        self.0.is_partial()
+        self.0.registers().is_partial()
     }
 
     fn cursors_max(&self) -> usize {

@@ -44,7 +44,7 @@ pub(super) async fn list_problems(api: LocalApi) -> JsonResult<v1::Problems> {
         return Ok(Json(list));
     }
     let node = api.node.clone();
-    let reading = tokio::task::spawn_blocking(move || EndpointsFile::find(node.state_directory()?));
+    let reading = tokio::task::spawn_blocking(move || EndpointsFile::find(node.state_directory()));
     let endpoints = reading.await.ok().flatten().filter(|file| file.lists(&api.node.identity().name));
     for entry in &mut list.problems {
         *entry = direct_command(std::mem::take(entry).into(), &api, endpoints.as_ref()).into();

@@ -191,7 +191,7 @@ impl Backup for BackupService {
             restored.map_err(|error| ApiError::new(ErrorKind::Conflict, error.to_string()))?;
         }
         if !records.registers.is_empty() {
-            self.node.running_restore().begin(wall_now());
+            self.node.transactions().running_restore().begin(wall_now());
         }
         Ok(Response::new(restore::restore_records(&self.node, records).await?))
     }
@@ -217,7 +217,7 @@ impl Backup for BackupService {
         if let Some(roster) = &self.roster {
             roster.finish_restore(request.get_ref().partial);
         }
-        self.node.running_restore().finish();
+        self.node.transactions().running_restore().finish();
         let action =
             if request.get_ref().partial { "finished a partial restore" } else { "finished a restore" };
         self.record(request.extensions(), "restore.finished", action).await;
@@ -243,7 +243,8 @@ impl Backup for BackupService {
         &self,
         request: Request<v1::AcceptExpiredRequest>,
     ) -> GrpcResult<v1::BackupSource> {
-        let accepted = self.node.admit(Admission::ExpiredTransactions).await.map_err(ApiError::from)?;
+        let accepted =
+            self.node.registers().admit(Admission::ExpiredTransactions).await.map_err(ApiError::from)?;
         accepted.map_err(|reason| ApiError::new(ErrorKind::Unavailable, reason))?;
         tracing::info!("accepting transactions again that have expired under an earlier retention");
         self.record(request.extensions(), "restore.began", "let this peer accept expired transactions").await;

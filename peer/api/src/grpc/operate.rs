@@ -101,7 +101,7 @@ impl OperateService {
     }
 
     async fn links(&self) -> Result<Vec<v1::ReportedLink>, ApiError> {
-        let peers = self.node.peers().await?;
+        let peers = self.node.network().peers().await?;
         let linked = peers
             .iter()
             .map(|known| view::peer(&self.node, known))
@@ -127,7 +127,7 @@ impl OperateService {
 
     /// The URIs of the peers that published the quarantined transactions, without duplicates.
     async fn quarantined_origins(&self) -> Result<Vec<String>, ApiError> {
-        let quarantined = self.node.quarantine(false).await?;
+        let quarantined = self.node.transactions().quarantine().await?;
         let origins: BTreeSet<String> = quarantined.iter().map(|it| view::origin_uri(&it.envelope)).collect();
         Ok(origins.into_iter().take(ORIGINS_MAX).collect())
     }
@@ -136,12 +136,12 @@ impl OperateService {
     /// more than one page, which tells the caller that another page follows. Registers of other organisations
     /// are not shown to the operator.
     async fn own_registers(&self, after: &str) -> Result<Vec<RegisterView>, ApiError> {
-        let mut names = self.node.register_names().await?;
+        let mut names = self.node.registers().names().await?;
         let domain = trust_domain_of(&self.node.identity().uri);
         names.retain(|name| **name > *after && trust_domain_of(name) == domain);
         let mut registers = Vec::new();
         for part in names.chunks(REGISTERS_MAX + 1) {
-            let views = self.node.registers(part).await?;
+            let views = self.node.registers().find_all(part).await?;
             registers.extend(views.into_iter().filter(|it| it.is_member || it.declaration.is_of_operator()));
             if registers.len() > REGISTERS_MAX {
                 break;
@@ -154,7 +154,7 @@ impl OperateService {
     /// will return.
     async fn absent_owners(&self) -> Result<Vec<v1::RegisterOwners>, ApiError> {
         let own = &self.node.identity().uri;
-        let mut registers = self.node.register_names().await?;
+        let mut registers = self.node.registers().names().await?;
         registers.retain(|name| trust_domain_of(name) == trust_domain_of(own));
         registers.truncate(SEARCHED_MAX);
         let name_in_network = |uri: &str| {
@@ -163,7 +163,7 @@ impl OperateService {
         };
         let mut lists = BTreeSet::new();
         for part in registers.chunks(DECODED_MAX) {
-            for view in self.node.registers(part).await? {
+            for view in self.node.registers().find_all(part).await? {
                 if view.is_member && !view.participation.is_withdrawn() && !view.is_owner_present {
                     let names: Option<Vec<String>> =
                         view.declaration.with_role(Role::Owner).map(name_in_network).collect();
@@ -258,7 +258,7 @@ impl OperateService {
             quarantined_origins,
             has_operator_registers,
             private_transactions: store.transactions.saturating_sub(store.open_transactions),
-            partial: self.node.is_partial(),
+            partial: self.node.registers().is_partial(),
             own_peers: None,
             partners: Vec::new(),
             duplicate: status.duplicate.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -342,7 +342,7 @@ impl Operate for OperateService {
             report.registers.push(self.report_register(register).await?);
         }
         if after.is_empty() {
-            let peers = self.node.peers().await.map_err(ApiError::from)?;
+            let peers = self.node.network().peers().await.map_err(ApiError::from)?;
             let domain = trust_domain_of(&self.node.identity().uri);
             let foreign =
                 peers.into_iter().map(|it| it.peer.uri).filter(|uri| trust_domain_of(uri) != domain);
@@ -368,7 +368,9 @@ impl Operate for OperateService {
             let signed = v1::SignedDeclaration::decode(encoded)
                 .map_err(|error| format!("the register definition is not a valid protobuf message: {error}"));
             let declared = match signed.and_then(|signed| declaration::from_proto(&signed)) {
-                Ok(signed) => self.node.declare(Arc::new(signed)).await.map_err(ApiError::from)?,
+                Ok(signed) => {
+                    self.node.registers().declare(Arc::new(signed)).await.map_err(ApiError::from)?
+                }
                 Err(why) => Err(why),
             };
             refusals.extend(declared.err());
@@ -380,7 +382,8 @@ impl Operate for OperateService {
         self.authorize(request)?;
         let register = TEST_REGISTER.to_owned();
         let body = Bytes::from_static(TEST_BODY);
-        let accepted = self.node.submit(register, body, String::new()).await.map_err(ApiError::from)?;
+        let accepted =
+            self.node.transactions().submit(register, body, String::new()).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::TestResponse { id: accepted.id.as_bytes().to_vec().into() }))
     }
 }

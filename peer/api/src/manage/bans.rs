@@ -25,7 +25,7 @@ pub(super) fn parse_target(node: &NodeHandle, who: &str) -> Result<(Subject, Str
 
 /// All bans.
 pub(crate) async fn list(node: &NodeHandle) -> Result<v1::Bans, ApiError> {
-    Ok(to_response(&node.bans(None).await?))
+    Ok(to_response(&node.network().bans(None).await?))
 }
 
 fn to_response(bans: &[Ban]) -> v1::Bans {
@@ -68,7 +68,7 @@ pub(crate) async fn ban(
         since: now,
         until: (duration_ms > 0).then(|| WallTime::from_unix_ms(until)),
     };
-    let bans = node.bans(Some(Input::Ban(ban))).await?;
+    let bans = node.network().bans(Some(Input::Ban(ban))).await?;
     if !bans.iter().any(|ban| ban.subject == subject && ban.by == BannedBy::Person) {
         let message =
             format!("there are {BANS_MAX} bans already: lift some, or ban a whole IP range instead");
@@ -87,7 +87,7 @@ fn name_target<'a>(node: &NodeHandle, who: &'a str, name: &'a str) -> &'a str {
 
 /// Waits until a change is on disk.
 async fn save(node: &NodeHandle) -> Result<(), ApiError> {
-    node.save_bans().await.map_err(|error| {
+    node.network().save_bans().await.map_err(|error| {
         let message = format!("the change is in force, but would not survive a restart yet, because {error}: repair that, and the peer saves it");
         ApiError::new(ErrorKind::Unavailable, message)
     })
@@ -98,11 +98,11 @@ pub(crate) async fn unban(context: &RequestContext, who: &str) -> Result<v1::Ban
     let node = &context.node;
     let (subject, name) = parse_target(node, who)?;
     let count_matching = |bans: &[Ban]| bans.iter().filter(|ban| ban.subject == subject).count();
-    let count_before = count_matching(&node.bans(None).await?);
+    let count_before = count_matching(&node.network().bans(None).await?);
     if count_before == 0 {
         return Err(ApiError::new(ErrorKind::NotFound, format!("{} is not banned here", excerpt(who))));
     }
-    let bans = node.bans(Some(Input::Unban(subject))).await?;
+    let bans = node.network().bans(Some(Input::Unban(subject))).await?;
     if count_matching(&bans) < count_before {
         context.record("ban.lifted", format!("lifted the ban of {}", name_target(node, who, &name))).await;
     }

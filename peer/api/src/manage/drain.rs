@@ -40,14 +40,14 @@ pub(crate) async fn drain(
     let action =
         if leave { "asked this peer to drain and leave the network" } else { "asked this peer to drain" };
     node.admin_log().record_once(Entry::new(actor, "drain.began", action.to_owned())).await;
-    let progress = node.drain(leaving, leave, Duration::from_millis(wait_ms.into())).await?;
+    let progress = node.lifecycle().drain(leaving, leave, Duration::from_millis(wait_ms.into())).await?;
     let DrainView { drained, remaining, reason } = progress;
     Ok(v1::DrainResponse { drained, remaining, reason })
 }
 
 /// Ends a drain.
 pub(crate) async fn resume(node: &NodeHandle, actor: Actor) -> Result<(), ApiError> {
-    node.resume().await?;
+    node.lifecycle().resume().await?;
     let action = "asked this peer to accept submissions again";
     node.admin_log().record_once(Entry::new(actor, "drain.ended", action.to_owned())).await;
     Ok(())
@@ -71,5 +71,5 @@ pub(crate) async fn leave(node: &NodeHandle, actor: Actor, force: bool) -> Resul
     node.admin_log()
         .record(Entry::new(actor, "member.left", "asked this peer to leave the network".to_owned()))
         .await;
-    Ok(node.leave().await?)
+    Ok(node.lifecycle().leave().await?)
 }

@@ -30,13 +30,13 @@ pub(crate) async fn list(
     reports: Option<&Reports>,
 ) -> Result<v1::MembersResponse, ApiError> {
     let node = &context.node;
-    let Some(reports) = reports else { return Ok(node.members().as_ref().clone()) };
+    let Some(reports) = reports else { return Ok(node.network().members().as_ref().clone()) };
     node.problems().refresh(ProblemBoard::REQUEST_WAIT).await;
     let round = reports.collect(true).await?;
     let (peers, presence) = reports.peers().await?;
-    let mut answer = node.members().as_ref().clone();
+    let mut answer = node.network().members().as_ref().clone();
     let identity = node.identity().clone();
-    let is_partial = node.is_partial();
+    let is_partial = node.registers().is_partial();
     if answer.members.is_empty() {
         let since_unix_ms = presence.now.as_unix_ms().saturating_sub(context.readiness.uptime_ms());
         let name = identity.name.clone();

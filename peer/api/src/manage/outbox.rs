@@ -30,7 +30,7 @@ pub(crate) async fn list(node: &NodeHandle, limit: u64) -> Result<v1::Outbox, Ap
         return Err(ApiError::invalid("limit", message));
     }
     let limit = if limit == 0 { LISTED_DEFAULT } else { limit };
-    let views = node.outbox(limit as usize).await?;
+    let views = node.transactions().outbox(limit as usize).await?;
     let transactions = node.status().await?.outbox;
     Ok(view::outbox(transactions, &views))
 }
@@ -58,7 +58,7 @@ pub(crate) fn parse_id(field: &'static str, id: &[u8]) -> Result<TxId, ApiError>
 /// undeliverable ones, also returned ones.
 pub(crate) async fn retry(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Outbox, ApiError> {
     let ids = select(node, ids, |_| true).await?;
-    node.retry_outbox(ids).await?;
+    node.transactions().retry_outbox(ids).await?;
     list(node, LISTED_DEFAULT).await
 }
 
@@ -67,7 +67,7 @@ pub(crate) async fn retry(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Outbo
 pub(crate) async fn discard(context: &RequestContext, ids: Vec<TxId>) -> Result<v1::Outbox, ApiError> {
     let node = &context.node;
     let ids = select(node, ids, |view| !view.is_returned).await?;
-    node.discard_outbox(ids.clone()).await?;
+    node.transactions().discard_outbox(ids.clone()).await?;
     if !ids.is_empty() {
         context
             .record("outbox.discarded", format!("discarded {} from the outbox", view::describe_ids(&ids)))
@@ -93,7 +93,7 @@ async fn select(
     }
     // The core bounds the entries that it tracks in memory. Further ones wait in the store, and are not found
     // here.
-    let listed = node.outbox(usize::MAX).await?;
+    let listed = node.transactions().outbox(usize::MAX).await?;
     if ids.is_empty() {
         let undeliverable = listed
             .iter()

@@ -38,7 +38,7 @@ pub(crate) async fn report(
     credentials: &Credentials,
 ) -> Result<(v1::OwnPeers, Vec<v1::ReportedPartner>), ApiError> {
     let status = node.status().await?;
-    let peers: Vec<PeerView> = node.peers().await?.into_iter().map(|known| known.peer).collect();
+    let peers: Vec<PeerView> = node.network().peers().await?.into_iter().map(|known| known.peer).collect();
     let rules = partners.presence_rules(&status);
     let own_domain = credentials.uri.trust_domain();
     let own = || peers.iter().filter(|peer| trust_domain_of(&peer.uri) == own_domain);
@@ -86,7 +86,8 @@ fn trusted_own_roots(credentials: &Credentials, answers: &PartnerAnswers<'_>) ->
 /// removed.
 async fn lag(node: &NodeHandle, held: u64, answers: &PartnerAnswers<'_>) -> Result<Option<u64>, ApiError> {
     // The counts of peers that hold only some registers cannot be compared.
-    let comparable = answers.reports.iter().filter(|(peer, _)| !peer.is_partial && !node.is_partial());
+    let comparable =
+        answers.reports.iter().filter(|(peer, _)| !peer.is_partial && !node.registers().is_partial());
     let Some((_, best)) = comparable.max_by_key(|(_, report)| report.transactions) else { return Ok(None) };
     let floor = best.floor_unix_ms;
     let removed =

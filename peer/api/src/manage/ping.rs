@@ -28,11 +28,11 @@ pub(crate) async fn ping(node: &NodeHandle, who: &str, wait_ms: u64) -> Result<v
         return Err(ApiError::invalid("wait", message));
     }
     let wait_ms = if wait_ms == 0 { PONG_MS_DEFAULT } else { wait_ms };
-    let peer = node.peers().await?.into_iter().find(|known| known.peer.id == id);
+    let peer = node.network().peers().await?.into_iter().find(|known| known.peer.id == id);
     let Some(peer) = peer else { return Err(unknown_peer(node, id, who)) };
     let v1::PeerInfo { uri, linked, transport, address, .. } = view::peer(node, &peer);
     let (rtt_us, reason) = if linked {
-        match tokio::time::timeout(Duration::from_millis(wait_ms), node.ping(id)).await {
+        match tokio::time::timeout(Duration::from_millis(wait_ms), node.network().ping(id)).await {
             Ok(rtt) => match rtt? {
                 Some(rtt) => ((rtt.as_micros() as u64).max(1), String::new()),
                 None => (0, "the link ended before the answer came".to_owned()),

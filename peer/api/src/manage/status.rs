@@ -16,7 +16,7 @@ use crate::view;
 
 pub(crate) async fn peers(context: &RequestContext) -> Result<v1::ListPeersResponse, ApiError> {
     let mut peers: Vec<v1::PeerInfo> =
-        context.node.peers().await?.iter().map(|known| view::peer(&context.node, known)).collect();
+        context.node.network().peers().await?.iter().map(|known| view::peer(&context.node, known)).collect();
     if !context.access.is_full() {
         // The byte counts include registers that the caller may not read.
         for peer in &mut peers {
@@ -30,7 +30,10 @@ pub(crate) async fn peers(context: &RequestContext) -> Result<v1::ListPeersRespo
 /// The transactions that are set aside because their signer is not trusted. With `retry` they are checked
 /// again first.
 pub(crate) async fn quarantine(node: &NodeHandle, retry: bool) -> Result<v1::Quarantine, ApiError> {
-    Ok(view::quarantine(&node.quarantine(retry).await?))
+    if retry {
+        node.transactions().retry_quarantine().await?;
+    }
+    Ok(view::quarantine(&node.transactions().quarantine().await?))
 }
 
 pub(crate) async fn status(context: &RequestContext) -> Result<v1::Status, ApiError> {
@@ -89,7 +92,7 @@ pub(crate) async fn accept_loss(context: &RequestContext) -> Result<v1::Accepted
 /// The latest `recent` events, and with `follow` new ones until the peer stops. A slow reader gets an event
 /// with the number that it has missed.
 pub(crate) fn events(context: &RequestContext, recent: usize, follow: bool) -> BoxStream<'static, v1::Event> {
-    let (past, new) = context.node.recent_events(recent);
+    let (past, new) = context.node.history().follow(recent);
     let past = futures::stream::iter(past).map(|event| view::event(&event));
     if !follow {
         return past.boxed();

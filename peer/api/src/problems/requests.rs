@@ -64,9 +64,10 @@ async fn merge_with_other_peers(
 
 /// The URIs of the other peers of this trust domain, except those that the network has shut out.
 async fn list_other_peers(node: &NodeHandle) -> Result<BTreeSet<String>, ApiError> {
-    let mut uris: BTreeSet<String> = node.peers().await?.into_iter().map(|known| known.peer.uri).collect();
-    uris.extend(node.members().members.iter().map(|member| member.uri.clone()));
-    let tls = node.register_settings().tls.as_ref();
+    let mut uris: BTreeSet<String> =
+        node.network().peers().await?.into_iter().map(|known| known.peer.uri).collect();
+    uris.extend(node.network().members().members.iter().map(|member| member.uri.clone()));
+    let tls = node.registers().settings().tls.as_ref();
     let excluded = tls.map(|tls| tls.current().excluded_peers()).unwrap_or_default();
     let own = &node.identity().uri;
     uris.retain(|uri| {

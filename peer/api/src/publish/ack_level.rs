@@ -38,9 +38,9 @@ impl AckLevel {
     /// `wait_ms` of 0 means the default wait.
     fn counting(node: &NodeHandle, holders: Option<u32>, wait_ms: u64) -> Result<Self, ApiError> {
         let holders = match holders {
-            None if node.submit_settings().is_durable => 0,
+            None if node.transactions().settings().is_durable => 0,
             None => 1,
-            Some(0) if !node.submit_settings().is_durable => {
+            Some(0) if !node.transactions().settings().is_durable => {
                 let message = "with state.durable: false this peer cannot promise 'local': require a copy on another peer, for example with ack=1";
                 return Err(ApiError::invalid("ack", message));
             }
@@ -54,7 +54,7 @@ impl AckLevel {
     }
 
     fn outside(node: &NodeHandle, domain: FailureDomain, wait_ms: u64) -> Result<Self, ApiError> {
-        if !node.submit_settings().domains.contains(domain) {
+        if !node.transactions().settings().domains.contains(domain) {
             let (name, advice) = match domain {
                 FailureDomain::Site => ("site", "set `site` at every peer, or `spec.site` in each manifest"),
                 FailureDomain::Zone => (
@@ -93,8 +93,8 @@ impl AckLevel {
     /// The holders of a transaction, once the level is reached or the wait is over.
     pub(super) async fn count_holders(self, node: &NodeHandle, id: TxId) -> u32 {
         let holders = match self.outside {
-            Some(domain) => node.holder_outside(id, domain, self.wait).await,
-            None if self.holders > 0 => node.holders(id, self.holders, self.wait).await,
+            Some(domain) => node.transactions().holder_outside(id, domain, self.wait).await,
+            None if self.holders > 0 => node.transactions().holders(id, self.holders, self.wait).await,
             None => Ok(0),
         };
         // If the peer stops meanwhile, the transaction is still accepted.

@@ -93,7 +93,7 @@ async fn find_confined_registers(
         .map(|(_, header)| header.register.clone())
         .collect();
     for register in private {
-        if context.node.is_confined(register.clone(), domain).await.unwrap_or(false) {
+        if context.node.registers().is_confined(register.clone(), domain).await.unwrap_or(false) {
             confined.insert(register);
         }
     }

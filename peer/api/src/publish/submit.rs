@@ -144,7 +144,7 @@ pub(crate) fn read_caller_time(headers: &HeaderMap) -> Option<WallTime> {
 }
 
 /// Submits a transaction and returns when it is durable. That frees the body's share of the memory budget,
-/// before any wait for holders. `series` and `on_queued` are passed to [`NodeHandle::submit_for`].
+/// before any wait for holders. `series` and `on_queued` are passed to `TransactionHandle::submit_for`.
 pub(crate) async fn accept(
     context: &RequestContext,
     holder_waits: &HolderWaits,
@@ -180,7 +180,7 @@ pub(crate) async fn accept(
         privacy,
         series,
     };
-    let result = node.submit_for(new, on_queued).await;
+    let result = node.transactions().submit_for(new, on_queued).await;
     if matches!(result, Err(SubmitRefused::Busy { .. })) {
         share.note_refusal();
     }
@@ -207,7 +207,7 @@ pub(crate) async fn accept(
         remember_open_label(node, &register).await;
     }
     if let Some(domain) = level.outside.filter(|_| accepted.is_private && other_register.is_none())
-        && node.is_confined(register.clone(), domain).await.unwrap_or(false)
+        && node.registers().is_confined(register.clone(), domain).await.unwrap_or(false)
     {
         let name = domain.as_str();
         level.wait = Duration::ZERO;
@@ -217,7 +217,7 @@ pub(crate) async fn accept(
     }
     if accepted.may_be_isolated {
         // The transaction is accepted also if the peer stops meanwhile.
-        let view = node.register(register).await.ok().flatten();
+        let view = node.registers().find(register).await.ok().flatten();
         warning = view
             .and_then(|view| warnings::for_submission(&view, &node.identity().uri, &ShutOut::at(node)))
             .or(warning);
@@ -286,7 +286,7 @@ async fn is_duplicate_private(
 /// Saves the name (label) of a new open register, so that after a restart the peer accepts it before it has
 /// reached another peer.
 async fn remember_open_label(node: &NodeHandle, label: &str) {
-    let labels = &node.register_settings().own_labels;
+    let labels = &node.registers().settings().own_labels;
     if labels.add(label) {
         let labels = Arc::clone(labels);
         let _saved = tokio::task::spawn_blocking(move || labels.save()).await;

@@ -37,7 +37,8 @@ pub(crate) async fn erase(
     let signed = if let Some(signed) = signed {
         let signed =
             Arc::new(erasure::from_proto(&signed).map_err(|error| ApiError::invalid("signed", error))?);
-        node.admit(Admission::Erasure(Arc::clone(&signed)))
+        node.registers()
+            .admit(Admission::Erasure(Arc::clone(&signed)))
             .await?
             .map_err(|why| ApiError::new(ErrorKind::Denied, why))?;
         signed
@@ -60,7 +61,7 @@ pub(crate) async fn erase(
             format!("erased {} in register {}", describe_ids(&erased), signed.erasure.name),
         )
         .await;
-    let members = node.erasures(signed.erasure.name.clone()).await?.unwrap_or_default().members;
+    let members = node.registers().erasures(signed.erasure.name.clone()).await?.unwrap_or_default().members;
     Ok(v1::ErasureInfo {
         unconfirmed: members.into_iter().map(|member| member.uri).collect(),
         // The erasure is durable, and must not look refused because this hint cannot be read.
@@ -81,7 +82,7 @@ async fn find_not_held(context: &RequestContext, erasure: &Erasure) -> Result<Ve
 pub(crate) async fn list(context: &RequestContext, name: &str, limit: u32) -> Result<v1::Erasures, ApiError> {
     let name = parse_name(context, name)?;
     context.access.check_read(&name)?;
-    let Some(view) = context.node.erasures(name.clone()).await? else {
+    let Some(view) = context.node.registers().erasures(name.clone()).await? else {
         let message = format!(
             "this peer knows no private register {name}: `sorcha-peer register list` shows this peer's registers"
         );

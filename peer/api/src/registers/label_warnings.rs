@@ -9,13 +9,13 @@ use crate::context::RequestContext;
 /// The warning for a transaction that was published under an open label. Also counts it for the
 /// administrator's list of problems.
 pub(crate) fn for_submission(context: &RequestContext, label: &str) -> Option<String> {
-    if context.node.is_listed_as_open(label) {
+    if context.node.registers().is_listed_as_open(label) {
         return None;
     }
     let shown = || excerpt(label);
     let names = list_full_names(context, label);
     if let Some(name) = names.first() {
-        context.node.register_settings().open_namesakes.count_submission(name, label);
+        context.node.registers().settings().open_namesakes.count_submission(name, label);
     }
     if let Some(name) = names.iter().find(|name| context.access.may_know(name)) {
         return Some(format!(
@@ -35,17 +35,17 @@ pub(crate) fn for_submission(context: &RequestContext, label: &str) -> Option<St
 pub(crate) fn for_reader(context: &RequestContext, label: &str) -> Option<String> {
     let node = &context.node;
     let names = context.node.store().private_names();
-    if names.founded(label).is_some() || node.is_listed_as_open(label) {
+    if names.founded(label).is_some() || node.registers().is_listed_as_open(label) {
         return None;
     }
-    let is_own = node.register_settings().own_labels.contains(label);
+    let is_own = node.registers().settings().own_labels.contains(label);
     let near = find_full_name(context, label).or_else(|| {
         let spelling = Spelling::of(label);
         names.list().into_iter().find(|name| spelling.is_near(name) && context.access.may_know(name))
     });
     let advice = match near {
         Some(name) => format!("did you mean {name}?"),
-        None if !is_own && (has_private_form(label) || node.is_private_name(label)) => {
+        None if !is_own && (has_private_form(label) || node.registers().is_private_name(label)) => {
             "check the name, and that this peer is a member".to_owned()
         }
         None => return None,

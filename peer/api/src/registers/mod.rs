@@ -41,7 +41,7 @@ pub(crate) async fn list(
     short_name: &str,
     limit: usize,
 ) -> Result<v1::ListRegistersResponse, ApiError> {
-    let mut names = context.node.register_names().await?;
+    let mut names = context.node.registers().names().await?;
     names.retain(|name| {
         let is_named = name.split_once('/').is_some_and(|(_, short)| short.eq_ignore_ascii_case(short_name));
         (short_name.is_empty() || is_named)
@@ -50,7 +50,7 @@ pub(crate) async fn list(
     names.truncate(limit);
     let mut registers = Vec::new();
     for part in names.chunks(DECODED_MAX) {
-        let views = context.node.registers(part).await?;
+        let views = context.node.registers().find_all(part).await?;
         registers.extend(describe_all(context, &views).await?);
     }
     Ok(v1::ListRegistersResponse { registers })
@@ -69,7 +69,7 @@ async fn find(context: &RequestContext, name: &str) -> Result<RegisterView, ApiE
     if !context.access.may_write(&name) {
         context.access.check_read(&name)?;
     }
-    let Some(view) = context.node.register(name.clone()).await? else {
+    let Some(view) = context.node.registers().find(name.clone()).await? else {
         let refused =
             context.node.status().await?.refused_registers.into_iter().find(|refused| refused.name == name);
         let message = match refused {
@@ -164,7 +164,7 @@ pub(crate) async fn set_retention(
     let view =
         sorcha_peer_node::registers::set_retention(&context.node, &name, age(age_ms), confirmed).await?;
     let name = &view.declaration.name;
-    let action = match context.node.register_settings().retention_waits.private(name) {
+    let action = match context.node.registers().settings().retention_waits.private(name) {
         Some(waiting) => waiting.describe(),
         None => describe_request(&RegisterChange::SetRetention(age(age_ms))),
     };
@@ -323,7 +323,7 @@ async fn describe_all(
     let described = views.iter().zip(counts).map(|(view, count)| {
         let count = if context.access.may_read(&view.declaration.name) { count } else { 0 };
         let mut info = describe(view, count, &context.node.identity().uri, &shut_out);
-        let waiting = context.node.register_settings().retention_waits.private(&info.name);
+        let waiting = context.node.registers().settings().retention_waits.private(&info.name);
         let waiting = waiting.filter(|_| context.access.may_read(&info.name));
         info.warnings
             .extend(waiting.map(|waiting| warnings::for_retention(&view.declaration.name, &waiting)));

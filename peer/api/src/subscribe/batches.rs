@@ -164,7 +164,7 @@ fn warn_of_filter(context: &RequestContext, open: &v1::SubscribeOpen) -> Option<
         let node = &context.node;
         let is_unnamed = context.access.is_on_application_port() && open.registers.is_empty();
         let register = context.access.readable().filter(|_| is_unnamed)?.iter().find(|register| {
-            !register.contains('*') && node.is_private_name(register) && node.store().private_id(register).is_none()
+            !register.contains('*') && node.registers().is_private_name(register) && node.store().private_id(register).is_none()
         })?;
         Some(format!("this peer is not a member of register '{register}': name it in the request, so that a member serves the cursor"))
     })

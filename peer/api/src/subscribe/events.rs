@@ -1,6 +1,8 @@
 //! Converts the events of the cursor service into the messages of the API.
 
 use bytes::Bytes;
+use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_cursors::{Event, Filter, GapCause, OriginGap};
 use sorcha_peer_node::handle::NodeHandle;
@@ -34,13 +36,13 @@ pub(super) async fn encode(node: &NodeHandle, filter: &Filter, event: Event) -> 
             Message::Gap(v1::Gap { from, to, reason: reason.to_owned() })
         }
         Event::OriginGap(OriginGap { origin, incarnation, numbers, register }) => {
+            let stream = Stream { incarnation, origin, series: Series::AllOpen };
             Message::OriginGap(v1::OriginGap {
                 origin: describe_origin(node, &origin).await,
                 incarnation,
                 from_sequence: numbers.0,
                 to_sequence: numbers.1,
-                removed: register.is_none()
-                    && node.removed_while_away().covers(&origin, incarnation, numbers),
+                removed: register.is_none() && node.sync().missed().is_proven(&stream, numbers),
                 register: register.unwrap_or_default(),
             })
         }
@@ -99,7 +101,8 @@ async fn describe_origin(node: &NodeHandle, origin: &PeerId) -> String {
     if let Some(uri) = view::cached_uri(origin) {
         return uri;
     }
-    let found = node.peers().await.unwrap_or_default().into_iter().find(|known| known.peer.id == *origin);
+    let found =
+        node.network().peers().await.unwrap_or_default().into_iter().find(|known| known.peer.id == *origin);
     found.map_or_else(|| origin.to_string(), |known| known.peer.uri)
 }
 

@@ -99,14 +99,17 @@ fn find_start_of_last(
 
 /// The peers that take part in all private ones among these registers.
 async fn find_members(node: &NodeHandle, registers: &[String]) -> Result<Members, ApiError> {
-    let private: BTreeSet<Arc<str>> =
-        registers.iter().filter(|it| node.is_private_name(it)).map(|it| it.as_str().into()).collect();
+    let private: BTreeSet<Arc<str>> = registers
+        .iter()
+        .filter(|it| node.registers().is_private_name(it))
+        .map(|it| it.as_str().into())
+        .collect();
     if private.is_empty() {
         return Ok(Members::All);
     }
     let private = Vec::from_iter(private);
     let me = PeerId::of_uri(&node.identity().uri);
-    let views = node.registers(&private).await?;
+    let views = node.registers().find_all(&private).await?;
     let of_each = views.iter().map(|view| {
         let declared = view.declaration.with_role(Role::Member).map(PeerId::of_uri);
         declared

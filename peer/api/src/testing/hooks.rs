@@ -23,7 +23,8 @@ impl CommandHook {
         tokio::spawn(async move {
             let mut postponed = None;
             while let Some(command) = commands.recv().await {
-                let command = current.borrow()(command).and_then(|it| refuse_by_body(it, &mut postponed));
+                let command =
+                    current.borrow()(command).and_then(|command| refuse_by_body(command, &mut postponed));
                 if let Some(command) = command
                     && sender.send(command).await.is_err()
                 {
@@ -68,6 +69,19 @@ fn refuse(command: Command, refusal: SubmitRefused) {
     if let Command::Submit { reply, .. } = command {
         drop(reply.send(Err(refusal)));
     }
+}
+
+/// If the command is an inspection whose result is a `T`, has that result pass through `amend`.
+pub fn amend_inspection<T: Send + 'static>(
+    mut command: Command,
+    amend: impl FnOnce(&mut T) + Send + 'static,
+) -> Command {
+    if let Command::Inspect(inspection) = &mut command
+        && let Some(reply) = inspection.reply_mut::<T>()
+    {
+        *reply = amend_reply(std::mem::replace(reply, oneshot::channel().0), amend);
+    }
+    command
 }
 
 /// Returns a sender whose value passes through `amend` on its way to `reply`.

@@ -15,6 +15,7 @@ use sorcha_config::{ApiAddress, DENIED_FILE, Origin, Setting};
 use sorcha_peer_core::event::{Event, RetentionLimits, RetentionStep, StoreFault};
 use sorcha_peer_core::message::LinkPeer;
 use sorcha_peer_core::types::{LinkId, PeerId, TxId, WallTime};
+use sorcha_peer_core::view::OutboxView;
 use sorcha_peer_node::assembly::OpenStore;
 use sorcha_peer_node::handle::history::NodeEvent;
 use sorcha_peer_node::handle::{Command, NodeHandle};
@@ -29,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 
 use self::hooks::CommandHook;
-pub use self::hooks::amend_reply;
+pub use self::hooks::{amend_inspection, amend_reply};
 use crate::LocalApi;
 use crate::admin::AdminState;
 use crate::auth::token::ApiAuth;
@@ -171,7 +172,8 @@ impl TestPeer {
     pub async fn quarantine_one(&self) -> TxId {
         let holder = self.add_linked_peer("holder").await;
         let stolen = self.start_peer_beside(&holder, "stolen", "attic").await;
-        let accepted = stolen.parts.node.submit("r".to_owned(), "x".into(), String::new()).await;
+        let accepted =
+            stolen.parts.node.transactions().submit("r".to_owned(), "x".into(), String::new()).await;
         self.running.until("the quarantine", |status| status.quarantined == 1).await;
         accepted.expect("accepted").id
     }
@@ -186,13 +188,11 @@ impl TestPeer {
     /// Reports the second entry of the outbox as undeliverable.
     pub fn fail_second_delivery(&self) {
         self.set_hook(|command| {
-            let Command::Outbox(limit, reply) = command else { return Some(command) };
-            let reply = amend_reply(reply, |entries| {
+            Some(amend_inspection(command, |entries: &mut Vec<OutboxView>| {
                 if let Some(second) = entries.get_mut(1) {
                     "linked peers do not take it".clone_into(&mut second.undeliverable);
                 }
-            });
-            Some(Command::Outbox(limit, reply))
+            }))
         });
     }
 
@@ -265,7 +265,7 @@ impl TestPeer {
 
     /// Submits directly, without the APIs.
     pub async fn submit(&self, register: &str, body: impl Into<Bytes>) -> TxId {
-        let accepted = self.node.submit(register.to_owned(), body.into(), String::new()).await;
+        let accepted = self.node.transactions().submit(register.to_owned(), body.into(), String::new()).await;
         accepted.expect("accepted").id
     }
 }

@@ -118,7 +118,13 @@ async fn an_erasure_is_recorded_without_its_rehearsal() {
 async fn a_restore_of_many_requests_is_recorded_at_its_start_and_its_end() {
     let peer = TestPeer::start().await;
     let service = BackupService::new(peer.node.clone());
-    let id = peer.node.submit("news".to_owned(), "text".into(), String::new()).await.expect("accepted").id;
+    let id = peer
+        .node
+        .transactions()
+        .submit("news".to_owned(), "text".into(), String::new())
+        .await
+        .expect("accepted")
+        .id;
     let batch = export_transaction(peer.node.store(), id).await.expect("stored");
     for _ in 0..2 {
         service.restore_transactions(Request::new(batch.clone())).await.expect("restored");

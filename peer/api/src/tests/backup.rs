@@ -28,7 +28,12 @@ async fn start_unlinked(peer: &TestPeer, name: &str) -> RunningNode {
 }
 
 async fn publish(node: &NodeHandle) -> v1::TransactionBatch {
-    let id = node.submit("news".to_owned(), "text".into(), String::new()).await.expect("accepted").id;
+    let id = node
+        .transactions()
+        .submit("news".to_owned(), "text".into(), String::new())
+        .await
+        .expect("accepted")
+        .id;
     export_transaction(node.store(), id).await.expect("stored")
 }
 
@@ -53,7 +58,7 @@ async fn a_restore_brings_the_reason_for_parking_a_private_transaction_only_to_a
     let peer = TestPeer::start().await;
     let request = v1::CreateRegisterRequest { name: "orders".to_owned(), ..Default::default() };
     let name = peer.client().await.create_register(request).await.expect("created").into_inner().name;
-    let own = peer.node.register(name).await.expect("it runs").expect("a register").id;
+    let own = peer.node.registers().find(name).await.expect("it runs").expect("a register").id;
     let mut replica = CursorReplica::empty(CursorIdentity::created(None, 1));
     for (number, private) in [(1, None), (2, Some(own)), (3, Some(RegisterId::MAX))] {
         let state = ParkedState::Parked;

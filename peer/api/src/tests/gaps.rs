@@ -197,7 +197,7 @@ async fn a_cursor_that_fails_over_gets_a_restored_transaction_after_it_has_passe
     until("the export", async || peer.store.replica("shop/app").is_some_and(|it| !it.missed.is_empty()))
         .await;
 
-    peer.node.admit(Admission::ExpiredTransactions).await.expect("it runs").expect("accepted");
+    peer.node.registers().admit(Admission::ExpiredTransactions).await.expect("it runs").expect("accepted");
     peer.arrive_in("orders", ("a", 3, 1), OLD, "expires").await;
     let batch = port.call(&port.shop_token(), Method::POST, "/v1/cursors/app/take?wait=20s").await.json();
     assert_eq!(batch["events"][0]["position"], 3, "{batch}");

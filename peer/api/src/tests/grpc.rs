@@ -152,7 +152,7 @@ async fn a_stream_keeps_its_order_while_other_callers_fill_the_queue_of_the_main
     let peer = TestPeer::start().await;
     let mut callers = tokio::task::JoinSet::new();
     for node in std::iter::repeat_n(peer.node.clone(), 1000) {
-        callers.spawn(async move { while node.register_names().await.is_ok() {} });
+        callers.spawn(async move { while node.registers().names().await.is_ok() {} });
     }
     assert_order_in_wide_window(&peer).await;
 }

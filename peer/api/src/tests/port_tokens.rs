@@ -282,7 +282,8 @@ async fn a_key_is_shared_as_its_keyed_hash_and_a_duplicate_names_another_registe
         .expect("valid")
         .shared_key(hash)
         .stored_key();
-    let known = port.peer.node.submit("orders".to_owned(), "".into(), stored).await.expect("accepted");
+    let known =
+        port.peer.node.transactions().submit("orders".to_owned(), "".into(), stored).await.expect("accepted");
     assert_eq!(known.id.to_string(), first["id"].as_str().expect("an id"));
 }
 

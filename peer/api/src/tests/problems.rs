@@ -88,7 +88,7 @@ async fn a_peer_shows_the_problems_and_the_drain_of_another() {
     assert_eq!(problems::list(&api, true).await.expect("listed").unknown_peers, ["paris"]);
 
     paris.parts.readiness.set_certificate(EXPIRED);
-    paris.parts.node.drain(Vec::new(), false, Duration::ZERO).await.expect("it runs");
+    paris.parts.node.lifecycle().drain(Vec::new(), false, Duration::ZERO).await.expect("it runs");
     tokio::spawn(monitor_problems(api_of_paris));
     let context = api.context(&http::Extensions::new());
     let asking = async {

@@ -231,7 +231,7 @@ async fn status_and_peers_are_shown_in_json() {
     assert_eq!(status["state"], "online");
     assert_eq!((&status["transactions"], &status["position"]), (&1.into(), &1.into()));
     assert!(status["certificateNotAfterUnixMs"].as_u64().expect("a time") > 0);
-    peer.node.ping(linked.parts.node.identity().id).await.expect("it runs").expect("a round trip");
+    peer.node.network().ping(linked.parts.node.identity().id).await.expect("it runs").expect("a round trip");
     let peers = get(&peer.api, "/v1/peers").await.json();
     assert_eq!(peers["peers"][0]["transport"], "stream");
     assert_eq!(peers["peers"][0]["path"], "direct");

@@ -128,9 +128,14 @@ pub(crate) async fn find_stored_or_returned(
     };
     let id = match prefix.complete() {
         Some(id) => Some(id),
-        None => {
-            context.node.outbox(SEARCHED_MAX).await?.iter().map(|view| view.id).find(|id| prefix.matches(id))
-        }
+        None => context
+            .node
+            .transactions()
+            .outbox(SEARCHED_MAX)
+            .await?
+            .iter()
+            .map(|view| view.id)
+            .find(|id| prefix.matches(id)),
     };
     let Some(id) = id else { return Err(not_found) };
     let returned = read_store(context.node.store(), move |store| store.returned_transaction(&id)).await?;

@@ -38,7 +38,9 @@ impl RegisterFilter {
         }
         let node = &self.node;
         let is_missing = |label: &&String| {
-            node.is_partial() && !node.holds().contains(*label) && !node.is_private_name(label)
+            node.registers().is_partial()
+                && !node.registers().settings().hold.contains(*label)
+                && !node.registers().is_private_name(label)
         };
         let Some(label) = self.named.iter().find(is_missing) else { return Ok(()) };
         let message = format!(
@@ -75,12 +77,16 @@ impl RegisterFilter {
 
     /// Whether a label, or a pattern of the caller's rights, may select new open transactions.
     fn may_be_open(&self, label: &str) -> bool {
-        let is_private_pattern = label.contains('*') && self.node.is_private_name(label);
+        let is_private_pattern = label.contains('*') && self.node.registers().is_private_name(label);
         !is_private_pattern && self.private_since(label).is_none()
     }
 
     fn private_since(&self, label: &str) -> Option<WallTime> {
-        self.node.store().private_names().founded(label).filter(|_| !self.node.is_listed_as_open(label))
+        self.node
+            .store()
+            .private_names()
+            .founded(label)
+            .filter(|_| !self.node.registers().is_listed_as_open(label))
     }
 
     /// The filter for the store. `*` is a wildcard in rights, and an ordinary character in a label that a

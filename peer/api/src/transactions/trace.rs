@@ -31,7 +31,7 @@ pub(crate) async fn holders(
     let _wait_slot = holder_waits.try_acquire(&context.access).map_err(|_| {
         ApiError::new(ErrorKind::Busy, "too many requests are waiting for replication: try again in a moment")
     })?;
-    let holders = context.node.holders(id, wanted, wait).await?;
+    let holders = context.node.transactions().holders(id, wanted, wait).await?;
     Ok(v1::Holders { id: id.as_bytes().to_vec().into(), holders })
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn trace(
         None if stored.envelope.header().origin == node.identity().id => ("accepted", None, 0),
         None => ("unknown", None, 0),
     };
-    let (from, holders) = node.locate_transaction(id, brought_by).await?;
+    let (from, holders) = node.transactions().locate(id, brought_by).await?;
     Ok(v1::Trace {
         transaction: Some(view::transaction(&stored)),
         way: word.to_owned(),

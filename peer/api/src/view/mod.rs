@@ -70,7 +70,7 @@ pub(crate) fn transaction(stored: &StoredTransaction) -> v1::Transaction {
 pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness) -> v1::Status {
     let identity = node.identity();
     let stats = node.store().stats();
-    let members = node.members();
+    let members = node.network().members();
     let backups = node.backups().worst_first(wall_now());
     // The names of the registers can fill most of a gRPC message, so they are sent once.
     let without_registers =
@@ -138,7 +138,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         expired: stats.removed,
         quarantined: view.quarantined as u64,
         bootstrap: view.bootstrap.iter().map(bootstrap).collect(),
-        reach: Some(reach(node.reach().view())),
+        reach: Some(reach(node.network().reach().view())),
         duplicate: view.duplicate.as_ref().map(ToString::to_string).unwrap_or_default(),
         bans: view.bans as u32,
         certificate_fault: readiness.certificate_fault(wall_now()).unwrap_or_default(),
@@ -146,7 +146,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         damaged_missing: stats.damaged_missing,
         damage_uncounted: stats.is_damage_uncounted,
         disk_warning: node.store().disk_warning(),
-        removed_while_away: node.removed_while_away().count(),
+        removed_while_away: node.sync().missed().count(),
         clock_fault: view.clock.fault.clone().unwrap_or_default(),
         clock_offset_ms: view.clock.offset_ms.unwrap_or_default(),
         clock_peers: view.clock.peers as u32,

@@ -83,6 +83,9 @@ pub enum Input {
     /// The peers that the network has removed, revoked or banned. This peer needs no links to them to count
     /// as `online`.
     Excluded(BTreeSet<PeerId>),
+    /// The members of a network without an operator. While one of them is neither this peer nor excluded,
+    /// this peer is behind if it has no link, even after it has forgotten that member.
+    Roster(BTreeSet<PeerId>),
     /// When the network last removed each of these peers. A peer that has returned under the same name is
     /// sent nothing of a private register whose membership it was granted before the removal.
     Removals {

@@ -65,6 +65,8 @@ pub(crate) struct DialScheduler {
     pub(super) banned: BTreeSet<PeerId>,
     /// Peers that the network has shut out. The state does not count their links as missing.
     pub(super) excluded: BTreeSet<PeerId>,
+    /// The members of a network without an operator; empty in other networks.
+    pub(crate) roster: BTreeSet<PeerId>,
     pub(crate) operations: Operations<DialPurpose>,
     /// Cached dial candidates, best last. `None` if they must be recomputed.
     cached_candidates: Option<Vec<PeerId>>,
@@ -422,15 +424,28 @@ impl DialScheduler {
             return State::Draining;
         }
         if links.linked() == 0 {
-            let is_alone = directory.members.iter().all(|(peer, _)| self.excluded.contains(peer))
-                && self.bootstrap.is_alone_except(&self.excluded, &ctx.config.advertise);
-            return if is_alone { State::Online } else { State::Offline };
+            return if self.knows_others(directory, ctx) { State::Offline } else { State::Online };
         }
         if links.is_cut_off() || self.lacks_link(directory, links, ctx) {
             State::Degraded
         } else {
             State::Online
         }
+    }
+
+    /// Whether another peer is known or configured that the network has not shut out.
+    fn knows_others(&self, directory: &Directory, ctx: &Context) -> bool {
+        directory.members.iter().any(|(peer, _)| !self.excluded.contains(peer))
+            || !self.bootstrap.is_alone_except(&self.excluded, &ctx.config.advertise)
+    }
+
+    /// Whether the network has another peer that it has not shut out. A roster decides if there is one,
+    /// because it also lists the members that this peer has forgotten.
+    pub(crate) fn expects_others(&self, directory: &Directory, ctx: &Context) -> bool {
+        if self.roster.is_empty() {
+            return self.knows_others(directory, ctx);
+        }
+        self.roster.iter().any(|peer| *peer != ctx.me && !self.excluded.contains(peer))
     }
 
     /// Whether the grid needs a link to a member that has none. Members that cannot or may not be linked do

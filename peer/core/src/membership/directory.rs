@@ -133,6 +133,11 @@ impl Directory {
         self.members.get(peer).map(|member| member.record.record.uri.as_str())
     }
 
+    /// Whether another peer holds only some of the open registers, if it is known.
+    pub(crate) fn is_partial(&self, peer: &PeerId) -> Option<bool> {
+        self.members.get(peer).map(|member| member.record.record.is_partial)
+    }
+
     /// This peer's record, once signed.
     pub(super) fn own(&self) -> Option<&Arc<SignedRecord>> {
         self.own.as_ref().map(|(own, _)| own)

@@ -69,7 +69,6 @@ impl<'a> RegisterViews<'a> {
                 counts.single_holder += usize::from(is_alone);
                 counts.unlinked +=
                     usize::from(!is_alone && !register.members.iter().any(|peer| links.is_linked(peer)));
-                counts.catching_up += usize::from(self.is_catching_up(*id, register));
                 if !register.is_of_operator
                     || trust_domain_of(&register.name) != trust_domain_of(&self.ctx.uri)
                 {
@@ -83,15 +82,6 @@ impl<'a> RegisterViews<'a> {
             }
         }
         counts
-    }
-
-    /// Whether this peer lags in a register, and is linked to a member from which it can catch up.
-    fn is_catching_up(&self, id: RegisterId, register: &Register) -> bool {
-        let mut sessions = register.members.iter().filter_map(|peer| self.links.active_link_to(peer));
-        !register.is_caught_up
-            && sessions.any(|session| {
-                session.capabilities.knows_registers && !session.registers.refused.contains_key(&id)
-            })
     }
 
     /// The erasures of a register, and how many of them each member has confirmed. A former member is listed

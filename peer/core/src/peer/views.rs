@@ -1,14 +1,15 @@
 //! Read-only views of a peer: for status output, and for tests that check each collection against its bound.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::Peer;
 use super::register_views::RegisterViews;
+use super::sync_state::{is_caught_up, read_sync_state};
 use crate::clock_trust::TimeBounds;
 use crate::data::erasure::ErasuresView;
-use crate::data::register::RegisterId;
+use crate::data::register::{OpenRegisters, RegisterId};
+use crate::delivery::Series;
 use crate::dissemination::PENDING_MAX;
 use crate::durability::view_backlog;
 use crate::event::TransportKind;
@@ -16,8 +17,12 @@ use crate::failover::{Numbered, SILENCE_MAX};
 use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
 use crate::network::ban::Ban;
+use crate::types::bounds::RETAINED_AGE_MIN;
 use crate::types::{Now, PeerId, TxId, WallTime};
-use crate::view::{OutboxRoute, OutboxView, PeerView, QuarantineView, RegisterView, Size, State, StatusView};
+use crate::view::{
+    ClockView, LinkedPeer, OutboxRoute, OutboxView, PeerView, QuarantineView, RegisterView, SeriesRetention,
+    Size, StatusView, SyncState,
+};
 
 /// Allowance for pending effects that no subsystem limits: dials, record verifications, store queries of a
 /// round, lookups and loads for relaying. Generous: it only has to catch unbounded growth.
@@ -32,20 +37,13 @@ pub struct Views<'a> {
 impl Views<'_> {
     /// The peer at a glance.
     pub fn status(&self) -> StatusView {
-        let Peer {
-            context: ctx, links, membership, dissemination, sync, durability, submissions, trust, ..
-        } = self.peer;
+        let Peer { context: ctx, links, membership, dissemination, durability, submissions, trust, .. } =
+            self.peer;
         let directory = &membership.directory;
         let grid = &membership.directory.wanted_grid;
-        let peers_known = directory.network_size() - 1;
-        let state = membership.connector.dial_scheduler.state(directory, links, ctx);
-        // A peer is online without links if all the peers that it knows are removed.
-        let is_alone = (peers_known == 0 || state == State::Online)
-            && links.linked() == 0
-            && !membership.connector.dial_scheduler.is_connecting(links, ctx);
         StatusView {
-            state,
-            peers_known,
+            state: membership.connector.dial_scheduler.state(directory, links, ctx),
+            peers_known: directory.network_size() - 1,
             peers_linked: links.linked(),
             sites: ctx.sites.len().max(1),
             rows: grid.rows,
@@ -61,7 +59,7 @@ impl Views<'_> {
                 .active()
                 .filter_map(|session| view_backlog(session, &durability.outbox, ctx))
                 .collect(),
-            caught_up: sync.catch_up.is_caught_up || is_alone,
+            caught_up: is_caught_up(self.peer),
             drain: durability.drain_view(links, ctx),
             quarantined: trust.quarantine.len(),
             bans: trust.bans.len(),
@@ -76,11 +74,21 @@ impl Views<'_> {
                 (transport, links.active().filter(|session| session.transport == transport).count())
             }),
             duplicate: membership.duplicates.own_warning(ctx.incarnation, &ctx.config.advertise),
-            clock: self.peer.clock.view(links.clock_offsets_ms()),
+            clock: self.clock(),
             held_back: dissemination.intake.held_back.len(),
             registers: self.register_views().counts(),
             refused_registers: ctx.refusals.views(&ctx.registers, ctx.now.time),
         }
+    }
+
+    /// Whether this peer lacks transactions that other peers hold.
+    pub fn sync_state(&self) -> SyncState {
+        read_sync_state(self.peer)
+    }
+
+    /// The wall clock compared with those of linked peers.
+    pub fn clock(&self) -> ClockView {
+        self.peer.clock.view(self.peer.links.clock_offsets_ms())
     }
 
     /// The origins of which earlier transactions are on their way, so that subscribers keep waiting for them.
@@ -128,15 +136,28 @@ impl Views<'_> {
         ctx.registers.named(register).is_some_and(|(_, register)| register.members.iter().all(is_inside))
     }
 
-    /// For each private register that this peer is a member of and that has a retention: its id, the age of
-    /// its retention, and when this peer became a member.
-    pub fn retention_ages(&self) -> Vec<(RegisterId, Duration, WallTime)> {
-        let held = self.peer.context.registers.iter().filter(|(_, register)| register.is_member);
-        held.filter_map(|(id, register)| {
-            let since = WallTime::from_unix_ms(register.shared_since_unix_ms.unwrap_or(0));
-            Some((*id, register.retention.age?, since))
-        })
-        .collect()
+    /// The series of sequence numbers that this peer holds with a retention.
+    pub fn retentions(&self) -> BTreeMap<Series, SeriesRetention> {
+        let config = &self.peer.context.config;
+        let mut retentions = BTreeMap::new();
+        for (id, register) in self.peer.context.registers.iter().filter(|(_, register)| register.is_member) {
+            let Some(age) = register.retention.age else { continue };
+            let held_since = WallTime::from_unix_ms(register.shared_since_unix_ms.unwrap_or(0));
+            retentions.insert(Series::Private(*id), SeriesRetention { age, held_since });
+        }
+        // A shorter age that still waits here may be in force at other peers.
+        let waiting_age = config.next_retention_age.map(|(_, age)| age);
+        let by_size = config.retention_bytes.map(|_| RETAINED_AGE_MIN);
+        if let Some(age) = [config.retention_age, waiting_age, by_size].into_iter().flatten().min() {
+            let retention = SeriesRetention { age, held_since: WallTime::default() };
+            match &config.holds {
+                OpenRegisters::All => retentions.extend([(Series::AllOpen, retention)]),
+                OpenRegisters::Chosen(ids) => {
+                    retentions.extend(ids.iter().map(|id| (Series::Open(*id), retention)));
+                }
+            }
+        }
+        retentions
     }
 
     /// The full names of the private registers that this peer owns.
@@ -177,6 +198,15 @@ impl Views<'_> {
         let mut peers = membership.connector.peer_views(&membership.directory, links, ctx, now.time);
         traversal.add_detours(&mut peers, membership, links, ctx);
         peers
+    }
+
+    /// The known peers to which there is a link. It costs far less than [`Self::peers`].
+    pub fn linked_peers(&self) -> Vec<LinkedPeer> {
+        let linked = self.peer.links.active().filter_map(|session| {
+            let is_partial = self.peer.membership.directory.is_partial(&session.peer.id)?;
+            Some(LinkedPeer { link: session.link, id: session.peer.id, is_partial })
+        });
+        linked.collect()
     }
 
     /// Transactions that no other peer is known to hold, oldest first, at most `limit`.

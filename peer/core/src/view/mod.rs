@@ -7,11 +7,13 @@
 //! register. A *drain* hands all transactions over to other peers before this peer leaves.
 
 pub mod presence;
+mod sync_state;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::sync_state::{LagCause, SyncPhase, SyncState};
 use crate::data::envelope::Envelope;
 use crate::data::participation::Participation;
 use crate::data::register::{Declaration, PendingRemovals, RegisterId, SignedDeclaration};
@@ -76,8 +78,7 @@ pub struct StatusView {
     pub outbox_open: u64,
     /// The backlogs that this peer is sending.
     pub backlogs: Vec<BacklogView>,
-    /// Whether a round of reconciliation since this start has found nothing missing here, or no other peer is
-    /// known.
+    /// See [`SyncState::is_caught_up`].
     pub caught_up: bool,
     /// The progress of the drain, if one was requested.
     pub drain: Option<DrainView>,
@@ -194,8 +195,6 @@ pub struct RegisterCounts {
     pub outdated: usize,
     /// The register has no owner, or another peer claims its ownership.
     pub to_recover: usize,
-    /// A linked member shares it, and may have transactions that this peer lacks.
-    pub catching_up: usize,
     /// Not a count: the XOR of the ids of the held registers, except those that this peer's own operator has
     /// founded.
     pub foreign_digest: u128,
@@ -375,6 +374,25 @@ pub struct PeerView {
     /// (docs/operating/remove-access.md).
     pub points: u32,
     pub is_banned: bool,
+}
+
+/// A known peer to which there is a link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LinkedPeer {
+    pub link: LinkId,
+    pub id: PeerId,
+    /// Whether it holds only some of the open registers.
+    pub is_partial: bool,
+}
+
+/// The retention of one series of sequence numbers: of a private register, of all open registers, or of one
+/// open register at a peer that holds only some.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SeriesRetention {
+    /// The lowest age at which retention may remove a transaction.
+    pub age: Duration,
+    /// When this peer became a member of the private register; 0 for open registers.
+    pub held_since: WallTime,
 }
 
 /// One link.

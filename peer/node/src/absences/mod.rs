@@ -1,90 +1,90 @@
-//! Finds transactions that retention removed before this peer got them, whatever kept them away. It follows
-//! the store's log: a sequence number is missed if it stays absent while the peer has nothing to fetch, and
-//! the numbers before it are older than the retention. `expired` finds the losses that leave no such gap.
+//! Runs the ledger that finds the transactions which retention removed everywhere before this peer got them.
+//! The ledger (`sorcha_peer_cursors::ledger`) makes all decisions. This module performs its reads, requests
+//! and saves, and publishes its result.
 
-mod arrivals;
-mod expired;
+mod exchange;
+mod storage;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::VecDeque;
 
-use sorcha_peer_core::view::StatusView;
-use sorcha_peer_system::clock::wall_now;
+use futures::StreamExt as _;
+use futures::future::try_join;
+use futures::stream::FuturesUnordered;
+use sorcha_peer_cursors::ledger::{LedgerInput, LedgerOutput, MissedNumbers, Observation, SequenceLedger};
+use sorcha_peer_net::transport::Transport;
+use sorcha_peer_system::clock::Clock;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep_until;
 
-use self::arrivals::{Ages, Arrivals};
-pub use self::expired::compare_expired;
-use crate::handle::{Command, NodeHandle, Stopped};
+use self::storage::LedgerStorage;
+use crate::handle::{NodeHandle, Stopped};
 
-/// The shortest time between two reads of the log.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Runs until it is aborted, and is idle while no register has a retention. `start` is the store's last
-/// position before this run. `open_age` is the age from which retention may remove open transactions; `None`
-/// leaves them out.
-pub async fn track_absences(node: NodeHandle, mut start: u64, open_age: Option<Duration>) {
-    while follow_log(&node, start, open_age).await.is_ok() {
-        node.removed_while_away().set(BTreeMap::new());
-        node.wait_for_register_change().await;
-        start = *node.store().head().borrow();
+/// Returns the task that runs the ledger, and answers the requests of other peers' ledgers. Call it before
+/// the main loop runs: the ledger begins after the transactions that the store has now.
+pub fn track_absences(node: NodeHandle, transport: Transport) -> impl Future<Output = ()> {
+    let start = *node.store().head().borrow();
+    async move {
+        let answering = exchange::answer_requests(&node, &transport);
+        let _stopped = try_join(answering, run_ledger(&node, &transport, start)).await;
     }
 }
 
-/// Looks for missed transactions after the position `start`, for as long as some register has a retention.
-async fn follow_log(node: &NodeHandle, mut start: u64, open_age: Option<Duration>) -> Result<(), Stopped> {
-    if read_ages(node, open_age).await?.is_none() {
-        return Ok(());
-    }
-    let mut head = node.store().head();
-    // A new peer has missed nothing.
-    if start == 0 {
-        node.wait_until_caught_up().await;
-        start = *head.borrow();
-    }
-    let store = node.store().clone();
-    let own = node.identity().id;
-    let mut arrivals =
-        spawn_blocking(move || Arrivals::read(&store, start, own)).await.map_err(|_| Stopped)?;
-    while let Some(ages) = read_ages(node, open_age).await? {
-        arrivals.set_ages(ages);
-        let held_back = node.ask(Command::HeldBackNumbers).await?;
-        let status = node.status().await?;
-        let quarantined = node.ask(Command::QuarantinedOrigins).await?;
-        let store = node.store().clone();
-        let (read, followed) =
-            spawn_blocking(move || (arrivals.follow(&store), arrivals)).await.map_err(|_| Stopped)?;
-        arrivals = followed;
-        if let Err(error) = &read {
-            tracing::debug!(%error, "cannot look for missed transactions");
-        } else if let Some(held_back) = held_back.filter(|_| has_nothing_to_fetch(&status)) {
-            arrivals.add_held_back(&held_back);
-            arrivals.sample(wall_now(), &quarantined);
-        }
-        node.removed_while_away().set(arrivals.missed());
-        tokio::time::sleep(SAMPLE_INTERVAL).await;
-        if read.is_ok() && arrivals.is_settled() {
-            tokio::select! {
-                changed = head.changed() => changed.map_err(|_| Stopped)?,
-                () = node.wait_for_register_change() => {}
+async fn run_ledger(node: &NodeHandle, transport: &Transport, start: u64) -> Result<(), Stopped> {
+    let clock = Clock::start();
+    let storage = LedgerStorage::new(node.store().clone());
+    let file = storage::open_expected_file(node.state_directory());
+    let mut ledger = SequenceLedger::new(node.identity().id, start, file.load());
+    // The ledger asks a few peers at a time, and each request ends within its timeout.
+    let mut requests = FuturesUnordered::new();
+    loop {
+        let deadline = ledger.poll_deadline().expect("each read is answered before the next wait");
+        let input = tokio::select! {
+            () = sleep_until(clock.instant(deadline).into()) => {
+                LedgerInput::Observation(node.inspect(|peer| Observation::read(peer.view, peer.now)).await?)
+            }
+            Some(report) = requests.next() => LedgerInput::Report(report?),
+        };
+        let mut inputs = VecDeque::from([input]);
+        while let Some(input) = inputs.pop_front() {
+            ledger.handle(clock.now(), &storage, input);
+            while let Some(output) = ledger.poll_output() {
+                match output {
+                    LedgerOutput::Read(read) => {
+                        let storage = storage.clone();
+                        let result = spawn_blocking(move || storage.read(read)).await.map_err(|_| Stopped)?;
+                        if let Err(error) = &result {
+                            tracing::debug!(%error, "cannot look for missed transactions");
+                        }
+                        inputs.push_back(LedgerInput::Read(result));
+                    }
+                    LedgerOutput::Ask { link, peer } => {
+                        requests.push(exchange::ask_peer(node, transport, link, peer));
+                    }
+                    LedgerOutput::Save(times) => {
+                        let file = file.clone();
+                        if !matches!(spawn_blocking(move || file.save(&times)).await, Ok(Ok(()))) {
+                            inputs.push_back(LedgerInput::SaveFailed);
+                        }
+                    }
+                    LedgerOutput::Missed(missed) => publish(node, missed),
+                }
             }
         }
     }
-    Ok(())
 }
 
-/// Whether the peer can receive transactions, and knows of none that it has yet to store, except those in
-/// quarantine or dated ahead.
-fn has_nothing_to_fetch(status: &StatusView) -> bool {
-    status.caught_up
-        && status.peers_linked > 0
-        && status.store_fault.is_none()
-        && status.unfetched_body_bytes.is_none()
-        && status.fetches_pending + status.registers.catching_up == 0
-}
-
-/// `None` if no register has a retention.
-async fn read_ages(node: &NodeHandle, open_age: Option<Duration>) -> Result<Option<Ages>, Stopped> {
-    let private = node.retention_ages().await?.into_iter().map(|(id, age, _)| (Some(id), age));
-    let ages: Ages = private.chain(open_age.map(|age| (None, age))).collect();
-    Ok((!ages.is_empty()).then_some(ages))
+/// Hands the missed numbers to the APIs, and warns if there are more than before.
+fn publish(node: &NodeHandle, missed: MissedNumbers) {
+    let removed = missed.count();
+    if removed > node.sync().missed().count() {
+        // Users name this target in their log filters.
+        tracing::warn!(
+            target: "sorcha_peer::removed_while_away",
+            removed,
+            "retention removed transactions from all peers before this one got them"
+        );
+    }
+    node.sync().set_missed(missed);
 }

@@ -29,7 +29,7 @@ use crate::awaited_origins::AwaitedOrigins;
 use crate::bans::{self, BanFile};
 use crate::driver::{Batch, Completions, Driver, Effects, InputChannels, Stop};
 use crate::handle::history::EventHistory;
-use crate::handle::{Command, NodeHandle, OwnLabels, RetentionWaits};
+use crate::handle::{Command, HandleSetup, NodeHandle, OwnLabels, RetentionWaits};
 use crate::members::{MEMBERS_DIRECTORY, RosterExchange};
 use crate::partners::Partners;
 use crate::telemetry::metrics::Metrics;
@@ -186,9 +186,18 @@ pub fn connect_parts(
 
     let current_bans = watch::Sender::new(bans.clone());
     let ban_file = BanFile::new(&config.state_directory, current_bans.subscribe());
-    let (node, commands) = create_handle(config, store, recovered.incarnation);
-    let registers = settings::register_settings(config, &tls, own_labels, retention_waits);
-    let node = node.with_ban_file(ban_file.clone()).with_registers(registers);
+    let (command_sender, commands) = mpsc::channel(COMMANDS_MAX);
+    let node = NodeHandle::new(HandleSetup {
+        commands: command_sender,
+        events: broadcast::Sender::new(EVENTS_MAX),
+        identity: settings::identity(config, recovered.incarnation),
+        store,
+        state_directory: config.state_directory.clone(),
+        submit_settings: settings::submit_settings(config),
+        register_settings: settings::register_settings(config, &tls, own_labels, retention_waits),
+        reach: ReachHandle::new(settings::has_configured_address(config)),
+        ban_file: ban_file.clone(),
+    });
 
     let partners = Partners::new(config.heartbeat_interval);
     let port = PeerPortParts {
@@ -226,22 +235,8 @@ pub fn connect_parts(
     let core = parts.create_core(config, recovered, bans, addresses, clock);
     let effects = parts.create_effects(current_bans)?;
     let history = parts.node.history().clone();
-    let awaited_origins = parts.node.awaited_origins.clone();
+    let awaited_origins = parts.node.sync().awaited_origins().clone();
     Ok((parts, MainLoop { core, clock, effects, history, awaited_origins, network, commands }))
-}
-
-/// Returns the handle, and the receiver of its commands.
-fn create_handle(config: &Config, store: Store, incarnation: u64) -> (NodeHandle, mpsc::Receiver<Command>) {
-    let (sender, commands) = mpsc::channel(COMMANDS_MAX);
-    let node = NodeHandle::new(
-        sender,
-        broadcast::Sender::new(EVENTS_MAX),
-        settings::identity(config, incarnation),
-        store,
-        settings::submit_settings(config),
-        ReachHandle::new(settings::has_configured_address(config)),
-    );
-    (node.with_state_directory(&config.state_directory), commands)
 }
 
 impl Parts {
@@ -263,7 +258,7 @@ impl Parts {
         clock: Clock,
     ) -> Peer {
         Peer::new(
-            settings::core_settings(config, self.peer_address.port(), self.node.register_settings()),
+            settings::core_settings(config, self.peer_address.port(), self.node.registers().settings()),
             sorcha_peer_core::config::Identity { uri: config.uri() },
             Start {
                 incarnation: recovered.incarnation,
@@ -296,7 +291,7 @@ impl Parts {
             address_book: self.address_book.clone(),
             metrics: self.metrics.clone(),
             signatures: SignaturePool::start(Arc::clone(&self.tls), count_processors())?,
-            compresses: self.node.submit_settings().compresses,
+            compresses: self.node.transactions().settings().compresses,
             bans,
             failover: self.node.serving().failover.subscribe(),
             signer: HeaderSigner::new(Arc::clone(&self.tls)),

@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 use sorcha_peer_core::event::{Accepted, Event, Privacy, RestoreOutcome, Submit, SubmitRefused};
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::types::{Now, WallTime};
-use sorcha_peer_core::view::LinkView;
 use sorcha_peer_core::{Input, Output};
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_system::clock::Clock;
@@ -33,7 +32,7 @@ use self::refusal_filter::RefusalFilter;
 use self::room_watch::RoomWatch;
 use crate::awaited_origins::AwaitedOrigins;
 use crate::handle::history::{EventHistory, NodeEvent};
-use crate::handle::{Command, PeerWithTraffic, SubmissionSeries};
+use crate::handle::{Command, InspectedPeer, SubmissionSeries};
 use crate::telemetry::log_event;
 
 /// Inputs that one turn takes from the network, so that a flood does not delay local commands (guess; each
@@ -305,59 +304,27 @@ impl Driver {
                 self.holders.insert(token, sender);
                 self.handle(Input::AwaitHolderOutside { token, id, domain, wait });
             }
-            Command::IsConfined(register, domain, sender) => {
-                reply(sender, self.core.view().is_confined(&register, domain));
-            }
+            Command::Inspect(inspection) => inspection.run(InspectedPeer {
+                view: self.core.view(),
+                now: self.clock.now(),
+                transport: &self.effects.transport,
+            }),
             Command::Ping(peer, sender) => {
                 self.pings.insert(token, sender);
                 self.handle(Input::Ping { token, peer });
             }
-            Command::LocateTransaction { id, from, reply: sender } => {
-                let from =
-                    from.map(|peer| self.core.view().uri_of(&peer).unwrap_or_else(|| peer.to_string()));
-                reply(sender, (from, self.core.view().holders(&id)));
-            }
-            Command::Outbox(limit, sender) => reply(sender, self.core.view().outbox(self.clock.now(), limit)),
             Command::Handle(input, sender) => {
                 self.handle(input);
                 reply(sender, ());
-            }
-            Command::HeldBackNumbers(sender) => reply(sender, self.core.view().held_back_numbers()),
-            Command::Quarantine(sender) => reply(sender, self.core.view().quarantine()),
-            Command::QuarantinedOrigins(sender) => reply(sender, self.core.view().quarantined_origins()),
-            Command::Status(sender) => {
-                let mut status = self.core.view().status();
-                for backlog in &mut status.backlogs {
-                    backlog.bytes_per_second = self.effects.transport.send_rate(backlog.link).unwrap_or(0);
-                }
-                reply(sender, status);
-            }
-            Command::TimeBounds(sender) => reply(sender, self.core.view().time_bounds(self.clock.now())),
-            Command::HearsAnyPeer(sender) => reply(sender, self.core.view().hears_any_peer(self.clock.now())),
-            Command::Peers(sender) => reply(sender, self.peers()),
-            Command::RetentionAges(sender) => reply(sender, self.core.view().retention_ages()),
-            Command::OwnedRegisters(sender) => reply(sender, self.core.view().owned_registers()),
-            Command::RegisterNames(sender) => reply(sender, self.core.view().register_names()),
-            Command::Registers(names, sender) => {
-                let views: Vec<_> = names.iter().filter_map(|name| self.core.view().register(name)).collect();
-                reply(sender, views);
             }
             Command::Admit(admission, sender) => {
                 self.admissions.insert(token, sender);
                 self.handle(admission.into_input(token));
             }
-            Command::Erasures(name, sender) => reply(sender, self.core.view().erasures(&name)),
             Command::Restore(transactions, sender) => {
                 self.restores.insert(token, sender);
                 self.handle(Input::Restore { token, transactions });
             }
-            Command::Disclosable { peers, registers, reply: sender } => {
-                let view = self.core.view();
-                let of_peer =
-                    |peer| registers.iter().copied().filter(|id| view.may_disclose(*id, peer)).collect();
-                reply(sender, peers.iter().map(of_peer).collect::<Vec<_>>());
-            }
-            Command::Bans(sender) => reply(sender, self.core.view().bans()),
             Command::Drain { leaving, leave, reply: sender } => {
                 self.handle(Input::Drain { leaving, leave });
                 // The drain takes its first step in a timer, and only then knows what it waits for.
@@ -372,17 +339,6 @@ impl Driver {
             }
         }
         None
-    }
-
-    fn peers(&self) -> Vec<PeerWithTraffic> {
-        let traffic = |link: &LinkView| self.effects.transport.traffic(link.link);
-        let peers = self.core.view().peers(self.clock.now()).into_iter();
-        peers
-            .map(|peer| PeerWithTraffic {
-                traffic: peer.link.as_ref().map(traffic).unwrap_or_default(),
-                peer,
-            })
-            .collect()
     }
 
     fn handle(&mut self, input: Input) {

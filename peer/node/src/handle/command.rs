@@ -1,35 +1,24 @@
-//! The requests that a `NodeHandle` sends to the driver. Each has a channel for its reply.
+//! The requests that a `NodeHandle` sends to the driver. Each has a channel for its reply. Only
+//! `Command::Inspect` leaves the peer unchanged.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::Input;
-use sorcha_peer_core::ban::Ban;
-use sorcha_peer_core::clock_trust::TimeBounds;
-use sorcha_peer_core::erasure::{ErasuresView, SignedErasure};
+use sorcha_peer_core::erasure::SignedErasure;
 use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
-use sorcha_peer_core::failover::{Numbered, SharedKey};
+use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::participation::ParticipationChange;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::{PeerId, TxId, WallTime};
-use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, RegisterView, StatusView};
-use sorcha_peer_net::transport::Traffic;
+use sorcha_peer_core::types::{PeerId, TxId};
+use sorcha_peer_core::view::DrainView;
 use tokio::sync::oneshot;
 
+use super::inspection::Inspection;
 use super::submission_series::SubmissionSeries;
-
-/// Another peer, with the traffic that the transport has counted for it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PeerWithTraffic {
-    /// The core's view of it.
-    pub peer: PeerView,
-    /// Bytes sent and received on the link to it, if there is one.
-    pub traffic: Traffic,
-}
 
 /// A change that the core admits and stores.
 #[derive(Debug)]
@@ -88,9 +77,8 @@ pub enum Command {
         series: Option<SubmissionSeries>,
         reply: oneshot::Sender<Result<Accepted, SubmitRefused>>,
     },
-    Status(oneshot::Sender<StatusView>),
-    TimeBounds(oneshot::Sender<TimeBounds>),
-    HearsAnyPeer(oneshot::Sender<bool>),
+    /// Reads the peer's state.
+    Inspect(Inspection),
     /// Counts the other peers that hold a transaction durably, as soon as `wanted` do or after `wait`.
     AwaitHolders {
         id: TxId,
@@ -113,49 +101,12 @@ pub enum Command {
     },
     /// Measures a round trip to a peer; `None`: there is no link, or it ended meanwhile.
     Ping(PeerId, oneshot::Sender<Option<Duration>>),
-    /// Looks up the URIs of the peer that sent a transaction and of the peers that are known to hold it
-    /// durably.
-    LocateTransaction {
-        id: TxId,
-        /// The peer that sent it, where that is known.
-        from: Option<PeerId>,
-        /// Gets the URIs.
-        reply: oneshot::Sender<(Option<String>, Vec<String>)>,
-    },
-    /// Lists the oldest transactions that no other peer is known to hold, up to a number.
-    Outbox(usize, oneshot::Sender<Vec<OutboxView>>),
     /// Passes an input to the core. The reply comes once the core has handled it.
     Handle(Input, oneshot::Sender<()>),
-    /// Lists the numbers of the transactions that wait for their dates, unless there are too many.
-    HeldBackNumbers(oneshot::Sender<Option<Vec<Numbered>>>),
-    /// Lists the quarantined transactions.
-    Quarantine(oneshot::Sender<Vec<QuarantineView>>),
-    QuarantinedOrigins(oneshot::Sender<BTreeSet<PeerId>>),
-    /// Lists the full names of the private registers that this peer is or was a member of.
-    RegisterNames(oneshot::Sender<Vec<Arc<str>>>),
-    /// Looks up private registers by their full names.
-    Registers(Vec<Arc<str>>, oneshot::Sender<Vec<RegisterView>>),
-    /// Asks whether no member of a private register is outside this peer's failure domain.
-    IsConfined(String, FailureDomain, oneshot::Sender<bool>),
-    RetentionAges(oneshot::Sender<Vec<(RegisterId, Duration, WallTime)>>),
-    /// Lists the full names of the private registers that this peer owns.
-    OwnedRegisters(oneshot::Sender<Vec<String>>),
     /// Passes a change to the core. The reply comes once it is admitted and durable, or says why it is not.
     Admit(Admission, oneshot::Sender<Result<(), String>>),
-    /// Looks up the erasures of the private register with this full name.
-    Erasures(String, oneshot::Sender<Option<ErasuresView>>),
     /// Verifies and stores transactions from a backup.
     Restore(Vec<RestoredTransaction>, oneshot::Sender<Vec<RestoreOutcome>>),
-    /// Finds out which peers may learn of which private registers.
-    Disclosable {
-        peers: Vec<PeerId>,
-        registers: BTreeSet<RegisterId>,
-        /// Gets those of each peer.
-        reply: oneshot::Sender<Vec<BTreeSet<RegisterId>>>,
-    },
-    Bans(oneshot::Sender<Vec<Ban>>),
-    /// Lists all other peers.
-    Peers(oneshot::Sender<Vec<PeerWithTraffic>>),
     /// Refuses submissions from now on, and sends all transactions to peers that stay. The reply comes at
     /// once, with the progress.
     Drain {

@@ -61,32 +61,21 @@ pub struct EventHistory {
     inner: Arc<Mutex<Inner>>,
     watchers: broadcast::Sender<Arc<NodeEvent>>,
     /// Notified of each [`Event::RemovalReported`], so that its one listener need not watch all events.
-    pub(super) removal_reported: Arc<Notify>,
-    /// Likewise for [`Event::RegisterChanged`] and [`Event::ParticipationChanged`].
-    pub(super) register_changed: Arc<Notify>,
+    removal_reported: Arc<Notify>,
     /// Gets the events that report signed changes, which must survive a restart.
     pub(super) admin_log: AdminLog,
 }
 
 impl EventHistory {
     /// An empty history, which sends new events to `watchers`.
-    pub(super) fn new(watchers: broadcast::Sender<Arc<NodeEvent>>) -> Self {
-        Self {
-            inner: Arc::default(),
-            watchers,
-            removal_reported: Arc::default(),
-            register_changed: Arc::default(),
-            admin_log: AdminLog::default(),
-        }
+    pub(super) fn new(watchers: broadcast::Sender<Arc<NodeEvent>>, admin_log: AdminLog) -> Self {
+        Self { inner: Arc::default(), watchers, removal_reported: Arc::default(), admin_log }
     }
 
     /// Adds an event and sends it to all watchers.
     pub fn publish(&self, event: NodeEvent) {
         if let Some(entry) = Entry::from_event(&event.event) {
             self.admin_log.add(entry);
-        }
-        if matches!(event.event, Event::RegisterChanged { .. } | Event::ParticipationChanged { .. }) {
-            self.register_changed.notify_one();
         }
         let event = Arc::new(event);
         let mut inner = self.inner.lock();
@@ -112,8 +101,18 @@ impl EventHistory {
         drop(self.watchers.send(event));
     }
 
+    /// Waits until a member has reported on a removed writer since the last call.
+    pub(crate) async fn wait_for_removal_report(&self) {
+        self.removal_reported.notified().await;
+    }
+
+    /// All events from now on; a receiver that falls behind by 1,024 misses the oldest.
+    pub fn subscribe(&self) -> broadcast::Receiver<Arc<NodeEvent>> {
+        self.follow(0).1
+    }
+
     /// The last `recent` events, the oldest first, and a receiver of all that follow them.
-    pub(super) fn follow(&self, recent: usize) -> (Vec<Arc<NodeEvent>>, broadcast::Receiver<Arc<NodeEvent>>) {
+    pub fn follow(&self, recent: usize) -> (Vec<Arc<NodeEvent>>, broadcast::Receiver<Arc<NodeEvent>>) {
         let inner = self.inner.lock();
         let skipped = inner.events.len().saturating_sub(recent);
         (inner.events.iter().skip(skipped).cloned().collect(), self.watchers.subscribe())
@@ -175,7 +174,7 @@ mod tests {
 
     #[test]
     fn events_are_bounded_and_followed_without_a_gap() {
-        let history = EventHistory::new(broadcast::Sender::new(16));
+        let history = EventHistory::new(broadcast::Sender::new(16), AdminLog::default());
         for to in 0..EVENTS_MAX as u32 + 5 {
             publish(&history, Event::RowsChanged { from: 0, to });
         }
@@ -192,7 +191,7 @@ mod tests {
 
     #[test]
     fn the_arrival_paths_of_recent_transactions_are_known() {
-        let history = EventHistory::new(broadcast::Sender::new(16));
+        let history = EventHistory::new(broadcast::Sender::new(16), AdminLog::default());
         let from = PeerId::of_uri("spiffe://test/test/a");
         publish(&history, Event::Accepted { id: id(0), body_bytes: 1 });
         publish(&history, received(1, 2));

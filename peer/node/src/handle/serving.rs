@@ -96,11 +96,21 @@ pub struct Serving {
     pub duty: watch::Sender<Duty>,
     /// Set by the port for applications and the cursor service.
     pub port: watch::Sender<PortState>,
-    /// Held while a drain begins or ends.
-    pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Serving {
+    /// Replaces the peers that serve the same applications; `None`: this one serves alone.
+    pub fn set_peers(&self, peers: Option<Arc<ServingPeers>>) {
+        let new = peers.map_or(Failover::Alone, Failover::Shared);
+        self.failover.send_if_modified(|failover| {
+            let is_changed = *failover != new;
+            if is_changed {
+                *failover = new;
+            }
+            is_changed
+        });
+    }
+
     /// Hands the cursors over, and waits until that is done, at most for `wait`.
     pub async fn hand_over(&self, wait: Duration) {
         if self.failover.borrow().peers().is_none() {

@@ -1,5 +1,5 @@
-//! What a caller passes to `NodeHandle::submit_for`, and the work on its body that is done before the driver
-//! gets it.
+//! What a caller passes to `TransactionHandle::submit_for`, and the work on its body that is done before the
+//! driver gets it.
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use futures::stream::{self, StreamExt as _};
 use jiff::{SignedDuration, Timestamp};
 use sorcha_config::proxy::Proxy;
 use sorcha_file_watch::FileWatcher;
-use sorcha_peer_core::types::Address;
+use sorcha_peer_core::types::{Address, PeerId};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::Transport;
 use sorcha_peer_system::clock::wall_now;
@@ -84,6 +84,7 @@ pub async fn maintain_membership(exchange: RosterExchange, context: MembershipCo
         report_faults(&exchange, &context, &own, call_error.subscribe()),
         call_new_members(&exchange, &context, bootstrap.subscribe()),
         publish_members(&exchange, &context, own.subscribe()),
+        pass_roster_to_core(&exchange.roster, &context.node),
     );
 }
 
@@ -117,7 +118,7 @@ async fn watch_addresses(
         // The other members dial a peer without bootstrap addresses, and that peer is online even when it is
         // alone.
         if !all.is_empty() {
-            let peers = context.node.peers().await.unwrap_or_default();
+            let peers = context.node.network().peers().await.unwrap_or_default();
             let roster = exchange.roster.current();
             let is_member = |name: &str| roster.member(name).is_some_and(|member| member.key.is_some());
             let needed =
@@ -222,7 +223,7 @@ async fn call_unlinked_peers(
             () = wait_for_next_call(wait, is_certified) => {}
         }
         let roster = Arc::clone(&changes.borrow());
-        let peers = context.node.peers().await.unwrap_or_default();
+        let peers = context.node.network().peers().await.unwrap_or_default();
         let is_linked = peers.iter().any(|known| known.peer.link.is_some());
         let is_cut_off = !is_linked || !is_certified();
         let unlinked = peers.iter().filter(|known| known.peer.link.is_none());
@@ -297,7 +298,7 @@ async fn call_new_members(
         if open.is_empty() {
             continue;
         }
-        let peers = context.node.peers().await.unwrap_or_default();
+        let peers = context.node.network().peers().await.unwrap_or_default();
         let invited = peers.iter().filter(|known| open.iter().any(|it| it.uri.as_str() == known.peer.uri));
         let mut addresses: BTreeSet<String> =
             invited.flat_map(|known| &known.peer.addresses).map(ToString::to_string).collect();
@@ -351,6 +352,20 @@ async fn report_faults(
     }
 }
 
+/// Tells the core which members the network has, so that it knows whether a peer without links is alone.
+async fn pass_roster_to_core(roster: &SharedRoster, node: &NodeHandle) {
+    let own = &roster.files().uri;
+    let to_id =
+        |name: &str| PeerId::of_uri(&format!("spiffe://{}/{}/{name}", own.trust_domain(), own.network()));
+    let mut changes = roster.subscribe();
+    loop {
+        let members = changes.borrow_and_update().members().map(|member| to_id(&member.name)).collect();
+        if node.network().set_roster(members).await.is_err() || changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// Keeps the list of members that the APIs show up to date.
 async fn publish_members(
     exchange: &RosterExchange,
@@ -361,8 +376,8 @@ async fn publish_members(
     let publish = |last_seen: &LastSeen| {
         let roster = exchange.roster.current();
         let lacks_root = own.borrow().lacks_root(&roster, files.uri.peer());
-        context.node.set_removed_issuers(list_removed_issuers(&roster).cloned().collect());
-        context.node.set_members(list_members(&roster, last_seen, &files.uri, lacks_root));
+        context.node.network().set_removed_issuers(list_removed_issuers(&roster).cloned().collect());
+        context.node.network().set_members(list_members(&roster, last_seen, &files.uri, lacks_root));
     };
     track_members(&context.reports, &exchange.links, &files.directory, exchange.roster.subscribe(), publish)
         .await;

@@ -83,7 +83,7 @@ impl Reports {
     /// The known peers, and the rules that decide which of them are connected.
     pub async fn peers(&self) -> Result<(Vec<PeerView>, PresenceRules), Stopped> {
         let status = self.node.status().await?;
-        let peers = self.node.peers().await?.into_iter().map(|known| known.peer).collect();
+        let peers = self.node.network().peers().await?.into_iter().map(|known| known.peer).collect();
         Ok((peers, self.rules(&status)))
     }
 
@@ -169,7 +169,7 @@ impl Reports {
 
     async fn answer(&self, (link, request): ReportRequest) -> Result<(), Stopped> {
         // The core lists only links whose Hello it has accepted.
-        let peers = self.node.peers().await?;
+        let peers = self.node.network().peers().await?;
         let asker = peers.iter().find(|known| known.peer.link.as_ref().is_some_and(|it| it.link == link));
         let Some(asker) = asker else { return Ok(()) };
         let is_partner = self.is_partner(&asker.peer.uri);

@@ -23,7 +23,7 @@ pub async fn replace_unused_duplicate(
     let is_duplicate = |view: &RegisterView| {
         view.id != restored.declaration.id() && view.is_member && !view.declaration.is_of_operator()
     };
-    let Some(view) = node.register(name.clone()).await?.filter(is_duplicate) else { return Ok(()) };
+    let Some(view) = node.registers().find(name.clone()).await?.filter(is_duplicate) else { return Ok(()) };
     if !restored.declaration.has(own, Role::Member) {
         return Ok(());
     }
@@ -42,8 +42,8 @@ pub async fn replace_unused_duplicate(
     }
     // The core refuses the declaration, but verifies it and then offers it for consent.
     let admission = Admission::RestoredDeclaration { declaration: Arc::clone(restored), is_witnessed };
-    let _refused = node.admit(admission).await?;
-    if !node.register(name.clone()).await?.is_some_and(|view| view.offered.contains(restored)) {
+    let _refused = node.registers().admit(admission).await?;
+    if !node.registers().find(name.clone()).await?.is_some_and(|view| view.offered.contains(restored)) {
         return Ok(());
     }
     let in_use = || {

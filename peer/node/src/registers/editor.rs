@@ -73,7 +73,7 @@ impl<'a> RegisterEditor<'a> {
             let force = matches!(change, RegisterChange::Remove { force: true, .. });
             self.lock(&name).await?.finish_removals(&removed_writers, force).await?;
         }
-        self.node.register(name.clone()).await?.ok_or_else(|| not_found(&name))
+        self.node.registers().find(name.clone()).await?.ok_or_else(|| not_found(&name))
     }
 
     /// Checks a change without making it. Returns the present declaration, and the one that would follow.
@@ -98,7 +98,7 @@ impl<'a> RegisterEditor<'a> {
         let own = self.node.identity().uri.as_str();
         let began = Instant::now();
         while began.elapsed() < LINKED_MEMBERS_TIMEOUT
-            && let Some(view) = self.node.register(name.to_owned()).await?
+            && let Some(view) = self.node.registers().find(name.to_owned()).await?
             && view.is_member
             && writers.iter().any(|writer| expects_report(&view, own, writer))
         {
@@ -110,12 +110,12 @@ impl<'a> RegisterEditor<'a> {
     /// Waits for other changes of the register with this full name, and reads it.
     pub(super) async fn lock(self, name: &'a str) -> Result<LockedRegister<'a>, RegisterError> {
         let node = self.node;
-        let tls = node.register_settings().tls.as_ref();
+        let tls = node.registers().settings().tls.as_ref();
         let tls = tls.ok_or_else(|| {
             RegisterError::Failed("this peer has no key for signing register changes".to_owned())
         })?;
-        let guard = node.register_locks().lock(name).await;
-        let view = node.register(name.to_owned()).await?;
+        let guard = node.registers().lock(name).await;
+        let view = node.registers().find(name.to_owned()).await?;
         Ok(LockedRegister { node, name, credentials: tls.current(), view, guard })
     }
 }
@@ -178,7 +178,7 @@ impl LockedRegister<'_> {
             (_, None) => return Err(not_found(self.name)),
         };
         let own = self.node.identity().uri.as_str();
-        let peers = if change.needs_known_peers() { self.node.peers().await? } else { Vec::new() };
+        let peers = if change.needs_known_peers() { self.node.network().peers().await? } else { Vec::new() };
         let known = peers.into_iter().map(|known| known.peer.uri).collect();
         let edit =
             change.to_edit(&now, &Candidates { own, known, excluded: self.credentials.excluded_peers() })?;
@@ -241,7 +241,9 @@ impl LockedRegister<'_> {
             .as_ref()
             .and_then(|view| view.signed.iter().rfind(|one| &*one.declaration.signer == own));
         match latest.filter(|one| find_declaration_signer(&self.credentials, one).is_ok()) {
-            Some(signed) => self.node.declare(Arc::clone(signed)).await?.map_err(RegisterError::Failed),
+            Some(signed) => {
+                self.node.registers().declare(Arc::clone(signed)).await?.map_err(RegisterError::Failed)
+            }
             None => Ok(()),
         }
     }
@@ -261,7 +263,7 @@ impl LockedRegister<'_> {
         }
         // An invalid change fails at once.
         view.declaration.edited(edit, own, view.declaration.issued_unix_ms)?;
-        let peers = self.node.peers().await?;
+        let peers = self.node.network().peers().await?;
         let time = self.node.time_bounds().await?.earliest;
         let risk = writers.iter().find_map(|writer| find_risk(view, edit, own, writer, &peers, time));
         let compares_first = began.elapsed() < LINKED_MEMBERS_TIMEOUT && needs_comparison(view, &writers);
@@ -270,7 +272,7 @@ impl LockedRegister<'_> {
                 .then(|| "this peer is comparing the register with its members: try again".to_owned())
         });
         let Some(risk) = risk else { return Ok(()) };
-        self.node.compare_register(view.id).await?;
+        self.node.registers().compare(view.id).await?;
         Err(RegisterError::NotReady(risk))
     }
 
@@ -279,7 +281,7 @@ impl LockedRegister<'_> {
     fn first_declaration(&self) -> Result<Declaration, RegisterError> {
         let name = self.name;
         let identity = self.node.identity();
-        let settings = self.node.register_settings();
+        let settings = self.node.registers().settings();
         let domain = trust_domain_of(&identity.uri);
         if let Some(view) = &self.view {
             let founder = &view.declaration.founder;
@@ -346,7 +348,7 @@ impl LockedRegister<'_> {
         let node = self.node.clone();
         let guard = self.guard;
         let declared = tokio::spawn(async move {
-            let result = node.declare(signed).await;
+            let result = node.registers().declare(signed).await;
             drop(guard);
             result
         });

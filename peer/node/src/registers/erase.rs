@@ -29,7 +29,7 @@ pub struct ErasureRequest {
 /// signer is this peer, or the operator for a register of the operator.
 pub async fn prepare_erasure(node: &NodeHandle, request: ErasureRequest) -> Result<Erasure, RegisterError> {
     let ErasureRequest { name, ids, reason, is_forced } = request;
-    let view = node.register(name.clone()).await?.ok_or_else(|| {
+    let view = node.registers().find(name.clone()).await?.ok_or_else(|| {
         RegisterError::NotFound(format!(
             "this peer knows no private register {name}, and open registers have no erasure: see `sorcha-peer register list`"
         ))
@@ -107,10 +107,13 @@ pub async fn sign_and_admit_erasure(
              authority"
         )));
     }
-    let tls = node.register_settings().tls.as_ref();
+    let tls = node.registers().settings().tls.as_ref();
     let tls =
         tls.ok_or_else(|| RegisterError::Failed("this peer has no key to sign erasures with".to_owned()))?;
     let signed = sign_erasure(&tls.current(), erasure).map_err(RegisterError::Failed)?;
-    node.admit(Admission::Erasure(Arc::clone(&signed))).await?.map_err(RegisterError::NotAllowed)?;
+    node.registers()
+        .admit(Admission::Erasure(Arc::clone(&signed)))
+        .await?
+        .map_err(RegisterError::NotAllowed)?;
     Ok(signed)
 }

@@ -17,7 +17,7 @@ pub async fn registers_without_other_owner(
     node: &NodeHandle,
     leaving: &[PeerId],
 ) -> Result<Option<String>, Stopped> {
-    let owned: Vec<Arc<str>> = node.owned_registers().await?.into_iter().map(Arc::from).collect();
+    let owned: Vec<Arc<str>> = node.registers().owned_names().await?.into_iter().map(Arc::from).collect();
     if owned.is_empty() {
         return Ok(None);
     }
@@ -26,7 +26,7 @@ pub async fn registers_without_other_owner(
     staying.retain(|uri| !leaving.contains(&PeerId::of_uri(uri)));
     let mut names: BTreeSet<String> = BTreeSet::new();
     for part in owned.chunks(DECODED_MAX) {
-        for view in node.registers(part).await? {
+        for view in node.registers().find_all(part).await? {
             let declaration = &view.declaration;
             let is_shared = declaration.with_role(Role::Member).count() > 1;
             if is_shared && !declaration.with_role(Role::Owner).any(|owner| staying.contains(owner)) {

@@ -27,7 +27,7 @@ pub async fn leave_register(
     request: LeaveRegisterRequest,
 ) -> Result<LeftRegister, RegisterError> {
     let LeaveRegisterRequest { name, force, dry_run } = request;
-    let guard = node.register_locks().lock(&name).await;
+    let guard = node.registers().lock(&name).await;
     let view = read_view(node, &name).await?;
     let counts =
         node.store().count_private(&[view.id]).map_err(|fault| RegisterError::Failed(fault.to_string()))?;
@@ -52,12 +52,12 @@ pub async fn leave_register(
 
 /// Takes part again in the register with this full name, and waits until that is durable.
 pub async fn rejoin_register(node: &NodeHandle, name: &str) -> Result<(), RegisterError> {
-    let guard = node.register_locks().lock(name).await;
+    let guard = node.registers().lock(name).await;
     apply(node, read_view(node, name).await?.id, ParticipationChange::Rejoin, guard).await
 }
 
 async fn read_view(node: &NodeHandle, name: &str) -> Result<RegisterView, RegisterError> {
-    node.register(name.to_owned()).await?.ok_or_else(|| not_found(name))
+    node.registers().find(name.to_owned()).await?.ok_or_else(|| not_found(name))
 }
 
 async fn apply(
@@ -69,7 +69,7 @@ async fn apply(
     // A task of its own holds the lock until the core has answered, also if the caller goes away.
     let node = node.clone();
     let changing = tokio::spawn(async move {
-        let result = node.admit(Admission::Participation(id, change)).await;
+        let result = node.registers().admit(Admission::Participation(id, change)).await;
         drop(guard);
         result
     });
@@ -89,13 +89,13 @@ async fn find_loss(
     }
     let can_compare = view.is_member && view.linked.iter().any(|peer| !view.refusing.contains(peer));
     let until = Instant::now() + COMPARISON_TIMEOUT;
-    node.check_copies(view.id, true).await?;
+    node.registers().check_copies(view.id, true).await?;
     loop {
         let loss = describe_loss(node, &view.declaration.name, transactions).await?;
         if loss.is_none() || !can_compare || Instant::now() >= until {
             return Ok(loss);
         }
-        node.check_copies(view.id, false).await?;
+        node.registers().check_copies(view.id, false).await?;
         sleep(COMPARISON_INTERVAL).await;
     }
 }
@@ -107,7 +107,7 @@ async fn describe_loss(
     transactions: u64,
 ) -> Result<Option<String>, RegisterError> {
     let view = read_view(node, name).await?;
-    let outbox = node.outbox(usize::MAX).await?;
+    let outbox = node.transactions().outbox(usize::MAX).await?;
     let mut sole: BTreeSet<TxId> =
         outbox.iter().filter(|it| it.private.as_deref() == Some(name)).map(|it| it.id).collect();
     if view.uncovered.is_none() && transactions > 0 {

@@ -60,7 +60,7 @@ pub async fn recover_register(
         }
         locked.sign(claim).await?;
     }
-    node.register(name.clone()).await?.ok_or_else(|| not_found(&name))
+    node.registers().find(name.clone()).await?.ok_or_else(|| not_found(&name))
 }
 
 fn explain_needless_claim(name: &str, owners: &str, is_owner: bool) -> String {

@@ -26,7 +26,7 @@ pub async fn set_retention(
     if waiting.is_none() {
         return editor.change(name, change).await;
     }
-    node.register(present.name.clone()).await?.ok_or_else(|| not_found(&present.name))
+    node.registers().find(present.name.clone()).await?.ok_or_else(|| not_found(&present.name))
 }
 
 /// The wait that the retention of `next` needs. A repeated request keeps the time of the first one.
@@ -36,7 +36,7 @@ pub async fn plan_retention_wait(
     next: &Declaration,
 ) -> Result<Option<WaitingRetention>, RegisterError> {
     let Some(age_ms) = next.retention.age_ms else { return Ok(None) };
-    let earlier = node.register_settings().retention_waits.private(&present.name);
+    let earlier = node.registers().settings().retention_waits.private(&present.name);
     if let Some(earlier) = earlier.filter(|earlier| earlier.age_ms == age_ms && applies_to(earlier, present))
     {
         return Ok(Some(earlier));
@@ -56,7 +56,7 @@ pub async fn plan_retention_wait(
 /// has failed.
 pub(super) async fn sign_due_retentions(node: &NodeHandle) -> Vec<RegisterError> {
     let mut errors = Vec::new();
-    for name in node.register_settings().retention_waits.list_private().into_keys() {
+    for name in node.registers().settings().retention_waits.list_private().into_keys() {
         errors.extend(sign_if_due(node, &name).await.err());
     }
     errors
@@ -64,7 +64,7 @@ pub(super) async fn sign_due_retentions(node: &NodeHandle) -> Vec<RegisterError>
 
 async fn sign_if_due(node: &NodeHandle, name: &str) -> Result<(), RegisterError> {
     let locked = RegisterEditor::new(node).lock(name).await?;
-    let Some(waiting) = node.register_settings().retention_waits.private(name) else { return Ok(()) };
+    let Some(waiting) = node.registers().settings().retention_waits.private(name) else { return Ok(()) };
     let present =
         locked.view.as_ref().filter(|view| view.is_member).map(|view| Arc::clone(&view.declaration));
     let own = &node.identity().uri;
@@ -91,7 +91,7 @@ async fn save_wait(
     name: &str,
     waiting: Option<WaitingRetention>,
 ) -> Result<(), RegisterError> {
-    let waits = Arc::clone(&node.register_settings().retention_waits);
+    let waits = Arc::clone(&node.registers().settings().retention_waits);
     let name = name.to_owned();
     let saving = tokio::task::spawn_blocking(move || waits.set_private(&name, waiting.as_ref()));
     let saved = saving.await.map_err(|_| RegisterError::Stopped)?;

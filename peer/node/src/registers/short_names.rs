@@ -128,7 +128,7 @@ fn first_word(uri: &str) -> &str {
 /// Replaces each short name that only one peer in the register's history has by that peer's URI.
 async fn resolve_members(node: &NodeHandle, register: &str, peers: &mut [String]) -> Result<(), Stopped> {
     let Ok(name) = full_name(register, trust_domain_of(&node.identity().uri)) else { return Ok(()) };
-    let Some(view) = node.register(name).await? else { return Ok(()) };
+    let Some(view) = node.registers().find(name).await? else { return Ok(()) };
     for given in peers.iter_mut().filter(|given| is_short(given)) {
         if let Some(uri) = uri_of(node, given)
             && let [member] = namesakes(view.declaration.peers(), &uri)[..]

@@ -65,7 +65,8 @@ pub async fn maintain_declarations(
             sleep(RESTORE_CHECK_INTERVAL).await;
         }
         // Also in a network without a roster, a restore is partial for as long as it runs.
-        let began = partial_restore_began().max(node.running_restore().began_unix_ms(wall_now()));
+        let began =
+            partial_restore_began().max(node.transactions().running_restore().began_unix_ms(wall_now()));
         let mut errors = update_all(&node, tls.current(), began).await;
         errors.extend(sign_due_retentions(&node).await);
         let wait = match errors.first() {
@@ -84,7 +85,7 @@ pub async fn maintain_declarations(
         };
         tokio::select! {
             _ = loads.changed() => backoff = BACKOFF.build(),
-            () = node.wait_for_removal_report() => sleep(REPORTS_DELAY).await,
+            () = node.history().wait_for_removal_report() => sleep(REPORTS_DELAY).await,
             () = sleep(wait) => {}
         }
     }
@@ -96,7 +97,7 @@ async fn update_all(
     credentials: Arc<Credentials>,
     partial_restore_began: Option<u64>,
 ) -> Vec<RegisterError> {
-    let owned = node.owned_registers().await.unwrap_or_default();
+    let owned = node.registers().owned_names().await.unwrap_or_default();
     // Without a valid certificate nothing can be signed; loading a new one triggers the next check.
     if owned.is_empty() || credentials.certificate_fault(Timestamp::now()).is_some() {
         return Vec::new();
@@ -109,7 +110,8 @@ async fn update_all(
     let mut names = Vec::new();
     // One at a time: the declarations of all registers would take much memory.
     for name in owned {
-        if matches!(node.register(name.clone()).await, Ok(Some(view)) if rules.next_edit(&view).is_some()) {
+        if matches!(node.registers().find(name.clone()).await, Ok(Some(view)) if rules.next_edit(&view).is_some())
+        {
             names.push(name);
         }
     }

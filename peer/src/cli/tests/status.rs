@@ -1,8 +1,8 @@
 //! `status`: the list of problems, `--check`, `--all` and mutes.
 
 use serde_json::{Value, json};
-use sorcha_peer_api::testing::{TestPeer, amend_reply};
-use sorcha_peer_node::handle::Command;
+use sorcha_peer_api::testing::{TestPeer, amend_inspection};
+use sorcha_peer_core::view::StatusView;
 use sorcha_peer_node::testing::status_view;
 
 use super::{at, offline};
@@ -10,12 +10,7 @@ use super::{at, offline};
 async fn start_duplicate() -> TestPeer {
     let peer = TestPeer::start().await;
     peer.set_hook(|command| {
-        Some(match command {
-            Command::Status(reply) => {
-                Command::Status(amend_reply(reply, |status| status.duplicate = status_view().duplicate))
-            }
-            other => other,
-        })
+        Some(amend_inspection(command, |status: &mut StatusView| status.duplicate = status_view().duplicate))
     });
     peer
 }

@@ -131,7 +131,11 @@ async fn line(to: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
 
 impl TestPeer {
     async fn submit(&self, body: &'static str) -> TxId {
-        let submitted = self.node.submit("r".to_owned(), Bytes::from_static(body.as_bytes()), String::new());
+        let submitted = self.node.transactions().submit(
+            "r".to_owned(),
+            Bytes::from_static(body.as_bytes()),
+            String::new(),
+        );
         timeout(TEST_TIMEOUT, submitted).await.expect("an answer").expect("accepted").id
     }
 
@@ -228,10 +232,10 @@ async fn a_peer_that_leaves_is_forgotten_and_stops() {
     let mut alice = world.peer("alice", &[], TEST_TIMEOUT).await;
     let bob = world.peer("bob", &[alice.at], TEST_TIMEOUT).await;
     bob.until("a link", |status| status.peers_linked == 1).await;
-    alice.node.leave().await.expect("it runs");
+    alice.node.lifecycle().leave().await.expect("it runs");
     timeout(TEST_TIMEOUT, alice.running.await_end()).await.expect("it ends");
     assert_eq!(alice.node.status().await, Err(sorcha_peer_node::handle::Stopped));
-    let refused = alice.node.submit("r".to_owned(), Bytes::new(), String::new()).await;
+    let refused = alice.node.transactions().submit("r".to_owned(), Bytes::new(), String::new()).await;
     assert_eq!(refused, Err(SubmitRefused::Draining));
     bob.until("nobody", |status| status.peers_known == 0 && status.peers_linked == 0).await;
 }
@@ -412,7 +416,7 @@ async fn only_the_operator_may_call_operate_and_it_is_not_listed_as_a_peer() {
     let dialled =
         timeout(TEST_TIMEOUT, inputs.recv()).await.expect("an answer").expect("the transport lives");
     assert!(matches!(&dialled, Input::DialFailed { .. } | Input::LinkUp(_)), "{dialled:?}");
-    let known = alice.node.peers().await.expect("it runs");
+    let known = alice.node.network().peers().await.expect("it runs");
     assert_eq!(
         known.iter().map(|known| known.peer.uri.as_str()).collect::<Vec<_>>(),
         ["spiffe://example.org/net/bob"]
@@ -449,7 +453,8 @@ async fn a_drained_peer_hands_over_all_transactions_and_can_resume() {
     for id in &ids {
         assert!(alice.node.store().body(id).expect("readable").is_some());
     }
-    let refused = bob.node.submit("r".to_owned(), Bytes::from_static(b"late"), String::new()).await;
+    let refused =
+        bob.node.transactions().submit("r".to_owned(), Bytes::from_static(b"late"), String::new()).await;
     assert_eq!(refused, Err(SubmitRefused::Draining));
     alice.until("it is forgotten", |status| status.peers_known == 0 && status.peers_linked == 0).await;
     let report =
@@ -483,7 +488,7 @@ async fn all_waiting_commands_are_handled_in_one_turn() {
     let world = World::new();
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
     let unknown = sorcha_peer_core::types::PeerId::of_uri("unknown");
-    let ping = |_| Box::pin(tokio::task::unconstrained(alice.node.ping(unknown)));
+    let ping = |_| Box::pin(tokio::task::unconstrained(alice.node.network().ping(unknown)));
     let mut pings: Vec<_> = (0..1_000).map(ping).collect();
     assert!(pings.iter_mut().all(|ping| ping.now_or_never().is_none()));
     pings.remove(0).await.expect("it runs");

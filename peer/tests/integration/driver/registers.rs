@@ -38,12 +38,20 @@ fn remove(peer: &str, force: bool) -> RegisterChange {
 }
 
 fn tls_of(peer: &TestPeer) -> Arc<TlsState> {
-    peer.node.register_settings().tls.clone().expect("it signs")
+    peer.node.registers().settings().tls.clone().expect("it signs")
 }
 
 async fn wait_for_orders(peer: &TestPeer, holds: impl Fn(&RegisterView) -> bool) {
     let waiting = async {
-        while !peer.node.register(ORDERS.to_owned()).await.expect("it runs").as_ref().is_some_and(&holds) {
+        while !peer
+            .node
+            .registers()
+            .find(ORDERS.to_owned())
+            .await
+            .expect("it runs")
+            .as_ref()
+            .is_some_and(&holds)
+        {
             sleep(Duration::from_millis(5)).await;
         }
     };
@@ -56,12 +64,13 @@ async fn a_removed_writer_keeps_the_transactions_that_the_owner_holds_and_publis
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
     let bob = world.peer("bob", &[alice.at], TEST_TIMEOUT).await;
     alice.until("a link", |status| status.peers_linked == 1 && status.peers_known == 1).await;
-    let submit = || bob.node.submit(ORDERS.to_owned(), Bytes::from_static(b"order"), String::new());
+    let submit =
+        || bob.node.transactions().submit(ORDERS.to_owned(), Bytes::from_static(b"order"), String::new());
     assert!(matches!(submit().await, Err(SubmitRefused::Undeclared { .. })));
     editor(&alice).change("orders", create(&["b*"])).await.expect("created");
     wait_for_orders(&bob, |view| view.is_member).await;
     let id = submit().await.expect("accepted").id;
-    assert_eq!(bob.node.holders(id, 1, TEST_TIMEOUT).await, Ok(1));
+    assert_eq!(bob.node.transactions().holders(id, 1, TEST_TIMEOUT).await, Ok(1));
     let refused = editor(&bob).change("orders", remove("alice", true)).await;
     assert!(matches!(refused, Err(RegisterError::NotAllowed(_))), "{refused:?}");
 
@@ -130,6 +139,7 @@ async fn a_report_reveals_nothing_of_private_transactions() {
     alice.submit("open").await;
     alice
         .node
+        .transactions()
         .submit(ORDERS.to_owned(), Bytes::from_static(b"private"), String::new())
         .await
         .expect("accepted");
@@ -177,7 +187,8 @@ async fn the_operator_can_tell_private_transactions_from_those_that_every_peer_h
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
     editor(&alice).change("orders", create(&[])).await.expect("created");
     alice.submit("open").await;
-    let submitted = alice.node.submit(ORDERS.to_owned(), Bytes::from_static(b"private"), String::new());
+    let submitted =
+        alice.node.transactions().submit(ORDERS.to_owned(), Bytes::from_static(b"private"), String::new());
     submitted.await.expect("accepted");
     let mut operator = operate(&world, "operator", alice.at).await;
     let report = operator.get_report(v1::GetReportRequest::default()).await.expect("a report").into_inner();

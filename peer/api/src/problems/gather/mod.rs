@@ -51,13 +51,15 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
     if let Some(of_operator) = node.backups().of_operator() {
         status.backups.retain(|report| report.location != of_operator.location);
     }
-    let outbox = if core.outbox == 0 { Vec::new() } else { node.outbox(OUTBOX_ENTRIES_MAX).await? };
-    let quarantine = if core.quarantined == 0 { Vec::new() } else { node.quarantine(false).await? };
+    let outbox =
+        if core.outbox == 0 { Vec::new() } else { node.transactions().outbox(OUTBOX_ENTRIES_MAX).await? };
+    let quarantine =
+        if core.quarantined == 0 { Vec::new() } else { node.transactions().quarantine().await? };
     let network = memory.network.sample(api, &core).await?;
     let registers = memory.registers.advance(node).await?;
     let cursors = memory.cursors.sample(api, &status).await;
     let disk = read_store(node.store(), |store| Ok(store.disk_space())).await?;
-    let tls = node.register_settings().tls.as_ref();
+    let tls = node.registers().settings().tls.as_ref();
     let reload_error = tls.and_then(|tls| tls.load_error());
     memory.reload_fails_since =
         reload_error.is_some().then(|| memory.reload_fails_since.unwrap_or_else(Instant::now));
@@ -68,8 +70,8 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
         now_unix_ms: wall_now().as_unix_ms(),
         status,
         configured_backup: node.backups().configured_location(),
-        roster: node.members(),
-        removed_issuers: node.removed_issuers(),
+        roster: node.network().members(),
+        removed_issuers: node.network().removed_issuers(),
         duplicate: core.duplicate,
         exclusion: api.readiness.exclusion(),
         custom_config: api.custom_config.clone(),
@@ -89,9 +91,14 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
         quarantine: quarantine.iter().map(describe_quarantined).collect(),
         cursors,
         registers,
-        open_retention: node.register_settings().retention_waits.open().filter(|waiting| !waiting.is_due()),
-        private_retentions: node.register_settings().retention_waits.list_private(),
-        open_namesakes: node.register_settings().open_namesakes.list(),
+        open_retention: node
+            .registers()
+            .settings()
+            .retention_waits
+            .open()
+            .filter(|waiting| !waiting.is_due()),
+        private_retentions: node.registers().settings().retention_waits.list_private(),
+        open_namesakes: node.registers().settings().open_namesakes.list(),
     })
 }
 

@@ -134,8 +134,8 @@ impl<'a> Survey<'a> {
         partners: &'a Partners,
         status: &'a StatusView,
     ) -> Result<Self, ApiError> {
-        let peers = node.peers().await?.into_iter().map(|known| known.peer).collect();
-        let bans = if status.bans == 0 { Vec::new() } else { node.bans(None).await? };
+        let peers = node.network().peers().await?.into_iter().map(|known| known.peer).collect();
+        let bans = if status.bans == 0 { Vec::new() } else { node.network().bans(None).await? };
         Ok(Self { node, partners, status, rules: partners.presence_rules(status), peers, bans })
     }
 
@@ -210,7 +210,7 @@ impl<'a> Survey<'a> {
 
     /// The URIs of the peers that are gone without having left the network, each with the time since when.
     fn list_absent(&self) -> BTreeMap<String, u64> {
-        let roster = self.node.members();
+        let roster = self.node.network().members();
         let departures = self.node.history().departures();
         if !roster.members.is_empty() {
             let unobservable = self.rules.list_unobservable(&self.peers);
@@ -232,7 +232,7 @@ impl<'a> Survey<'a> {
     /// A partner is a trust domain with a root in `ca.crt`, or with a line in the file `partners`.
     fn list_unlinked_partners(&self) -> BTreeSet<String> {
         let mut partners = self.partners.trust_domains();
-        if let Some(tls) = &self.node.register_settings().tls {
+        if let Some(tls) = &self.node.registers().settings().tls {
             partners.extend(tls.current().bundle.trust_domains().map(str::to_owned));
         }
         partners.remove(trust_domain_of(&self.node.identity().uri));

@@ -26,17 +26,17 @@ pub(super) struct RegisterScan {
 impl RegisterScan {
     pub(super) async fn advance(&mut self, node: &NodeHandle) -> Result<Vec<RegisterFacts>, Stopped> {
         if self.pending.is_empty() {
-            self.pending = node.register_names().await?;
+            self.pending = node.registers().names().await?;
         }
         let mut names = self.pending.split_off(self.pending.len().saturating_sub(DECODED_MAX));
         names.extend_from_slice(&self.watched);
         names.sort_unstable();
         names.dedup();
-        let roster = node.members();
+        let roster = node.network().members();
         let known: BTreeSet<&str> = roster.members.iter().map(|member| member.name.as_str()).collect();
         let mut found = Vec::new();
         for part in names.chunks(DECODED_MAX) {
-            let views = node.registers(part).await?;
+            let views = node.registers().find_all(part).await?;
             let shut_out = ShutOut::at(node);
             found.extend(
                 views.iter().filter_map(|view| examine(view, &node.identity().uri, &shut_out, &known)),

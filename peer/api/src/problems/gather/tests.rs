@@ -5,11 +5,13 @@ use std::time::Duration;
 use http::Method;
 use sorcha_peer_core::event::Event;
 use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::view::StatusView;
 use sorcha_peer_node::handle::Command;
 use sorcha_peer_node::handle::history::NodeEvent;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_problems::{Code, Problem};
 use sorcha_proto::v1;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::{Memory, gather_facts};
@@ -121,8 +123,10 @@ async fn a_peer_is_stuck_while_its_main_loop_does_not_answer() {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    peer.set_hook(|command| {
-        let Command::Status(mut reply) = command else { return Some(command) };
+    peer.set_hook(|mut command| {
+        let Command::Inspect(inspection) = &mut command else { return Some(command) };
+        let Some(reply) = inspection.reply_mut::<StatusView>() else { return Some(command) };
+        let mut reply = std::mem::replace(reply, oneshot::channel().0);
         tokio::spawn(async move { reply.closed().await });
         None
     });

@@ -48,7 +48,7 @@ async fn sample(
     queue: mpsc::Sender<Arrival>,
     stop: &CancellationToken,
 ) {
-    let mut events = node.events();
+    let mut events = node.history().subscribe();
     loop {
         let event = match stop.run_until_cancelled(events.recv()).await {
             Some(Ok(event)) => event,
@@ -122,7 +122,7 @@ async fn export_spans(
 
 /// The number of spans of open registers in a batch, and the request for them, with headers from the store.
 async fn encode(node: &NodeHandle, batch: Vec<Arrival>) -> Option<(u64, Bytes)> {
-    let has_only_open = node.has_private_registers().await == Ok(false);
+    let has_only_open = node.registers().has_private().await == Ok(false);
     let node = node.clone();
     let encode = move || {
         let span = |arrival: &Arrival| {

@@ -1,0 +1,79 @@
+//! Computes the peer's [`SyncState`] from the subsystems that each know a part of it. The rule is stated with
+//! that type. Nothing here changes any state.
+
+use super::Peer;
+use crate::context::register_table::Register;
+use crate::data::register::RegisterId;
+use crate::view::{LagCause, State, SyncPhase, SyncState};
+
+pub(super) fn read_sync_state(peer: &Peer) -> SyncState {
+    SyncState { phase: find_phase(peer), is_caught_up: is_caught_up(peer) }
+}
+
+fn find_phase(peer: &Peer) -> SyncPhase {
+    let Peer { context: ctx, links, membership, dissemination, sync, .. } = peer;
+    if links.linked() == 0 {
+        let expects_others = membership.connector.dial_scheduler.expects_others(&membership.directory, ctx);
+        return if expects_others { SyncPhase::Behind(LagCause::Unlinked) } else { SyncPhase::Alone };
+    }
+    if ctx.store.fault.is_some() || ctx.store.unfetched_bytes.is_some() {
+        return SyncPhase::Behind(LagCause::Store);
+    }
+    let mut private = ctx.registers.iter();
+    if !sync.catch_up.is_caught_up || private.any(|(id, register)| is_catching_up(peer, id, register)) {
+        return SyncPhase::Behind(LagCause::CatchingUp);
+    }
+    if dissemination.bodies.len() > 0 { SyncPhase::Fetching } else { SyncPhase::Synced }
+}
+
+/// See [`SyncState::is_caught_up`].
+pub(super) fn is_caught_up(peer: &Peer) -> bool {
+    let Peer { context: ctx, links, membership, sync, .. } = peer;
+    let dials = &membership.connector.dial_scheduler;
+    let has_no_source = || {
+        // A peer is online without links if all the peers that it knows are removed.
+        let knows_none = membership.directory.network_size() == 1
+            || dials.state(&membership.directory, links, ctx) == State::Online;
+        knows_none && !dials.is_connecting(links, ctx)
+    };
+    sync.catch_up.is_caught_up || links.linked() == 0 && has_no_source()
+}
+
+/// Whether this peer lags in a private register, and is linked to a member from which it can catch up.
+fn is_catching_up(peer: &Peer, id: &RegisterId, register: &Register) -> bool {
+    let mut sessions = register.members.iter().filter_map(|member| peer.links.active_link_to(member));
+    register.is_member
+        && !register.is_caught_up
+        && !peer.context.registers.participation(id).is_withdrawn()
+        && sessions.any(|session| {
+            session.capabilities.knows_registers && !session.registers.refused.contains_key(id)
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::config::{Identity, ProtocolConfig};
+    use crate::event::Input;
+    use crate::peer::Start;
+    use crate::types::{Now, PeerId};
+
+    #[test]
+    fn a_peer_without_links_is_behind_while_its_roster_has_a_member_that_is_not_shut_out() {
+        let own = "spiffe://test/test/me";
+        let other = PeerId::of_uri("spiffe://test/test/other");
+        let now = Now::default();
+        let identity = Identity { uri: own.to_owned() };
+        let mut peer = Peer::new(ProtocolConfig::default(), identity, Start::default(), now);
+        assert_eq!(read_sync_state(&peer), SyncState { phase: SyncPhase::Alone, is_caught_up: true });
+
+        peer.handle(now, Input::Roster(BTreeSet::from([PeerId::of_uri(own), other])));
+        assert_eq!(read_sync_state(&peer).lag_cause(), Some(LagCause::Unlinked));
+        assert!(!read_sync_state(&peer).has_links());
+
+        peer.handle(now, Input::Excluded(BTreeSet::from([other])));
+        assert_eq!(read_sync_state(&peer).phase, SyncPhase::Alone);
+    }
+}

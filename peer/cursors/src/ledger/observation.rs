@@ -1,0 +1,41 @@
+//! What the ledger of missed transactions needs to know of the core at one moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::failover::Numbered;
+use sorcha_peer_core::peer::Views;
+use sorcha_peer_core::types::{Now, PeerId, WallTime};
+use sorcha_peer_core::view::{LinkedPeer, SeriesRetention, SyncState};
+
+/// The series of sequence numbers that this peer holds with a retention.
+pub(super) type Retentions = BTreeMap<Series, SeriesRetention>;
+
+/// A copy of the core's state, so that the ledger can run beside the main loop.
+#[derive(Debug, Clone)]
+pub struct Observation {
+    pub sync: SyncState,
+    /// The series of sequence numbers that this peer holds with a retention.
+    pub retentions: BTreeMap<Series, SeriesRetention>,
+    pub linked: Vec<LinkedPeer>,
+    /// The origins whose transactions are in quarantine. Those transactions may yet be accepted.
+    pub quarantined: BTreeSet<PeerId>,
+    /// The transactions that wait because they are dated in the future; `None` if there are too many to list.
+    pub held_back: Option<Vec<Numbered>>,
+    /// The latest that the true time can be; `None` while no linked peer has sent its time.
+    pub latest_time: Option<WallTime>,
+}
+
+impl Observation {
+    /// Observes the core.
+    pub fn read(view: Views<'_>, now: Now) -> Self {
+        Self {
+            sync: view.sync_state(),
+            retentions: view.retentions(),
+            linked: view.linked_peers(),
+            quarantined: view.quarantined_origins(),
+            held_back: view.held_back_numbers(),
+            latest_time: (view.clock().peers > 0).then(|| view.time_bounds(now).latest),
+        }
+    }
+}
