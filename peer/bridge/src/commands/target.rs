@@ -28,7 +28,7 @@ pub(super) async fn begin(supervisor: &Supervisor) -> Result<(MutexGuard<'_, ()>
     let bridge = &supervisor.bridge;
     bridge.refresh_view().await?;
     let ready = async {
-        drop(bridge.view.subscribe().wait_for(|view| view.is_settled).await);
+        drop(bridge.view.subscribe().wait_for(|view| view.is_settled()).await);
         drop(bridge.is_planned.subscribe().wait_for(|is_planned| *is_planned).await);
     };
     if tokio::time::timeout(READY_WAIT, ready).await.is_err() {

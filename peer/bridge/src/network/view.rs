@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use sorcha_client::Client;
 use sorcha_proto::v1::{
     BanEntry, GetStatusRequest, ListBansRequest, ListPeersRequest, ListRegistersRequest, PeerInfo,
-    RegisterInfo,
+    RegisterInfo, Status,
 };
 use tonic::Code;
 
@@ -33,6 +33,33 @@ pub(crate) struct PrivateShare {
     pub(crate) is_caught_up: bool,
 }
 
+/// Whether the peer has got back from other peers what it had published before a restore.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum CatchUp {
+    /// The bridge waits for the peer.
+    #[default]
+    Awaited,
+    /// The peer has not caught up, but it has no peer to ask, or that takes too long to wait for.
+    NotAwaited,
+    Done,
+}
+
+impl CatchUp {
+    /// The peer decides whether it has caught up. This reads only fields that every release of the peer has.
+    fn of(status: &Status) -> Self {
+        // A peer that knows no other says that it has caught up, even if it has just lost its disk.
+        let knows_others = status.peers_known > 0;
+        let is_alone = !knows_others && status.bootstrap.is_empty();
+        if status.caught_up && knows_others {
+            Self::Done
+        } else if is_alone || status.uptime_ms > CATCH_UP_WAIT_MS {
+            Self::NotAwaited
+        } else {
+            Self::Awaited
+        }
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PeerView {
     /// Of this bridge's peer; empty until it has answered.
@@ -41,10 +68,7 @@ pub(crate) struct PeerView {
     pub(crate) incarnation: u64,
     /// Why the rest is out of date.
     pub(crate) error: Option<String>,
-    /// Whether the peer has got back what it had published before a restore.
-    pub(crate) is_caught_up: bool,
-    /// As `is_caught_up`, or it has no peer to ask, or that takes too long to wait for.
-    pub(crate) is_settled: bool,
+    pub(crate) catch_up: CatchUp,
     /// Retention has removed what was published before.
     pub(crate) floor_unix_ms: u64,
     pub(crate) peers: Vec<PeerInfo>,
@@ -61,14 +85,10 @@ impl PeerView {
             Err(status) if status.code() == Code::Unimplemented => Vec::new(),
             answer => answer?.into_inner().registers,
         };
-        // A peer that knows no other says that it has caught up, also one that has just lost its disk.
-        let is_caught_up = status.caught_up && status.peers_known > 0;
-        let is_alone = status.peers_known == 0 && status.bootstrap.is_empty();
         Ok(Self {
             error: None,
-            is_caught_up,
+            catch_up: CatchUp::of(&status),
             incarnation: status.incarnation,
-            is_settled: is_caught_up || is_alone || status.uptime_ms > CATCH_UP_WAIT_MS,
             floor_unix_ms: status.floor_unix_ms,
             peers: node.list_peers(ListPeersRequest {}).await?.into_inner().peers,
             // An application's token may not list them.
@@ -85,7 +105,17 @@ impl PeerView {
     /// What remains true while the peer does not answer.
     pub(crate) fn outdated(&self, error: &PeerError) -> Self {
         let peers = self.peers.iter().map(|peer| PeerInfo { linked: false, ..peer.clone() }).collect();
-        Self { error: Some(error.to_string()), is_caught_up: false, is_settled: false, peers, ..self.clone() }
+        Self { error: Some(error.to_string()), catch_up: CatchUp::Awaited, peers, ..self.clone() }
+    }
+
+    /// Whether the peer has got back what it had published before a restore.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.catch_up == CatchUp::Done
+    }
+
+    /// Whether the bridge has stopped waiting for the peer to catch up.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.catch_up != CatchUp::Awaited
     }
 
     pub(crate) fn has_links(&self) -> bool {
@@ -94,7 +124,7 @@ impl PeerView {
 
     /// Whether the peer has got back what it had published on a channel before a restore.
     pub(crate) fn has_caught_up_on(&self, channel: &Channel) -> bool {
-        self.is_caught_up && self.shares.get(channel).is_none_or(|share| share.is_caught_up)
+        self.is_caught_up() && self.shares.get(channel).is_none_or(|share| share.is_caught_up)
     }
 
     /// Every channel on which this peer may hold messages about a register.
@@ -133,13 +163,16 @@ pub(super) fn is_controlled_by(register: &RegisterInfo, home: &str) -> bool {
 }
 
 fn find_shares(registers: &[RegisterInfo]) -> BTreeMap<Channel, PrivateShare> {
-    let by_name: HashMap<&str, &RegisterInfo> = registers.iter().map(|it| (it.name.as_str(), it)).collect();
+    let by_name: HashMap<&str, &RegisterInfo> =
+        registers.iter().map(|register| (register.name.as_str(), register)).collect();
     let share = |dockets: &RegisterInfo| {
         let [home] = dockets.writers.as_slice() else { return None };
         let channel = Channel::private(register_in(&dockets.name)?, home);
-        let find = |topic| by_name.get(channel.label(topic).as_str()).filter(|it| is_controlled_by(it, home));
+        let find =
+            |topic| by_name.get(channel.label(topic).as_str()).filter(|found| is_controlled_by(found, home));
         find(Topic::Dockets).filter(|found| found.name == dockets.name).and(find(Topic::Notes))?;
-        let submitters = find(Topic::Submissions).filter(|it| it.is_member).map_or(&[][..], |it| &it.writers);
+        let submitters =
+            find(Topic::Submissions).filter(|found| found.is_member).map_or(&[][..], |found| &found.writers);
         let replicas = dockets.members.iter().filter(|member| *member != home).cloned();
         let (writers, readers) = replicas.partition(|member| submitters.contains(member));
         let is_linked = dockets.linked.contains(home)
@@ -161,6 +194,14 @@ fn find_shares(registers: &[RegisterInfo]) -> BTreeMap<Channel, PrivateShare> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_peer_that_knows_no_other_has_not_caught_up_and_is_not_awaited() {
+        let status = |caught_up, peers_known| Status { caught_up, peers_known, ..Status::default() };
+        assert_eq!(CatchUp::of(&status(true, 1)), CatchUp::Done);
+        assert_eq!(CatchUp::of(&status(true, 0)), CatchUp::NotAwaited);
+        assert_eq!(CatchUp::of(&status(false, 1)), CatchUp::Awaited);
+    }
 
     #[test]
     fn private_registers_count_only_if_the_home_or_its_operator_controls_them() {

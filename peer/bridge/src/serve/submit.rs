@@ -114,7 +114,7 @@ async fn find_route(bridge: &Bridge, submitted: &Submitted) -> Result<Option<Rou
 /// Keeps the local validator from forking a replica whose subscription is not known, because the peer is down
 /// or has lost it.
 async fn check_unlisted(bridge: &Bridge, id: &str, submitted: &Submitted) -> Result<(), Refusal> {
-    let is_known = *bridge.is_plan_complete.borrow() && bridge.view().is_caught_up;
+    let is_known = *bridge.is_plan_complete.borrow() && bridge.view().is_caught_up();
     match (is_register_id(id) && is_foreign(bridge, id, submitted, is_known).await, is_known) {
         (false, _) => Ok(()),
         (true, false) => Err(Refusal::unavailable(format!(

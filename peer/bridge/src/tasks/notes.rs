@@ -60,7 +60,7 @@ pub(super) async fn read_notes(bridge: Arc<Bridge>) {
     while views.wait_for(|view| !view.uri.is_empty()).await.is_ok() {
         let view = bridge.view();
         let has_more_notes = views.wait_for(|new| {
-            !new.shares.keys().eq(view.shares.keys()) || new.is_caught_up && !view.is_caught_up
+            !new.shares.keys().eq(view.shares.keys()) || new.is_caught_up() && !view.is_caught_up()
         });
         tokio::select! {
             () = async { drop(has_more_notes.await) } => {}
@@ -124,7 +124,7 @@ impl NoteReader<'_> {
         publish_due_notes(bridge).await;
         bridge.notes.send_modify(|notes| {
             notes.is_loaded = true;
-            notes.is_complete = notes.is_complete || view.is_caught_up;
+            notes.is_complete = notes.is_complete || view.is_caught_up();
         });
         let next = async |mut subscription: Subscription| Some((subscription.next().await, subscription));
         let mut messages =

@@ -16,7 +16,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn watch_peer(bridge: Arc<Bridge>) {
     loop {
-        let is_settled = bridge.refresh_view().await.is_ok_and(|view| view.is_settled);
+        let is_settled = bridge.refresh_view().await.is_ok_and(|view| view.is_settled());
         sleep(if is_settled { POLL_INTERVAL } else { STARTING_POLL_INTERVAL }).await;
     }
 }

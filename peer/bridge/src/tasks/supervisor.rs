@@ -152,7 +152,7 @@ impl Supervisor {
     async fn end_notes(&self) {
         let bridge = &self.bridge;
         let view = self.bridge.view();
-        if !view.is_settled || bridge.records.borrow().by_id.is_none() {
+        if !view.is_settled() || bridge.records.borrow().by_id.is_none() {
             return;
         }
         let registers = bridge.registers.read().clone();
@@ -190,7 +190,7 @@ impl Supervisor {
         let settings = &self.bridge.config.sharing;
         let view = self.bridge.view();
         // A peer with a new disk would create its private registers a second time.
-        if !view.is_caught_up {
+        if !view.is_caught_up() {
             return;
         }
         for id in settings.members().map(|member| &member.id).collect::<BTreeSet<_>>() {

@@ -75,7 +75,7 @@ impl Publisher {
     pub(super) async fn run(mut self) {
         let RegisterContext { bridge, register, .. } = self.context.clone();
         // A peer that was restored too gets its dockets back from other peers first.
-        drop(bridge.view.subscribe().wait_for(|view| view.is_settled).await);
+        drop(bridge.view.subscribe().wait_for(|view| view.is_settled()).await);
         let mut backoff = Backoff::new(&bridge);
         loop {
             let result = self.reconcile().await;
