@@ -346,7 +346,7 @@ impl Peer {
                     dissemination.release_held_back(links, ctx);
                 }
             }
-            Timer::News => membership.gossip.send_batch(&membership.directory, links, ctx),
+            Timer::MembershipGossip => membership.gossip.send_batch(&membership.directory, links, ctx),
             Timer::Exchange => membership.exchange_records(sync.catch_up.is_caught_up, links, ctx),
             Timer::Acks => links.send_acks(ctx.now.time, ctx),
             Timer::Resend => dissemination.resend(&mut membership.network(links, ctx)),
@@ -358,12 +358,12 @@ impl Peer {
             Timer::SyncPeriodic => Rounds::of(self).start_periodic(),
             Timer::SyncRound => Rounds::of(self).advance(),
             Timer::Outbox => durability.ask_about_outbox(membership.directory.checksum(), links, ctx),
-            Timer::Delivered => durability.notify_delivered(ctx),
+            Timer::OutboxWrite => durability.notify_delivered(ctx),
             Timer::Drain => shutdown::continue_drain(self),
             Timer::Holders => durability.ask_for_holders(links, ctx),
-            Timer::Holds => dissemination.confirm_stored(links, ctx),
+            Timer::ConfirmStored => dissemination.confirm_stored(links, ctx),
             Timer::FlowControl => submissions.start_delayed(links.count_backlog(ctx), ctx),
-            Timer::Undecided => submissions.start_undecided(links.count_backlog(ctx), ctx),
+            Timer::UndecidedSubmissions => submissions.start_undecided(links.count_backlog(ctx), ctx),
             Timer::Quarantine => self.release_quarantine(Refetch::AtOnce),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => {

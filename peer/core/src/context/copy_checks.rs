@@ -17,7 +17,7 @@ struct CopyCheck {
     since: Time,
     /// The transactions that every member compared so far lacks. `None` until a round has ended. The set only
     /// shrinks, so the limit of one round bounds its size.
-    uncovered: Option<BTreeSet<TxId>>,
+    sole_copies: Option<BTreeSet<TxId>>,
 }
 
 /// The latest check of each register that was checked.
@@ -31,29 +31,29 @@ impl CopyChecks {
         if let Some(oldest) = oldest.filter(|_| self.0.len() >= CHECKS_MAX) {
             self.0.remove(&oldest);
         }
-        self.0.insert(register, CopyCheck { since: now, uncovered: None });
+        self.0.insert(register, CopyCheck { since: now, sole_copies: None });
     }
 
     /// Records the result of a round that started at `began`: a member holds everything that this peer then
-    /// stored of `registers`, except `uncovered`. `registers` must be sorted.
-    pub(crate) fn note_round(&mut self, began: Time, registers: &[RegisterId], uncovered: &[TxId]) {
+    /// stored of `registers`, except `missing_remotely`. `registers` must be sorted.
+    pub(crate) fn note_round(&mut self, began: Time, registers: &[RegisterId], missing_remotely: &[TxId]) {
         for (id, check) in &mut self.0 {
             if began >= check.since && registers.binary_search(id).is_ok() {
-                let is_still_uncovered =
-                    |id: &TxId| check.uncovered.as_ref().is_none_or(|earlier| earlier.contains(id));
-                check.uncovered = Some(uncovered.iter().copied().filter(is_still_uncovered).collect());
+                let is_still_sole =
+                    |id: &TxId| check.sole_copies.as_ref().is_none_or(|earlier| earlier.contains(id));
+                check.sole_copies = Some(missing_remotely.iter().copied().filter(is_still_sole).collect());
             }
         }
     }
 
     /// Whether the check of one of these sorted registers waits for its first round.
     pub(crate) fn awaits_any(&self, registers: &[RegisterId]) -> bool {
-        self.0.iter().any(|(id, check)| check.uncovered.is_none() && registers.binary_search(id).is_ok())
+        self.0.iter().any(|(id, check)| check.sole_copies.is_none() && registers.binary_search(id).is_ok())
     }
 
     /// The transactions without another known copy, or `None` if no member has been compared
     /// ([`RegisterView::uncovered`](crate::view::RegisterView::uncovered)).
-    pub(crate) fn uncovered(&self, register: &RegisterId) -> Option<Vec<TxId>> {
-        Some(self.0.get(register)?.uncovered.as_ref()?.iter().copied().collect())
+    pub(crate) fn sole_copies(&self, register: &RegisterId) -> Option<Vec<TxId>> {
+        Some(self.0.get(register)?.sole_copies.as_ref()?.iter().copied().collect())
     }
 }

@@ -14,7 +14,7 @@ pub(crate) enum Timer {
     Dial,
     Liveness,
     /// Forwards a batch of membership changes.
-    News,
+    MembershipGossip,
     /// Compares the records of the network's peers with a linked peer.
     Exchange,
     Acks,
@@ -32,7 +32,8 @@ pub(crate) enum Timer {
     SyncRound,
     /// Asks other peers whether they hold the transactions in this peer's outbox.
     Outbox,
-    Delivered,
+    /// Removes delivered transactions from the outbox in the store.
+    OutboxWrite,
     Drain,
     /// Asks other peers whether they hold given transactions.
     Holders,
@@ -42,12 +43,12 @@ pub(crate) enum Timer {
     Retention,
     Bans,
     Registers,
-    /// Answers other peers' questions about which transactions this peer stores.
-    Holds,
+    /// Reports newly durable transactions to the peers that asked about them while they were arriving.
+    ConfirmStored,
     /// Starts submissions that flow control has delayed.
     FlowControl,
     /// Continues submissions that have waited to learn whether their register is open.
-    Undecided,
+    UndecidedSubmissions,
     Erasures,
     /// Removes erased bodies from the disk.
     Purge,
@@ -64,7 +65,7 @@ impl Timer {
         match self {
             Self::Dial | Self::Observe | Self::Neighbours | Self::Punches => Wake::Dial,
             Self::Liveness => Wake::Liveness,
-            Self::News | Self::Exchange => Wake::PeerExchange,
+            Self::MembershipGossip | Self::Exchange => Wake::PeerExchange,
             Self::Acks
             | Self::Resend
             | Self::Announce
@@ -72,15 +73,15 @@ impl Timer {
             | Self::Bodies
             | Self::Offers
             | Self::FlowControl
-            | Self::Undecided
+            | Self::UndecidedSubmissions
             | Self::HeldBack => Wake::Gossip,
             Self::SyncPeriodic
             | Self::SyncRound
             | Self::Outbox
-            | Self::Delivered
+            | Self::OutboxWrite
             | Self::Drain
             | Self::Holders
-            | Self::Holds
+            | Self::ConfirmStored
             | Self::Registers
             | Self::Erasures => Wake::Sync,
             Self::Forget | Self::Quarantine | Self::Bans => Wake::Membership,

@@ -1,5 +1,5 @@
 //! Answers other peers' questions about which transactions this peer stores (`HoldsRequest`). Owns
-//! `Timer::Holds`.
+//! `Timer::ConfirmStored`.
 //!
 //! A transaction that is still arriving is reported once it is durable. Transactions of a private register
 //! are revealed only to its members.
@@ -33,7 +33,7 @@ impl Confirmations {
         let envelope = &stored.push.envelope;
         for link in &stored.asked {
             self.by_link.entry(*link).or_default().push((envelope.id(), envelope.header().private));
-            ctx.wake_at(Timer::Holds, ctx.now.time);
+            ctx.wake_at(Timer::ConfirmStored, ctx.now.time);
         }
     }
 

@@ -455,7 +455,8 @@ impl Dissemination {
         receiver.release_held_back(tables, links, ctx);
     }
 
-    /// On `Timer::Holds`: confirms newly durable transactions to the peers that have asked about them.
+    /// On `Timer::ConfirmStored`: confirms newly durable transactions to the peers that have asked about
+    /// them.
     pub(crate) fn confirm_stored(&mut self, links: &mut Links, ctx: &mut Context) {
         self.confirmations.send(links, ctx);
     }

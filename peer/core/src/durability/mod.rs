@@ -368,7 +368,7 @@ impl Durability {
     pub(crate) fn register_saved(&mut self, id: RegisterId, ctx: &mut Context) {
         if self.outbox.waits_for_store(id) {
             self.outbox.list_again(id);
-            ctx.wake_at(Timer::Delivered, ctx.now.time);
+            ctx.wake_at(Timer::OutboxWrite, ctx.now.time);
         }
     }
 
@@ -411,7 +411,7 @@ impl Durability {
         match self.outbox.delivered.len() {
             0 => {}
             REMOVALS_BATCH_MAX.. => self.notify_delivered(ctx),
-            _ => ctx.wake_in(Timer::Delivered, OUTBOX_WRITE_DELAY),
+            _ => ctx.wake_in(Timer::OutboxWrite, OUTBOX_WRITE_DELAY),
         }
     }
 
@@ -432,11 +432,11 @@ impl Durability {
     pub(crate) fn outbox_listed(&mut self, op: OpId, list: Option<OutboxList>, ctx: &mut Context) {
         self.operations.end(op);
         if list.is_none() {
-            ctx.wake_in(Timer::Delivered, OUTBOX_WRITE_DELAY);
+            ctx.wake_in(Timer::OutboxWrite, OUTBOX_WRITE_DELAY);
         }
         self.outbox.listed(list, ctx.now.time);
         if self.outbox.is_outdated || !self.outbox.delivered.is_empty() {
-            ctx.wake_in(Timer::Delivered, OUTBOX_WRITE_DELAY);
+            ctx.wake_in(Timer::OutboxWrite, OUTBOX_WRITE_DELAY);
         }
         self.wake_for_outbox(ctx);
         self.compare_soon(ctx);

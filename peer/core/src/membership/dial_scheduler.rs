@@ -56,6 +56,16 @@ pub(crate) enum DialPurpose {
     Forgotten,
 }
 
+/// The dials that the grid needs.
+struct Candidates {
+    /// The members to dial now, best last.
+    due: Vec<PeerId>,
+    /// When the backoff of a wanted member ends next.
+    retry_at: Option<Time>,
+    /// Whether the grid needs any dial beyond the pending ones.
+    needs_dials: bool,
+}
+
 /// Pending dials, and the state that decides the next ones.
 #[derive(Debug, Default)]
 pub(crate) struct DialScheduler {
@@ -176,9 +186,9 @@ impl DialScheduler {
             self.begin(DialPurpose::Bootstrap(address.clone()), address, None, ctx);
         }
         if self.cached_candidates.is_none() || self.candidates_until.is_some_and(|until| until <= now) {
-            let (list, retry_at, needs_dials) = self.candidates(directory, links, ctx);
+            let Candidates { due, retry_at, needs_dials } = self.candidates(directory, links, ctx);
             let expires_at = needs_dials.then_some(now + CANDIDATES_TTL);
-            self.cached_candidates = Some(list);
+            self.cached_candidates = Some(due);
             self.candidates_until = retry_at.into_iter().chain(expires_at).min();
             self.needs_dials = needs_dials;
             self.note_state(directory, links, ctx);
@@ -300,14 +310,8 @@ impl DialScheduler {
         }
     }
 
-    /// Returns the members to dial now (best last), the time at which a wanted member's backoff ends, and
-    /// whether the grid needs any dial beyond the pending ones.
-    fn candidates(
-        &self,
-        directory: &Directory,
-        links: &Links,
-        ctx: &Context,
-    ) -> (Vec<PeerId>, Option<Time>, bool) {
+    /// Chooses the members that the grid wants dialled.
+    fn candidates(&self, directory: &Directory, links: &Links, ctx: &Context) -> Candidates {
         let now = ctx.now.time;
         let reached = &links.reached();
         // When a whole network starts, both sides would dial, so the higher id waits. A peer without an
@@ -347,7 +351,7 @@ impl DialScheduler {
         let mut list = ready.wanted();
         list.extend(unlikely);
         list.reverse();
-        (list, retry_at, !wanted.is_empty())
+        Candidates { due: list, retry_at, needs_dials: !wanted.is_empty() }
     }
 
     /// Calls `visit_member` for each member of this peer's row or of a row that lacks links, with the

@@ -273,8 +273,9 @@ impl Directory {
     /// that share of the other rows. Only members of this site that have an address and are not banned count.
     fn has_wanted_links(&self, banned: &BTreeSet<PeerId>, links: &Links, sites: &Sites) -> bool {
         let own = self.wanted_grid.row(&self.me);
-        // For each other row: whether it has a member that can be dialled, and whether it has a link.
-        let mut others = vec![(false, false); self.wanted_grid.rows as usize];
+        // Both lists have an entry for each row. That of the own row stays false.
+        let mut has_dialable = vec![false; self.wanted_grid.rows as usize];
+        let mut has_link = has_dialable.clone();
         let mut row_members = 0;
         let mut linked_row_members = 0;
         let is_wanted = |peer: &PeerId, member: &Member| {
@@ -287,12 +288,12 @@ impl Directory {
                 row_members += 1;
                 linked_row_members += usize::from(linked);
             } else {
-                let slot = &mut others[row as usize];
-                *slot = (true, slot.1 || linked);
+                has_dialable[row as usize] = true;
+                has_link[row as usize] |= linked;
             }
         }
-        let rows_dialable = others.iter().filter(|(is_dialable, _)| *is_dialable).count();
-        let rows_linked = others.iter().filter(|(_, linked)| *linked).count();
+        let rows_dialable = has_dialable.iter().filter(|is_dialable| **is_dialable).count();
+        let rows_linked = has_link.iter().filter(|is_linked| **is_linked).count();
         linked_row_members * 100 >= row_members * LINKED_PERCENT_MIN
             && rows_linked * 100 >= rows_dialable * LINKED_PERCENT_MIN
     }

@@ -1,5 +1,5 @@
 //! Spreads membership changes by gossip. `Gossip` queues new *records* (the signed self-descriptions of
-//! peers) and reports of unreachable peers, and forwards them in batches on `Timer::News`.
+//! peers) and reports of unreachable peers, and forwards them in batches on `Timer::MembershipGossip`.
 //!
 //! Each peer forwards an item once, over a few of its links, so the item reaches all peers in a few hops. A
 //! peer that misses a record gets it from the periodic comparison in `exchange.rs`.
@@ -77,12 +77,12 @@ impl Gossip {
     /// Sends what is queued without delay, together with this peer's new record, if there is one to gossip.
     pub(super) fn publish_own(&mut self, record: Option<Arc<SignedRecord>>, ctx: &mut Context) {
         self.news.extend(record.map(|record| (record.peer, record)));
-        ctx.wake_at(Timer::News, ctx.now.time);
+        ctx.wake_at(Timer::MembershipGossip, ctx.now.time);
     }
 
     /// Forwards another peer's record. `periodic`: the record only shows that its peer is still alive.
     pub(super) fn forward_record(&mut self, record: Arc<SignedRecord>, periodic: bool, ctx: &mut Context) {
-        ctx.wake_at(Timer::News, self.add_news(record, periodic, ctx.now.time));
+        ctx.wake_at(Timer::MembershipGossip, self.add_news(record, periodic, ctx.now.time));
     }
 
     /// Reports a member missing: the first dial since its last link failed, or it cannot be dialled and has
@@ -104,7 +104,7 @@ impl Gossip {
     pub(super) fn forward_missing(&mut self, missing: Missing, links: &Links, ctx: &mut Context) {
         if !links.is_cut_off() && self.missed.len() < MISSED_MAX {
             self.missed.insert(missing);
-            ctx.wake_at(Timer::News, self.next_batch_at.max(ctx.now.time + BATCH_DELAY));
+            ctx.wake_at(Timer::MembershipGossip, self.next_batch_at.max(ctx.now.time + BATCH_DELAY));
         }
     }
 
@@ -137,7 +137,7 @@ impl Gossip {
             links.send(*link, SendPriority::Control, Message::Missed { peers: peers.clone() }, ctx);
         }
         let (leaving, staying) = self.take_news(ctx.now.time);
-        ctx.wake_at(Timer::News, (!self.missed.is_empty()).then_some(self.next_batch_at));
+        ctx.wake_at(Timer::MembershipGossip, (!self.missed.is_empty()).then_some(self.next_batch_at));
         for (frames, count) in [(leaving, leaving_count), (staying, news)] {
             for records in frames {
                 for link in &all[all.len() - count..] {

@@ -11,7 +11,7 @@
 //! | `Connector` | dials, backoff, and how long each member has been unreachable | `Dial` |
 //! | `OwnRecord` | the signing of this peer's record | |
 //! | `RecordVerifications` | received records that are being verified | |
-//! | `Gossip` | records and reports that wait to be forwarded | `News` |
+//! | `Gossip` | records and reports that wait to be forwarded | `MembershipGossip` |
 //! | `Exchange` | the comparison of records with linked peers | `Exchange` |
 //! | `MissingReports` | other peers' reports of missing members | |
 //! | `Search` | the schedule of dials to forgotten peers | `Forget` |

@@ -142,7 +142,7 @@ impl<'a> RegisterViews<'a> {
             is_member: register.is_member,
             participation: ctx.registers.participation(&id),
             left: register.members.iter().copied().filter(has_left).collect(),
-            uncovered: ctx.copy_checks.uncovered(&id),
+            uncovered: ctx.copy_checks.sole_copies(&id),
             linked: linked_with(&|_| true),
             is_caught_up: register.is_caught_up || register.members.len() == 1,
             conflict: register.conflict.as_ref().map(|conflict| conflict.signer.clone()),

@@ -103,7 +103,7 @@ impl Submissions {
         if wait_until.is_some() {
             let op = self.wait(submission, ctx);
             self.undecided.push(op);
-            ctx.wake_at(Timer::Undecided, wait_until);
+            ctx.wake_at(Timer::UndecidedSubmissions, wait_until);
         } else if self.flow_control.must_delay(backlog) {
             let op = self.wait(submission, ctx);
             self.flow_control.delay(op, ctx);
@@ -113,7 +113,7 @@ impl Submissions {
     }
 
     /// Goes on with the submissions that have waited to learn whether their register is open. Runs on
-    /// `Timer::Undecided`.
+    /// `Timer::UndecidedSubmissions`.
     pub(crate) fn start_undecided(&mut self, backlog: usize, ctx: &mut Context) {
         for op in std::mem::take(&mut self.undecided) {
             if let Some(submission) = self.take(op) {
