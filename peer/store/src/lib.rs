@@ -87,6 +87,7 @@ use sorcha_peer_core::register::{RegisterId, RegisterUpdate, Selection, StoredAs
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_peer_cursors::RemovedRanges;
+use sorcha_peer_cursors::ledger::DatedNumber;
 use tokio::sync::watch;
 
 use self::contents::Contents;
@@ -106,7 +107,6 @@ pub use self::import::{ImportProgress, estimate_import_bytes, has_store};
 pub use self::index::open_totals::{OPEN_REGISTERS_MAX, OpenRegisterList, OpenTotal};
 pub use self::operation::Reply;
 pub use self::private_names::PrivateNames;
-pub use self::read::numbers::DatedNumber;
 pub use self::read::removed_writers::RemovedWriterTransaction;
 pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,

@@ -9,7 +9,7 @@ use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_cursors::RemovedRanges;
-use sorcha_peer_cursors::ledger::{DatedNumber, ExpectedTimes, LedgerData, LedgerRead, LedgerStore};
+use sorcha_peer_cursors::ledger::{ExpectedTimes, LedgerData, LedgerRead, LedgerStore};
 use sorcha_peer_store::Store;
 use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
@@ -44,12 +44,8 @@ impl LedgerStorage {
             LedgerRead::Summary { position, limit } => {
                 // The numbers are in the index, and are useful even if this transaction is damaged.
                 let last = store.transactions_around(position, 1, 0).unwrap_or_default();
-                let highest =
-                    store.highest_numbers_until(position, limit)?.into_iter().map(|(stream, number)| {
-                        (stream, DatedNumber { sequence: number.sequence, published: number.published })
-                    });
                 LedgerData::Summary {
-                    highest: highest.collect(),
+                    highest: store.highest_numbers_until(position, limit)?,
                     last_received: last.first().map(|stored| stored.received),
                 }
             }

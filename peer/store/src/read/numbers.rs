@@ -13,6 +13,7 @@ use roaring::RoaringTreemap;
 use sorcha_peer_core::delivery::{CursorState, Run, Series};
 use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::ledger::DatedNumber;
 
 use crate::error::StoreError;
 use crate::index::entry::Entry;
@@ -20,13 +21,6 @@ use crate::index::table_format::LabelRow;
 use crate::index::view::View;
 use crate::shared::Shared;
 use crate::state::positions::after;
-
-/// A sequence number and its publication time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DatedNumber {
-    pub sequence: u64,
-    pub published: WallTime,
-}
 
 /// The numbers of the first `limit` transactions in these ascending runs. With `is_by_register`, open
 /// transactions are numbered within their register.
