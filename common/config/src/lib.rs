@@ -2,27 +2,26 @@
 //! of a bridge.
 //!
 //! [`ConfigFile`] is the peer's file as a program writes it, and [`Config`] the validated configuration.
-//! Checks, environment variables and the reference page are derived from the table in `sorcha-settings`.
+//! Checks, environment variables and the reference page are derived from the declarations in
+//! `sorcha-settings`.
 //!
 //! This crate does not access files or the environment itself.
 
-mod check;
-pub mod config;
+mod config;
 mod doubts;
 mod file;
 pub mod problem;
-pub mod proxy;
 mod raw_values;
 pub mod reference;
+mod source;
 
 use std::collections::BTreeMap;
 
-pub use check::{ApiAddress, BRIDGE_REGISTERS_MAX, RegisterHome};
-pub use config::{Backup, Compression, Config, LinkTransport, LogFormat, Nat, Registers, Traces, Values};
 pub use file::ConfigFile;
 pub use problem::{Origin, Problem, Problems};
 pub use reference::{bridge_reference_markdown, reference_markdown};
-use sorcha_settings::{PEER, Program};
+pub use sorcha_settings::{ApiAddress, BRIDGE_REGISTERS_MAX, Config, LogFormat, RegisterHome, proxy};
+use sorcha_settings::{BRIDGE, PEER, Program, bridge};
 
 /// Name of the file beside the configuration file that lists bans and revocations
 /// (docs/operating/remove-access.md).
@@ -51,7 +50,7 @@ pub const FILE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The proxy variables, which are read in addition to `SORCHA_*`. Of each pair, the first that is not empty
 /// applies.
-pub const VARIABLES: [[&str; 2]; 2] = [proxy::HTTPS_VARIABLES, proxy::EXCEPT_VARIABLES];
+pub const VARIABLES: [[&str; 2]; 2] = [config::HTTPS_VARIABLES, config::EXCEPT_VARIABLES];
 /// The kubelet sets this variable in every pod. It changes the default of `discovery.lan`.
 pub const POD_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
 
@@ -112,19 +111,18 @@ pub fn load(yaml: &str, surroundings: &Surroundings, mode: Mode) -> Result<Loade
     }
 }
 
-/// Reads the settings of a program that has no [`Config`] here, with warnings for the log. The error lists
-/// all problems.
-pub fn load_values(
-    program: &Program,
+/// Reads the settings of a bridge, with warnings for the log. The error lists all problems.
+pub fn load_bridge(
     yaml: &str,
     surroundings: &Surroundings,
     mode: Mode,
-) -> Result<(Values, Vec<Problem>), Problems> {
+) -> Result<(bridge::Config, Vec<Problem>), Problems> {
     let mut problems = Vec::new();
     let mut warnings = Vec::new();
-    let raw_values = read(program, yaml, surroundings, mode, &mut problems, &mut warnings)?;
-    let values = Values::check(program, &raw_values, surroundings.host_name.as_deref(), &mut problems);
-    if problems.is_empty() { Ok((values, warnings)) } else { Err(Problems::new(problems)) }
+    let raw_values = read(&BRIDGE, yaml, surroundings, mode, &mut problems, &mut warnings)?;
+    let (config, invalid) = source::read_section(&BRIDGE, &raw_values, surroundings);
+    problems.extend(invalid);
+    if problems.is_empty() { Ok((config, warnings)) } else { Err(Problems::new(problems)) }
 }
 
 /// Reads file and environment without a check of the values.

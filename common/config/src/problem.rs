@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub use sorcha_settings::Origin;
+
 /// A problem of one setting or of the whole file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -11,29 +13,6 @@ pub struct Problem {
     pub message: String,
     /// Where the value comes from.
     pub origin: Origin,
-}
-
-/// Where a value comes from.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Origin {
-    /// A line of the file, from 1.
-    Line(u64),
-    /// A variable of the environment.
-    Environment(String),
-    /// Left out, or built in memory.
-    #[default]
-    Nowhere,
-}
-
-impl fmt::Display for Origin {
-    /// For a column "from".
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Line(line) => write!(f, "line {line}"),
-            Self::Environment(variable) => f.write_str(variable),
-            Self::Nowhere => f.write_str("default"),
-        }
-    }
 }
 
 impl Problem {

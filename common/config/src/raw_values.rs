@@ -1,12 +1,12 @@
 //! The first step of loading a configuration: reads the values of the YAML file by key, and lets environment
 //! variables override them. Reports unknown keys and mistyped variables. The values themselves are checked
-//! later, in `check.rs`.
+//! later, by the parsers of `sorcha-settings`.
 
 use std::collections::BTreeMap;
 
 use sorcha_settings::{PEER, Program, SettingDefinition, ValueKind};
-use sorcha_text::environment::{clean_value, split_list, without_comment};
-use sorcha_text::{YamlKey, YamlNode, YamlValue, excerpt, nearest, plain_letters, read_yaml};
+use sorcha_text::environment::{clean_value, without_comment};
+use sorcha_text::{YamlKey, YamlNode, YamlValue, excerpt, nearest, read_yaml};
 
 use crate::Setting;
 use crate::problem::{Origin, Problem};
@@ -69,7 +69,7 @@ fn read_section(
         let names = names_in(program, &path);
         if let Some(setting) = program.settings.iter().find(|setting| setting.key == path) {
             if *value != YamlValue::Null {
-                raw_values.insert(setting.key, RawValue { value: clean(setting.kind, value), origin });
+                raw_values.insert(setting.key, RawValue { value: setting.kind.clean(value), origin });
             }
         } else if names.is_empty() {
             unknown.push(Problem::new(&excerpt(&path), origin, unknown_key(program, section, &key.name)));
@@ -103,32 +103,6 @@ fn unknown_key(program: &Program, section: &str, name: &str) -> String {
     }
 }
 
-/// Removes white space, quotes and typographic characters, which often come from an env file or a web page.
-/// Splits a text if the setting is a list.
-pub(crate) fn clean(kind: ValueKind, value: &YamlValue) -> YamlValue {
-    let item = |text: &str| YamlValue::Text(clean_value(&plain_letters(text)).to_owned());
-    let takes_any_letters = matches!(
-        kind,
-        ValueKind::Path | ValueKind::BackupLocation | ValueKind::Text | ValueKind::LocalSocket
-    );
-    match value {
-        YamlValue::Text(text) if kind.is_list() => {
-            let items = split_list(text).map(|text| YamlNode { line: 0, value: item(text) });
-            YamlValue::List(items.collect())
-        }
-        YamlValue::List(items) if kind.is_list() => {
-            let clean = |node: &YamlNode| match &node.value {
-                YamlValue::Text(text) => YamlNode { line: node.line, value: item(text) },
-                _ => node.clone(),
-            };
-            YamlValue::List(items.iter().map(clean).collect())
-        }
-        YamlValue::Text(text) if takes_any_letters => YamlValue::Text(clean_value(text).to_owned()),
-        YamlValue::Text(text) => item(text),
-        value => value.clone(),
-    }
-}
-
 /// Lets the environment override the file. An empty variable counts as not set, except where an empty value
 /// has a meaning. Variables that look mistyped become warnings; others are ignored.
 pub(crate) fn override_from(
@@ -139,7 +113,7 @@ pub(crate) fn override_from(
 ) {
     for (variable, raw) in environment {
         let origin = Origin::Environment(variable.clone());
-        if let Some(setting) = program.settings.iter().find(|it| program.variable(it) == *variable) {
+        if let Some(setting) = program.settings.iter().find(|known| program.variable(known) == *variable) {
             // A text may hold a number sign: rack #7.
             let text = if setting.kind == ValueKind::Text { raw } else { without_comment(raw) };
             // The default `*` is that of `registers.hold`: an empty variable must not make a peer store no
@@ -156,7 +130,7 @@ pub(crate) fn override_from(
                 );
                 warnings.push(Problem::new(setting.key, origin.clone(), message));
             }
-            let value = clean(setting.kind, &YamlValue::Text(text.to_owned()));
+            let value = setting.kind.clean(&YamlValue::Text(text.to_owned()));
             raw_values.insert(setting.key, RawValue { value, origin });
         } else if let Some(meant) = meant_variable(program, variable, raw) {
             let message = format!(
@@ -171,8 +145,12 @@ pub(crate) fn override_from(
 /// Adds the defaults that differ in a pod. The operator does not write them into the file: a changed file
 /// would restart every peer, and an earlier image would warn of the unknown key.
 pub(crate) fn add_pod_defaults(raw_values: &mut RawValues) {
-    let off = RawValue { value: YamlValue::Bool(false), origin: Origin::Nowhere };
-    raw_values.entry("discovery.lan").or_insert(off);
+    for setting in PEER.settings {
+        if let Some(default) = setting.pod_default {
+            let value = setting.kind.clean(&YamlValue::Text(default.to_owned()));
+            raw_values.entry(setting.key).or_insert(RawValue { value, origin: Origin::Nowhere });
+        }
+    }
 }
 
 /// The variable that a similar name was probably meant for: mistyped, in small letters, shortened

@@ -1,14 +1,31 @@
-//! Defines every setting of a peer and of a bridge: key, accepted values, default and meaning.
+//! Declares every setting of a peer and of a bridge once: key, type, accepted values, default and meaning.
 //!
-//! From these tables, `sorcha-config` reads configuration files and environment variables and prints the
-//! reference pages, `sorcha-crds` generates fields of the manifest, and `sorcha-peer-core` takes its
-//! defaults. [`HOLDERS_MAX`] is here because both the core and the clients of its API check it.
+//! A declaration in `table.rs` or `bridge.rs` is a field of a section, such as [`DiscoverySection`]. A part
+//! of a program gets its sections whole, so a new setting reaches it without further code. From the same
+//! declarations, `sorcha-config` reads files and environment variables and prints the reference pages, and
+//! `sorcha-crds` describes and validates fields of the manifest.
+//!
+//! This crate does no I/O, because the pure core depends on it. [`HOLDERS_MAX`] is here because both the core
+//! and the clients of its API check it.
 
-mod bridge;
+pub mod bridge;
+mod definition;
+mod origin;
+mod parser;
+pub mod proxy;
+mod section;
 mod table;
+mod types;
 mod value;
 
-pub use table::SETTINGS;
+use std::sync::LazyLock;
+
+pub use definition::{ENVIRONMENT, HOST_NAME, NONE, REQUIRED, SettingDefinition};
+pub use origin::Origin;
+pub use parser::BRIDGE_REGISTERS_MAX;
+pub use section::{Section, Source};
+pub use table::*;
+pub use types::{ApiAddress, Compression, DeclaredBy, LogFormat, RegisterHome, TransportKind};
 pub use value::{Range, ValueKind};
 
 /// A program with a configuration file.
@@ -22,11 +39,20 @@ pub struct Program {
     pub settings: &'static [SettingDefinition],
 }
 
+/// All settings of a peer, in the order of the configuration file and its reference.
+pub static SETTINGS: LazyLock<Vec<SettingDefinition>> = LazyLock::new(section::list_definitions::<Config>);
+static BRIDGE_SETTINGS: LazyLock<Vec<SettingDefinition>> =
+    LazyLock::new(section::list_definitions::<bridge::Config>);
+
 /// `sorcha-peer`.
-pub const PEER: Program = Program { name: "sorcha-peer", variable_prefix: "SORCHA_", settings: SETTINGS };
+pub static PEER: LazyLock<Program> =
+    LazyLock::new(|| Program { name: "sorcha-peer", variable_prefix: "SORCHA_", settings: &SETTINGS });
 /// `sorcha-bridge`.
-pub const BRIDGE: Program =
-    Program { name: "sorcha-bridge", variable_prefix: "SORCHA_BRIDGE_", settings: bridge::SETTINGS };
+pub static BRIDGE: LazyLock<Program> = LazyLock::new(|| Program {
+    name: "sorcha-bridge",
+    variable_prefix: "SORCHA_BRIDGE_",
+    settings: &BRIDGE_SETTINGS,
+});
 
 impl Program {
     /// The environment variable that overrides a setting in the file: `SORCHA_LINKS_CLIMB_AFTER`.
@@ -42,44 +68,9 @@ impl Program {
     }
 }
 
-/// The default of a setting that must be given.
-pub const REQUIRED: &str = "(required)";
-/// The default of `name`.
-pub const HOST_NAME: &str = "(the host name)";
-/// Turns a setting off. A setting with this default is optional.
-pub const NONE: &str = "none";
-/// The value of `proxy.url` that leaves the choice to `HTTPS_PROXY`.
-pub const ENVIRONMENT: &str = "environment";
-
 /// Other peers that a peer counts as holders of one transaction (peers that have it on disk). Further ones
 /// are not counted, so peers and clients refuse to wait for more.
 pub const HOLDERS_MAX: u32 = 64;
-
-/// The definition of one setting.
-#[derive(Debug, Clone, Copy)]
-pub struct SettingDefinition {
-    /// Key in the configuration file, such as `links.climbAfter`.
-    pub key: &'static str,
-    /// The manifest's field below `spec` that the operator copies into the file.
-    pub manifest_field: Option<&'static str>,
-    pub kind: ValueKind,
-    /// As it would be written in an environment variable; empty for an empty text or list.
-    pub default: &'static str,
-    /// For the reference and for `kubectl explain`, in Markdown.
-    pub meaning: &'static str,
-}
-
-impl SettingDefinition {
-    /// Whether [`NONE`] turns it off.
-    pub fn is_optional(&self) -> bool {
-        self.default == NONE
-    }
-
-    /// The default in milliseconds, in bytes, or as it is.
-    pub fn default_number(&self) -> u64 {
-        value::number(self.default)
-    }
-}
 
 /// The setting with this key. Panics if it does not exist, as keys are constants in the code.
 pub fn setting(key: &str) -> &'static SettingDefinition {
@@ -89,6 +80,8 @@ pub fn setting(key: &str) -> &'static SettingDefinition {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -102,7 +95,7 @@ mod tests {
 
     #[test]
     fn every_default_is_within_its_range() {
-        for setting in SETTINGS.iter().filter(|setting| !setting.is_optional()) {
+        for setting in PEER.settings.iter().chain(BRIDGE.settings).filter(|setting| !setting.is_optional()) {
             let is_in_range = match setting.kind {
                 ValueKind::Duration(range) | ValueKind::Bytes(range) => {
                     range.contains(setting.default_number())
@@ -113,6 +106,17 @@ mod tests {
                 _ => continue,
             };
             assert!(is_in_range, "{}", setting.key);
+        }
+    }
+
+    #[test]
+    fn every_setting_has_its_own_variable_and_a_description() {
+        for program in [*PEER, *BRIDGE] {
+            let mut variables = BTreeSet::new();
+            for setting in program.settings {
+                assert!(variables.insert(program.variable(setting)), "{} is declared twice", setting.key);
+                assert!(setting.meaning.ends_with('.'), "{} needs a doc comment", setting.key);
+            }
         }
     }
 }

@@ -1,7 +1,10 @@
-//! The kinds of values that settings accept, and their ranges. This file only describes them; `sorcha-config`
+//! The kinds of values that settings accept, and their ranges. This file describes them, and `parser.rs`
 //! checks values against them.
 
 use std::fmt;
+
+use sorcha_text::environment::{clean_value, split_list};
+use sorcha_text::{YamlNode, YamlValue, plain_letters};
 
 /// What a setting accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,6 +83,30 @@ impl ValueKind {
                 | Self::RegisterMembers
                 | Self::RegisterLabels { .. }
         )
+    }
+
+    /// Removes white space, quotes and typographic characters, which often come from an env file or a web
+    /// page. Splits a text if the setting is a list.
+    pub fn clean(self, value: &YamlValue) -> YamlValue {
+        let item = |text: &str| YamlValue::Text(clean_value(&plain_letters(text)).to_owned());
+        let takes_any_letters =
+            matches!(self, Self::Path | Self::BackupLocation | Self::Text | Self::LocalSocket);
+        match value {
+            YamlValue::Text(text) if self.is_list() => {
+                let items = split_list(text).map(|text| YamlNode { line: 0, value: item(text) });
+                YamlValue::List(items.collect())
+            }
+            YamlValue::List(items) if self.is_list() => {
+                let clean = |node: &YamlNode| match &node.value {
+                    YamlValue::Text(text) => YamlNode { line: node.line, value: item(text) },
+                    _ => node.clone(),
+                };
+                YamlValue::List(items.iter().map(clean).collect())
+            }
+            YamlValue::Text(text) if takes_any_letters => YamlValue::Text(clean_value(text).to_owned()),
+            YamlValue::Text(text) => item(text),
+            value => value.clone(),
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 use serde_json::Value;
 use sorcha_config::ConfigFile;
 use sorcha_crds::{Pool, Proxy, Size};
-use sorcha_settings::{NONE, SETTINGS, ValueKind};
+use sorcha_settings::{NONE, PEER, ValueKind};
 
 use crate::model::network::Validated;
 use crate::names;
@@ -39,7 +39,7 @@ pub(crate) fn shared(network: &Validated) -> ConfigFile {
         .with("configVersion", sorcha_config::CONFIG_VERSION)
         .with("networkId", network.network_id.as_str())
         .with("trustDomain", network.spec.tls.trust_domain.as_str());
-    for setting in SETTINGS {
+    for setting in PEER.settings {
         let path = setting.manifest_field.map(|field| format!("/{}", field.replace('.', "/")));
         if let Some(value) = path.and_then(|path| spec.pointer(&path)) {
             let is_size = matches!(setting.kind, ValueKind::Bytes(_));

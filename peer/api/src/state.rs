@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use http::Extensions;
-use sorcha_peer_core::config::ProtocolConfig;
 use sorcha_peer_net::transport::Transport;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::members::RosterBackup;
@@ -51,8 +50,8 @@ pub struct LocalApi {
 impl LocalApi {
     /// Starts the cursor service. `shutdown` ends it, and all streams.
     pub fn new(node: NodeHandle, readiness: Readiness, shutdown: CancellationToken) -> Self {
-        let settings = node.transactions().settings();
-        let body_budget = BodyBudget::new(settings.body_bytes_max, settings.total_bytes_max);
+        let limits = node.transactions().settings().limits;
+        let body_budget = BodyBudget::new(limits.body_bytes_max, limits.submit_bytes_max);
         let cursors = CursorDriver::new(node.clone());
         spawn_essential("cursors", shutdown.clone().run_until_cancelled_owned(Arc::clone(&cursors).run()));
         Self {
@@ -67,7 +66,7 @@ impl LocalApi {
             custom_address: None,
             partners: Partners::default(),
             body_budget,
-            submissions: Shares::new(ProtocolConfig::default().submissions_max),
+            submissions: Shares::new(limits.submissions_max),
             holder_waits: HolderWaits::default(),
             streams: Arc::default(),
             shutdown,
@@ -103,12 +102,6 @@ impl LocalApi {
     #[must_use]
     pub fn with_partners(self, partners: Partners) -> Self {
         Self { partners, ..self }
-    }
-
-    /// Sets `limits.submissionsMax`, of which each application gets a share.
-    #[must_use]
-    pub fn with_submissions_max(self, submissions_max: usize) -> Self {
-        Self { submissions: Shares::new(submissions_max), ..self }
     }
 
     /// Counts in these metrics.

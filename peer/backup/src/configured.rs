@@ -7,8 +7,8 @@ use hyper_util::rt::TokioIo;
 use sorcha_cli::{Console, Failure};
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_client::{Client, PeerConnector};
-use sorcha_config::Backup;
 use sorcha_proto::v1::BackupReport;
+use sorcha_settings::BackupSection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Endpoint;
 
@@ -25,12 +25,11 @@ pub struct ConfiguredBackup {
 }
 
 impl ConfiguredBackup {
-    /// Fails if `backup.to` is no location. Reads no file.
-    pub fn parse(settings: &Backup) -> Result<Self, Failure> {
-        let mut address: Address = settings
-            .to
-            .parse()
-            .map_err(|advice| Failure::Usage(format!("backup.to is no location: {advice}")))?;
+    /// Returns `None` if `backup.to` is not set, and fails if it is no location. Reads no file.
+    pub fn parse(settings: &BackupSection) -> Result<Option<Self>, Failure> {
+        let Some(to) = &settings.to else { return Ok(None) };
+        let mut address: Address =
+            to.parse().map_err(|advice| Failure::Usage(format!("backup.to is no location: {advice}")))?;
         // The commands in the status must work from any directory.
         if let Address::Directory(path) = &mut address
             && let Ok(absolute) = std::path::absolute(path.as_path())
@@ -38,7 +37,8 @@ impl ConfiguredBackup {
             *path = absolute;
         }
         let credentials = settings.credentials.clone();
-        Ok(Self { location: LocationArgs { address, credentials, key_file: settings.key_file.clone() } })
+        let location = LocationArgs { address, credentials, key_file: settings.key_file.clone() };
+        Ok(Some(Self { location }))
     }
 
     /// The absolute path of the location; `None` for a bucket.
@@ -66,12 +66,13 @@ impl ConfiguredBackup {
 /// It needs a thread of its own, because it blocks while it reads keys and credentials.
 pub async fn write_configured(
     peer: &impl PeerConnector,
-    settings: &Backup,
+    settings: &BackupSection,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     progress::hide_on_this_thread();
     let fault = match ConfiguredBackup::parse(settings) {
-        Ok(ConfiguredBackup { location }) => {
+        Ok(None) => return Ok(()),
+        Ok(Some(ConfiguredBackup { location })) => {
             let deletion =
                 DeletionArgs { retention: settings.retention, erasure_delay: settings.erasure_delay };
             return Box::pin(follow_configured(peer, location, settings.every, deletion, console)).await;

@@ -22,6 +22,7 @@ use crate::network::messages::{Choice, Note, NoteContent};
 use crate::network::notes::{NoteEntry, Notes};
 use crate::network::peer_api::PeerApi;
 use crate::network::view::PeerView;
+use crate::redis_address::RedisAddress;
 use crate::registers::offers::{self, Offer};
 use crate::registers::plan::{Activity, Assignment, Planner, Role, provisional, pseudonym};
 use crate::registers::rivals::{Rival, find_rivals};
@@ -47,6 +48,8 @@ pub(crate) struct Records {
 /// A bridge between one peer and the Sorcha installation beside it.
 pub(crate) struct Bridge {
     pub(crate) config: Config,
+    /// The parsed form of `services.redis`.
+    pub(crate) redis: Option<RedisAddress>,
     pub(crate) peer: PeerApi,
     pub(crate) services: SorchaServices,
     pub(crate) callers: Callers,
@@ -78,13 +81,14 @@ pub(crate) struct Bridge {
 }
 
 impl Bridge {
-    pub(crate) fn new(config: Config) -> Self {
-        let registers = provisional(&config.sharing).into_iter().map(|it| Arc::new(SharedRegister::new(it)));
+    pub(crate) fn new(config: Config, redis: Option<RedisAddress>) -> Self {
+        let registers =
+            provisional(&config.sharing).into_iter().map(|planned| Arc::new(SharedRegister::new(planned)));
         Self {
-            peer: PeerApi::new(config.peer_api.clone(), config.peer_token_file.clone()),
+            peer: PeerApi::new(config.peer.api.clone(), config.peer.token_file.clone()),
             services: SorchaServices::new(config.services.clone()),
             callers: Callers::default(),
-            blueprints: config.redis.clone().map(BlueprintCache::new),
+            blueprints: redis.clone().map(BlueprintCache::new),
             view: watch::Sender::default(),
             reading_view: tokio::sync::Mutex::default(),
             link_counters: Mutex::default(),
@@ -101,6 +105,7 @@ impl Bridge {
             metrics: Metrics::default(),
             started: Instant::now(),
             config,
+            redis,
         }
     }
 

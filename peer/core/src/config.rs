@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use sorcha_settings::setting;
+pub use sorcha_settings::{DeclaredBy, DiscoverySection, LimitsSection, RegistersSection, RetentionSection};
 
 use crate::data::payload::Codings;
 use crate::data::register::OpenRegisters;
 use crate::network::path::TraversalConfig;
 use crate::types::{Address, PeerId, WallTime};
 
-/// How the core behaves.
+/// How the core behaves. The fields of a section are declared and explained in `common/settings`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProtocolConfig {
     /// Network id; links and envelopes of another one are refused.
@@ -29,22 +29,15 @@ pub struct ProtocolConfig {
     pub knows_sites: bool,
     /// Program and version, shown to other peers.
     pub software: String,
-    /// How often records are exchanged with a random peer and this peer's record is renewed.
-    pub refresh_interval: Duration,
-    /// A link that is silent for this long is pinged; after three times as long it is closed.
-    pub heartbeat_interval: Duration,
-    /// A member that could not be reached for this long is forgotten.
-    pub forget_after: Duration,
+    /// The intervals of heartbeats and of the exchange of records, and whether to link on the LAN. A link is
+    /// closed after three heartbeat intervals of silence.
+    pub discovery: DiscoverySection,
     /// How often this peer compares its transactions with those of a random linked peer (a round of
     /// reconciliation).
     pub sync_interval: Duration,
-    /// Longest body accepted from local applications, in bytes. Bodies from other peers are accepted up to
-    /// `BODY_BYTES_MAX`, or the peers would never converge.
-    pub body_bytes_max: u64,
-    /// Links at most; a peer that asks for one more is answered `Full`.
-    pub links_max: usize,
-    /// Submissions in progress at most; one more is refused as busy.
-    pub submissions_max: usize,
+    /// Limits on links and on local submissions. Bodies from other peers are accepted up to `BODY_BYTES_MAX`
+    /// whatever `body_bytes_max` is, or the peers would never converge.
+    pub limits: LimitsSection,
     /// Overrides the row count of the grid (the groups of peers through which transactions spread), which
     /// otherwise follows from the number of members; a power of two. For tests and simulations of peers whose
     /// views differ.
@@ -52,12 +45,11 @@ pub struct ProtocolConfig {
     /// The memory for the plain bytes of bodies that are being fetched or wait for the disk; further ones
     /// wait. With their compressed forms they take up to twice as much memory.
     pub fetch_bytes_max: u64,
-    /// Transactions published longer ago are removed; `None`: no age limit.
-    pub retention_age: Option<Duration>,
-    /// An age that replaces `retention_age` at this time.
+    /// The retention of open registers. Its `age` is the one in force, which differs from the configured age
+    /// while that waits in `next_retention_age`.
+    pub retention: RetentionSection,
+    /// An age that replaces `retention.age` at this time.
     pub next_retention_age: Option<(WallTime, Duration)>,
-    /// While the transactions take more bytes in the store, the oldest is removed; `None`: no size limit.
-    pub retention_bytes: Option<u64>,
     /// The store outlives the machine; otherwise other peers do not count this one as a holder.
     pub durable: bool,
     /// Compressions for bodies, announced to other peers and used with those that announce the same.
@@ -69,23 +61,20 @@ pub struct ProtocolConfig {
     /// The receivers of a body exchange its chunks if its origin would otherwise send at least this many.
     /// `None`: never, and this peer announces that it does not read offers of chunks, like older versions.
     pub swarm_chunks_min: Option<usize>,
-    /// The open registers that this peer stores, delivers and accepts submissions to.
+    /// Which registers accept submissions, and who declares private ones.
+    pub registers: RegistersSection,
+    /// The open registers that this peer stores, delivers and accepts submissions to. The core reads these
+    /// ids, and not the labels in `registers.hold`.
     pub holds: OpenRegisters,
     /// The trust domains that the peer trusts or has trusted, besides its own. A register named
     /// `<trust domain>/<name>` is private.
     pub trust_domains: Vec<String>,
-    /// Labels that are open registers although they look like the names of private ones.
-    pub open_labels: Vec<String>,
-    /// Submissions to other open registers than `open_labels` are refused.
-    pub allows_only_listed: bool,
     /// Labels under which an earlier version of this peer published. They stay open until a private register
     /// of that name is declared.
     pub kept_labels: BTreeSet<String>,
     /// Labels of the form of a private name under which this peer published in earlier runs. It need not
     /// reach the network to accept them.
     pub used_labels: BTreeSet<String>,
-    /// Only the operator founds registers of this peer's trust domain.
-    pub is_declared_by_operator: bool,
     /// How this peer links to others if neither can be dialled. `None`: it announces no support for that,
     /// like older versions.
     pub traversal: Option<TraversalConfig>,
@@ -94,8 +83,6 @@ pub struct ProtocolConfig {
 /// The settings' defaults, and fixed values for fields that have no setting.
 impl Default for ProtocolConfig {
     fn default() -> Self {
-        let number = |key| setting(key).default_number();
-        let duration = |key| Duration::from_millis(number(key));
         Self {
             network: String::new(),
             advertise: Vec::new(),
@@ -104,19 +91,14 @@ impl Default for ProtocolConfig {
             zone: String::new(),
             knows_sites: true,
             software: String::new(),
-            refresh_interval: duration("discovery.refreshInterval"),
-            heartbeat_interval: duration("discovery.heartbeatInterval"),
-            forget_after: duration("discovery.forgetAfter"),
+            discovery: DiscoverySection::default(),
             // docs/internals/reconciliation.md.
             sync_interval: Duration::from_secs(10),
-            body_bytes_max: number("limits.bodyBytesMax"),
-            links_max: number("limits.linksMax") as usize,
-            submissions_max: number("limits.submissionsMax") as usize,
+            limits: LimitsSection::default(),
             rows: None,
             fetch_bytes_max: 72 * 1024 * 1024,
-            retention_age: None,
+            retention: RetentionSection::default(),
             next_retention_age: None,
-            retention_bytes: None,
             durable: true,
             codings: Codings::ALL,
             // docs/internals/encoding.md. Guess: gossip spreads a record in a second, and the exchange
@@ -124,13 +106,11 @@ impl Default for ProtocolConfig {
             references_after: Some(Duration::from_secs(10)),
             // 12 MiB take a second at 100 Mbit/s, about what an exchange takes on a WAN.
             swarm_chunks_min: Some(768),
+            registers: RegistersSection::default(),
             holds: OpenRegisters::All,
             trust_domains: Vec::new(),
-            open_labels: Vec::new(),
-            allows_only_listed: false,
             kept_labels: BTreeSet::new(),
             used_labels: BTreeSet::new(),
-            is_declared_by_operator: false,
             // It needs a driver that reports the addresses of links.
             traversal: None,
         }

@@ -235,7 +235,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::{Identity, ProtocolConfig};
+    use crate::config::{Identity, ProtocolConfig, RetentionSection};
     use crate::context::StoreStatus;
     use crate::data::tree::Body;
     use crate::retention::RunKind;
@@ -257,8 +257,10 @@ mod tests {
     #[test]
     fn ordinary_expiry_is_told_from_that_of_an_earlier_retention() {
         let at = WallTime::from_unix_ms;
-        let config =
-            ProtocolConfig { retention_age: Some(Duration::from_secs(80)), ..ProtocolConfig::default() };
+        let config = ProtocolConfig {
+            retention: RetentionSection { age: Some(Duration::from_secs(80)), ..RetentionSection::default() },
+            ..ProtocolConfig::default()
+        };
         let identity = Identity { uri: "spiffe://test/test/me".to_owned() };
         let now = Now { time: Time::ZERO, wall: at(100_000) };
         let mut ctx = Context::new(config, identity, 1, 1, StoreStatus::new(0, at(50_000)), now);

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+pub use sorcha_settings::TransportKind;
+
 use crate::sha256::sha256;
 
 /// A point on the peer's own monotonic clock: microseconds since an arbitrary start.
@@ -230,32 +232,6 @@ impl Address {
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
-    }
-}
-
-/// What carries a link, best first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub enum TransportKind {
-    /// gRPC bidirectional stream.
-    #[default]
-    Stream,
-    /// gRPC unary exchange.
-    Exchange,
-    /// HTTP/1.1.
-    Rest,
-    /// TLS through another peer, which forwards the bytes and cannot read them.
-    Relayed,
-}
-
-impl TransportKind {
-    /// The word used in status, metrics and logs.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Stream => "stream",
-            Self::Exchange => "exchange",
-            Self::Rest => "rest",
-            Self::Relayed => "relayed",
-        }
     }
 }
 

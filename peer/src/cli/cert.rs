@@ -196,7 +196,7 @@ pub(super) fn check_directory(directory: &Path, name: &str) -> Result<Credential
 
 /// Checks that the configured peer could use its certificate directory now.
 pub(super) fn check_certificate(config: &Config) -> Result<Credentials, Failure> {
-    let directory = &config.tls_directory;
+    let directory = &config.tls.directory;
     let wanted = config.uri();
     let advice = advise_issuing(&config.trust_domain, &wanted, directory);
     let found = check_directory(directory, &config.name)

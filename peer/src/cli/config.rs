@@ -54,7 +54,7 @@ pub(super) fn check(file: &Path, format: Format, console: &mut Console<'_>) -> R
     let mut findings = referenced_files::check(&config, file);
     let drop_in = config_backup::check(&config, &mut findings);
     let referenced_files::Findings { faults, missing } = findings;
-    let has_directory = config.tls_directory.exists();
+    let has_directory = config.tls.directory.exists();
     let (certificate, failure) = match has_directory.then(|| cert::check_certificate(&config)).transpose() {
         Ok(found) => (found.map(|it| format!("its certificate is valid until {:.0}", it.not_after)), None),
         Err(failure) => (None, Some(failure.to_string())),
@@ -64,7 +64,7 @@ pub(super) fn check(file: &Path, format: Format, console: &mut Console<'_>) -> R
         return Err(Failure::Usage([faults, missing].concat().join("\n")));
     }
     let warnings = warnings.iter().map(ToString::to_string).chain(missing).collect();
-    let state = absolute_path(&config.state_directory);
+    let state = absolute_path(&config.state.directory);
     let checked = Checked { file: file.to_owned(), uri: config.uri(), warnings, certificate, state, drop_in };
     if format != Format::Table {
         return console.value(format, &checked);
@@ -74,7 +74,7 @@ pub(super) fn check(file: &Path, format: Format, console: &mut Console<'_>) -> R
     }
     writeln!(console.out, "{} is a valid configuration for {}", file.display(), checked.uri)?;
     writeln!(console.out, "its store is in {}", checked.state.display())?;
-    let directory = absolute_path(&config.tls_directory);
+    let directory = absolute_path(&config.tls.directory);
     let directory = directory.display();
     match &checked.certificate {
         Some(certificate) => writeln!(console.out, "{certificate}")?,

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use sorcha_backup::ConfiguredBackup;
 use sorcha_cli::escape::shell_word;
-use sorcha_config::{Backup, Config};
 use sorcha_peer_api::dashboard::settings::absolute_path;
+use sorcha_settings::{BackupSection, Config};
 
 use super::account::{Access, Account};
 use super::membership::{DropIn, find_backup_drop_in, find_unhiding_setting, has_service};
@@ -14,12 +14,13 @@ use super::referenced_files::Findings;
 
 /// Adds what would make the backup fail. Returns the drop-in that systemd's service lacks for it.
 pub(super) fn check(config: &Config, findings: &mut Findings) -> Option<DropIn> {
-    let settings = config.backup.as_ref()?;
+    let settings = &config.backup;
     let backup = ConfiguredBackup::parse(settings)
         .map_err(|failure| findings.faults.push(failure.to_string()))
-        .ok()?;
-    let account = Account::of_directory(&config.state_directory);
-    let mut checker = Checker { findings, account, is_own_machine: config.state_directory.exists() };
+        .ok()
+        .flatten()?;
+    let account = Account::of_directory(&config.state.directory);
+    let mut checker = Checker { findings, account, is_own_machine: config.state.directory.exists() };
     if let Some(file) = &settings.key_file
         && checker.check_readable("backup.keyFile", file)
         && let Err(failure) = backup.check_keys()
@@ -66,7 +67,7 @@ impl Checker<'_> {
         true
     }
 
-    fn check_credentials(&mut self, settings: &Backup, backup: &ConfiguredBackup) {
+    fn check_credentials(&mut self, settings: &BackupSection, backup: &ConfiguredBackup) {
         const KEY: &str = "backup.credentials";
         let Some(directory) = &settings.credentials else {
             // The peer may get other variables than this command.

@@ -142,7 +142,7 @@ fn is_read(variable: &str) -> bool {
 /// Earlier versions took quotes, comments and line ends for a part of the state directory's name. A store in
 /// such a directory is used until it is moved.
 fn find_store(loaded: &mut LoadedConfig, raw: &Path) {
-    let wanted = absolute_path(&loaded.config.state_directory);
+    let wanted = absolute_path(&loaded.config.state.directory);
     let old = absolute_path(raw);
     if old == wanted || !has_store(&old) {
         return;
@@ -154,7 +154,7 @@ fn find_store(loaded: &mut LoadedConfig, raw: &Path) {
             "the store in {shown} is used, and an older one in '{old_shown}' is ignored: earlier versions took quotes, comments and line ends for a part of the name"
         )
     } else {
-        loaded.config.state_directory.clone_from(&old);
+        loaded.config.state.directory.clone_from(&old);
         for setting in loaded.settings.iter_mut().filter(|setting| setting.key == "state.directory") {
             setting.value = old.display().to_string();
         }

@@ -59,7 +59,7 @@ pub(super) fn run_dev_peer(args: &DevArgs, console: &mut Console<'_>) -> Result<
     let LoadedConfig { mut config, settings, .. } = prepare_peer(file, directory.path())?;
     // Set after loading, because a configuration may not open the API without a token.
     if let Some(address) = args.listen {
-        config.listen_api = ApiAddress::Tcp(address);
+        config.listen.api = ApiAddress::Tcp(address);
     }
     let open_address = args.listen.filter(|address| !address.ip().is_loopback());
     if let Some(address) = open_address {
@@ -67,7 +67,7 @@ pub(super) fn run_dev_peer(args: &DevArgs, console: &mut Console<'_>) -> Result<
             "the API at {address} needs no token, so every machine that reaches it has all rights: use only test data"
         ));
     }
-    log::init(&config.log_level, config.log_format).map_err(Failure::Failed)?;
+    log::init(&config.log.level, config.log.format).map_err(Failure::Failed)?;
 
     let print_address = |_: &NodeHandle, address: &str| {
         let address =

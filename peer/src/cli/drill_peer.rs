@@ -44,7 +44,7 @@ impl DrillHost for InProcessHost {
         sorcha_cli::limits::raise_open_files();
         let directory = create_directory("sorcha-drill-")?;
         let config = configure(uri, trust, directory.path())?;
-        let token_file = config.token_file.clone();
+        let token_file = config.listen.token_file.clone();
         let (stop_sender, stop) = oneshot::channel();
         let (address_sender, address) = oneshot::channel();
         let started = move |_: &NodeHandle, address: &str| {
@@ -90,12 +90,12 @@ fn configure(uri: &SpiffeId, trust: &DrillTrust, directory: &Path) -> Result<Con
     match trust {
         DrillTrust::RetiredRoots(roots) => {
             let config = prepare_peer(file, directory)?.config;
-            write(&config.tls_directory.join(files::RETIRED_FILE), roots)?;
+            write(&config.tls.directory.join(files::RETIRED_FILE), roots)?;
             Ok(config)
         }
         DrillTrust::Recovery { series, key } => {
             let config = complete_config(file, directory)?.config;
-            let member = MemberFiles::new(&config.state_directory, &config.tls_directory, uri.clone());
+            let member = MemberFiles::new(&config.state.directory, &config.tls.directory, uri.clone());
             rehearse_recovery(series, key, &member)?;
             Ok(config)
         }

@@ -43,7 +43,7 @@ pub(super) async fn enrol(args: &EnrolArgs, console: &mut Console<'_>) -> Result
     } else {
         let config = load(&args.config, None, Mode::Run)?.config;
         check_identity(&config, &token)?;
-        (config.tls_directory, config.proxy)
+        (config.tls.directory, config.proxy)
     };
     let until =
         join(&token, &args.server, directory.clone(), proxy).await.map_err(|error| failure(&error))?;

@@ -113,10 +113,10 @@ impl GlobalOptions {
     /// These options, for the peer with this configuration.
     pub(super) fn with_config(&self, config: &Config) -> Self {
         let mut options = self.clone();
-        let api = config.listen_api.to_string();
+        let api = config.listen.api.to_string();
         options.typed.push(("--api", api.clone()));
         options.api = Some(api);
-        if let (None, Some(file)) = (&self.token_file, &config.token_file) {
+        if let (None, Some(file)) = (&self.token_file, &config.listen.token_file) {
             options.typed.push(("--token-file", file.display().to_string()));
             options.token_file = Some(file.clone());
         }

@@ -16,7 +16,7 @@ use super::membership::has_service;
 /// the default decides.
 pub(super) fn listen_address(config: Option<&Config>) -> String {
     match config {
-        Some(config) => config.listen_api.to_string(),
+        Some(config) => config.listen.api.to_string(),
         None => read_variable("SORCHA_LISTEN_API").unwrap_or_else(|| API_DEFAULT.to_owned()),
     }
 }

@@ -116,8 +116,8 @@ fn certificate(config: &Config, checks: &mut Checks) -> Option<Credentials> {
     } else {
         checks.ok("certificate", format!("valid until {until}"));
     }
-    if tls_directory::is_volatile(&config.tls_directory) {
-        let directory = config.tls_directory.display();
+    if tls_directory::is_volatile(&config.tls.directory) {
+        let directory = config.tls.directory.display();
         checks.warn(
             "certificate",
             format!(
@@ -131,12 +131,12 @@ fn certificate(config: &Config, checks: &mut Checks) -> Option<Credentials> {
 
 async fn ports(config: &Config, checks: &mut Checks) {
     let wanted = [
-        ("listen.peer", ApiAddress::Tcp(config.listen_peer)),
-        ("listen.api", config.listen_api.clone()),
-        ("listen.admin", ApiAddress::Tcp(config.listen_admin)),
+        ("listen.peer", ApiAddress::Tcp(config.listen.peer)),
+        ("listen.api", config.listen.api.clone()),
+        ("listen.admin", ApiAddress::Tcp(config.listen.admin)),
     ];
     let applications =
-        config.listen_applications.map(|address| ("listen.applications", ApiAddress::Tcp(address)));
+        config.listen.applications.map(|address| ("listen.applications", ApiAddress::Tcp(address)));
     for (key, address) in wanted.into_iter().chain(applications) {
         match listen::Listener::bind(&address).await {
             Ok(_) => checks.ok("port", format!("{address} is free ({key})")),
@@ -149,7 +149,7 @@ async fn ports(config: &Config, checks: &mut Checks) {
 
 /// Writes to the state directory, and removes the files again.
 fn state_directory(config: &Config, checks: &mut Checks) {
-    let directory = &config.state_directory;
+    let directory = &config.state.directory;
     // The directory may not exist yet: then its parent is checked.
     let there = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
     let file = there.join(format!(".sorcha-preflight-{}", std::process::id()));
@@ -188,7 +188,7 @@ fn state_directory(config: &Config, checks: &mut Checks) {
             format!("{shown}, but importing its store of 0.1.0 may need {needed}: add space, or run `sorcha-peer store import {directory} --via FOLDER`"),
         );
     }
-    match config.retention_bytes {
+    match config.retention.bytes {
         Some(wanted) if wanted > free => {
             checks.warn(
                 "state directory",
@@ -229,15 +229,15 @@ fn median_sync_time(path: &Path) -> std::io::Result<Duration> {
 fn descriptors(config: &Config, checks: &mut Checks) {
     // The peer raises its soft limit to the hard one at the start.
     let limit = getrlimit(Resource::Nofile).maximum;
-    let of_applications = config.listen_applications.map_or(0, |_| application_port::CONNECTIONS_MAX);
-    let reserve = config.applications_file.as_ref().map_or(0, |_| 2 * listen::CONNECTIONS_MAX as u64);
-    let wanted = config.links_max as u64 + OTHER_DESCRIPTORS + of_applications + reserve;
+    let of_applications = config.listen.applications.map_or(0, |_| application_port::CONNECTIONS_MAX);
+    let reserve = config.listen.applications_file.as_ref().map_or(0, |_| 2 * listen::CONNECTIONS_MAX as u64);
+    let wanted = config.limits.links_max as u64 + OTHER_DESCRIPTORS + of_applications + reserve;
     match limit {
         Some(limit) if limit < wanted => checks.warn(
             "descriptors",
             format!(
                 "the process may open {limit} files, but {} links and the APIs need up to {wanted}: raise the hard limit (`ulimit -Hn`, or LimitNOFILE in systemd), or lower limits.linksMax",
-                config.links_max
+                config.limits.links_max
             ),
         ),
         Some(limit) => checks.ok("descriptors", format!("the process may open {limit} files, and needs up to {wanted}")),
@@ -247,12 +247,12 @@ fn descriptors(config: &Config, checks: &mut Checks) {
 
 /// Checks that bootstrap peers answer, and compares the clocks.
 async fn bootstrap_peers(config: &Config, client: &Arc<ClientConfig>, checks: &mut Checks) {
-    if config.bootstrap.is_empty() {
+    if config.bootstrap.addresses.is_empty() {
         return checks.ok("other peers", "no bootstrap address is set: the peer waits for others to connect");
     }
     let mut clock_offsets = Vec::new();
     let mut errors = Vec::new();
-    for address in &config.bootstrap {
+    for address in &config.bootstrap.addresses {
         match probe(client, config.proxy.as_ref(), address).await {
             Ok(peer) => {
                 checks.ok("other peers", format!("{} answers at {address}", peer.uri));
@@ -261,7 +261,7 @@ async fn bootstrap_peers(config: &Config, client: &Arc<ClientConfig>, checks: &m
             Err(error) => errors.push(error),
         }
     }
-    let note = if errors.len() == config.bootstrap.len() {
+    let note = if errors.len() == config.bootstrap.addresses.len() {
         "; ignore this for the first peer of a network"
     } else {
         ""

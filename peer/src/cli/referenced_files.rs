@@ -35,7 +35,7 @@ struct Checker {
 
 /// Checks each file that `config` names, and those beside its own file.
 pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
-    let account = Account::of_directory(&config.state_directory);
+    let account = Account::of_directory(&config.state.directory);
     let mut checker = Checker { findings: Findings::default(), account };
     // Standard input has no directory.
     if configuration.as_os_str() != "-" {
@@ -48,15 +48,15 @@ pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
         checker.warn(&partners_file, partners::find_faults(&partners_file));
         checker.check_access(&partners_file, Access::Read);
     }
-    if let Some(file) = &config.token_file {
+    if let Some(file) = &config.listen.token_file {
         checker.check(file, Some("listen.tokenFile"), check_token);
     }
-    if let Some(file) = &config.applications_file {
+    if let Some(file) = &config.listen.applications_file {
         checker.check(file, Some("listen.applicationsFile"), |_| applications::check(file));
         checker.warn_about_applications(file);
     }
     if let Some(directory) =
-        config.applications_directory.as_ref().filter(|_| config.listen_applications.is_some())
+        config.listen.applications_directory.as_ref().filter(|_| config.listen.applications.is_some())
     {
         checker.check_application_port(directory, &config.uri());
     }
@@ -69,19 +69,19 @@ pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
             |content: &[u8]| if content.is_empty() { Ok(()) } else { check_one_line(content) };
         checker.check(&directory.join("password"), key, check_password);
     }
-    checker.check(&config.tls_directory.join(SOURCE_FILE), None, check_enrolment);
-    if let Some(directory) = &config.tls_enrolment {
+    checker.check(&config.tls.directory.join(SOURCE_FILE), None, check_enrolment);
+    if let Some(directory) = &config.tls.enrolment {
         checker.check(&directory.join(SOURCE_FILE), Some("tls.enrolment"), check_enrolment);
         for name in [TRUST_FILE, RETIRED_FILE] {
             checker.check(&directory.join(name), None, check_roots);
         }
     }
-    if let Ok(identity) = IdentityFiles::of(&config.tls_directory, &config.name) {
+    if let Ok(identity) = IdentityFiles::of(&config.tls.directory, &config.name) {
         for path in [&identity.certificate, &identity.key, &identity.trust, &identity.retired] {
             checker.check_access(path, Access::Read);
         }
     }
-    for path in store_files(&config.state_directory) {
+    for path in store_files(&config.state.directory) {
         checker.check_access(&path, Access::Write);
     }
     checker.findings

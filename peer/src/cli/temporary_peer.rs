@@ -58,6 +58,6 @@ fn write_certificate(config: &Config) -> Result<(), Failure> {
     let authority = Authority::generate(&config.trust_domain, now, ROOT_VALIDITY).map_err(Failure::failed)?;
     let request = IssueRequest { not_after: authority.not_after(), ..IssueRequest::new(uri, now) };
     let issued = authority.issue(&request).map_err(Failure::failed)?;
-    files::write_identity(&config.tls_directory, &issued, authority.certificate_pem())
+    files::write_identity(&config.tls.directory, &issued, authority.certificate_pem())
         .map_err(Failure::failed)
 }

@@ -27,8 +27,8 @@ fn choose_directory<'a>(default: &'a Path, former: &'a Path) -> &'a Path {
 pub(super) fn resolve(loaded: &mut LoadedConfig) {
     let setting = loaded.settings.iter_mut().find(|setting| setting.key == "tls.directory");
     let Some(setting) = setting.filter(|setting| setting.origin == Origin::Nowhere) else { return };
-    loaded.config.tls_directory = default();
-    setting.value = loaded.config.tls_directory.display().to_string();
+    loaded.config.tls.directory = default();
+    setting.value = loaded.config.tls.directory.display().to_string();
 }
 
 /// Whether most systems empty this directory at each start.

@@ -39,11 +39,12 @@ pub(super) struct ApiServers {
 
 impl ApiListeners {
     pub(super) async fn bind(config: &Config) -> Result<Self, RunError> {
-        let (local, local_address) = bind("listen.api", &config.listen_api).await?;
-        let (admin, admin_address) = bind("listen.admin", &ApiAddress::Tcp(config.listen_admin)).await?;
-        let applications = config.listen_applications.zip(config.applications_directory.clone());
-        let applications = applications
-            .map(|(address, directory)| ApplicationPort::bind(address, directory, config.submissions_max));
+        let (local, local_address) = bind("listen.api", &config.listen.api).await?;
+        let (admin, admin_address) = bind("listen.admin", &ApiAddress::Tcp(config.listen.admin)).await?;
+        let applications = config.listen.applications.zip(config.listen.applications_directory.clone());
+        let applications = applications.map(|(address, directory)| {
+            ApplicationPort::bind(address, directory, config.limits.submissions_max)
+        });
         let applications = applications
             .transpose()
             .map_err(|error| RunError::Machine(format!("listen.applications: {error}")))?;
@@ -67,15 +68,14 @@ impl ApiListeners {
         started: impl FnOnce() -> Result<(), RunError>,
     ) -> Result<ApiServers, RunError> {
         let Parts { node, readiness, metrics, .. } = parts;
-        let auth = ApiAuth::new(config.token_file.clone())
-            .with_applications(config.applications_file.clone(), node.admin_log());
+        let auth = ApiAuth::new(config.listen.token_file.clone())
+            .with_applications(config.listen.applications_file.clone(), node.admin_log());
         let api = LocalApi::new(node.clone(), readiness.clone(), stopping.clone())
             .with_reports(reports)
             .with_custom_config(file.custom_path.clone())
             .with_custom_address((self.local_address != API_DEFAULT).then_some(self.local_address))
             .with_roster(parts.roster_exchange.as_ref().map(RosterExchange::backup))
             .with_partners(parts.partners.clone())
-            .with_submissions_max(config.submissions_max)
             .with_metrics(metrics.clone());
         let local_auth = if file.is_api_open { ApiAuth::open_to_all() } else { auth.clone() };
         let local = spawn_essential("local API", serve_local(self.local, local_auth, api.clone()));
@@ -87,8 +87,8 @@ impl ApiListeners {
         let applications =
             self.applications.map(|port| spawn_essential("port for applications", port.serve(api.clone())));
         started()?;
-        if let Some(settings) = config.backup.clone() {
-            backup::spawn_writer(settings, BackupService::of_local_api(&api), stopping.clone());
+        if config.backup.to.is_some() {
+            backup::spawn_writer(config.backup.clone(), BackupService::of_local_api(&api), stopping.clone());
         }
         spawn_essential("problems", monitor_problems(api.clone()));
         let dashboard = dashboard::routes(api, &file.settings);

@@ -9,8 +9,8 @@ use std::time::Duration;
 use sorcha_cli::runtime::block_on;
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_client::{Client, PeerConnector};
-use sorcha_config::Backup;
 use sorcha_peer_api::grpc::backup::BackupService;
+use sorcha_settings::BackupSection;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
@@ -72,7 +72,7 @@ impl Write for LogLines {
 /// Starts the writer, which ends when `stopping` is cancelled. Nothing waits for it, because a writer may be
 /// killed at any moment. The peer outlives a panic of the writer: it can work without a backup, and reports
 /// the backup once that is stale.
-pub(super) fn spawn_writer(settings: Backup, service: BackupService, stopping: CancellationToken) {
+pub(super) fn spawn_writer(settings: BackupSection, service: BackupService, stopping: CancellationToken) {
     let peer = OwnPeer { service, runtime: Handle::current() };
     let write = move || {
         let mut runs = LogLines { log: |line| tracing::debug!("{line}"), unfinished: Vec::new() };

@@ -36,12 +36,12 @@ pub(super) struct WatchedFiles {
 impl WatchedFiles {
     pub(super) fn new(config: &Config, file: &ConfigFile, tls: Arc<TlsState>) -> Self {
         let port_directory =
-            config.applications_directory.as_ref().filter(|_| config.listen_applications.is_some());
+            config.listen.applications_directory.as_ref().filter(|_| config.listen.applications.is_some());
         Self {
-            local_applications: config.applications_file.clone(),
+            local_applications: config.listen.applications_file.clone(),
             port_applications: port_directory.map(|directory| directory.join(APPLICATIONS_FILE)),
             partners: file.partners.clone(),
-            token: config.token_file.clone(),
+            token: config.listen.token_file.clone(),
             addresses: file.addresses.clone().filter(|_| !config.advertise.is_empty()),
             tls,
         }

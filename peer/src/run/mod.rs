@@ -46,7 +46,7 @@ pub(crate) fn run(
 ) -> Result<(), Failure> {
     sorcha_cli::limits::raise_open_files();
     let LoadedConfig { config, warnings, settings, .. } = loaded;
-    log::init(&config.log_level, config.log_format)
+    log::init(&config.log.level, config.log.format)
         .map_err(|problem| Failure::Usage(format!("{}: {problem}", file.display())))?;
     for warning in &warnings {
         tracing::warn!(file = %file.display(), "{warning}");
@@ -73,7 +73,7 @@ pub(crate) fn run(
 
 fn run_on_new_runtime(config: Config, file: ConfigFile) -> Result<(), RunError> {
     let runtime = build_runtime()?;
-    let deadline = config.shutdown_deadline;
+    let deadline = config.shutdown.deadline;
     let (mut handler, mut signals) = SignalHandler::new(deadline);
     if runtime.block_on(wait_for_first_certificate(&config, &mut handler, &mut signals))?.is_break() {
         return Ok(());

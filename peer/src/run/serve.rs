@@ -41,8 +41,8 @@ pub(crate) async fn serve(
 ) -> Result<Instant, RunError> {
     let (peer, main_loop) = RunningPeer::start(&config, &file, started).await?;
     let stop_now = signals.stop_now.clone();
-    let hand_over_time = config.listen_applications.map(|_| HAND_OVER_MAX.min(config.shutdown_deadline / 4));
-    let deadline = config.shutdown_deadline.saturating_sub(hand_over_time.unwrap_or_default());
+    let hand_over_time = config.listen.applications.map(|_| HAND_OVER_MAX.min(config.shutdown.deadline / 4));
+    let deadline = config.shutdown.deadline.saturating_sub(hand_over_time.unwrap_or_default());
     let signals = hand_over_first(signals, &peer.parts.node, hand_over_time);
     let links_deadline = deadline.saturating_sub(CLOSE_TIME).max(deadline / 2);
     let stop_requested_at = main_loop.run(signals.stop, signals.stop_now, links_deadline).await;
@@ -109,7 +109,7 @@ impl RunningPeer {
             parts.transport.clone(),
             parts.readiness.clone(),
             listeners.admin_address.clone(),
-            config.heartbeat_interval,
+            config.discovery.heartbeat_interval,
         );
         let reports = Arc::new(reports.with_roots(Arc::clone(&parts.tls)));
         let tasks = BackgroundTasks::spawn(config, file, &parts, sources, &reports, &stopping);

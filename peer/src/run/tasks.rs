@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures::future::OptionFuture;
 use sorcha_config::Config;
 use sorcha_peer_core::Input;
 use sorcha_peer_net::reach;
@@ -33,7 +32,7 @@ pub(super) struct BackgroundTasks {
     /// These three finish their work once `stopping` is cancelled.
     admin_log: JoinHandle<()>,
     reach: JoinHandle<()>,
-    traces: Option<JoinHandle<()>>,
+    traces: JoinHandle<()>,
 }
 
 impl BackgroundTasks {
@@ -63,13 +62,16 @@ impl BackgroundTasks {
         ));
         let admin_log = spawn_essential("admin log", node.admin_log().clone().save_changes(stopping.clone()));
         let reach = spawn_address_detection(config, parts, stopping);
-        abortable.push(spawn_essential("LAN discovery", Arc::clone(&parts.lan).run(config.discovers_lan)));
+        abortable.push(spawn_essential("LAN discovery", Arc::clone(&parts.lan).run(config.discovery.lan)));
         abortable.extend(spawn_addresses_file(config, file, parts));
         abortable.push(spawn_essential("absences", track_absences(node.clone(), parts.transport.clone())));
         // The peer works without traces.
-        let traces = config.traces.clone().map(|traces| {
-            tokio::spawn(export_traces(traces, node.clone(), metrics.clone(), stopping.clone()))
-        });
+        let traces = tokio::spawn(export_traces(
+            config.traces.clone(),
+            node.clone(),
+            metrics.clone(),
+            stopping.clone(),
+        ));
         Self { abortable, bans, admin_log, reach, traces }
     }
 
@@ -78,7 +80,7 @@ impl BackgroundTasks {
         self.abortable.iter().for_each(JoinHandle::abort);
         async move {
             // The tasks log their own errors.
-            let _ended = tokio::join!(self.reach, self.bans, self.admin_log, OptionFuture::from(self.traces));
+            let _ended = tokio::join!(self.reach, self.bans, self.admin_log, self.traces);
         }
     }
 }
@@ -88,14 +90,14 @@ fn spawn_certificates(config: &Config, parts: &Parts, sources: CertificateSource
         readiness: parts.readiness.clone(),
         transport: parts.transport.clone(),
         inputs: parts.completions.clone(),
-        state_directory: config.state_directory.clone(),
+        state_directory: config.state.directory.clone(),
     };
     spawn_essential("certificates", maintain_certificates(Arc::clone(&parts.tls), sources, users))
 }
 
 fn spawn_kept_roots(config: &Config, parts: &Parts) -> JoinHandle<()> {
     let store = parts.node.store().clone();
-    spawn_essential("kept roots", keep_roots(Arc::clone(&parts.tls), store, config.state_directory.clone()))
+    spawn_essential("kept roots", keep_roots(Arc::clone(&parts.tls), store, config.state.directory.clone()))
 }
 
 fn spawn_membership(config: &Config, parts: &Parts, reports: &Arc<Reports>) -> Option<JoinHandle<()>> {
@@ -106,7 +108,7 @@ fn spawn_membership(config: &Config, parts: &Parts, reports: &Arc<Reports>) -> O
         node: parts.node.clone(),
         reports: Arc::clone(reports),
         readiness: parts.readiness.clone(),
-        bootstrap: config.bootstrap.clone(),
+        bootstrap: config.bootstrap.addresses.clone(),
         address_book: parts.address_book.clone(),
         proxy: config.proxy.clone(),
     };
@@ -134,7 +136,7 @@ fn spawn_declarations(parts: &Parts) -> JoinHandle<()> {
 /// A network with a roster has no partners, and its membership sets the bootstrap addresses.
 fn spawn_partners(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<JoinHandle<()>> {
     let path = file.partners.clone().filter(|_| parts.roster_exchange.is_none())?;
-    let bootstrap = config.bootstrap.clone();
+    let bootstrap = config.bootstrap.addresses.clone();
     let transport = parts.transport.clone();
     Some(spawn_essential("partners", parts.partners.clone().follow_file(path, bootstrap, transport)))
 }
@@ -150,8 +152,8 @@ fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &Cancellati
     let settings = reach::Settings {
         listen: parts.peer_address,
         nat: config.nat.clone(),
-        state_directory: config.state_directory.clone(),
-        refresh: config.refresh_interval,
+        state_directory: config.state.directory.clone(),
+        refresh: config.discovery.refresh_interval,
     };
     let node = parts.node.clone();
     let completions = parts.completions.clone();

@@ -6,11 +6,8 @@ use std::time::Duration;
 
 use sorcha_config::problem::Origin;
 use sorcha_config::proxy::{Credentials, Proxy};
-use sorcha_config::{
-    ApiAddress, Compression, ConfigFile, LinkTransport, LogFormat, Mode, Nat, Surroundings, Traces, load,
-    reference_markdown,
-};
-use sorcha_settings::SETTINGS;
+use sorcha_config::{ApiAddress, ConfigFile, LogFormat, Mode, Surroundings, load, reference_markdown};
+use sorcha_settings::{Compression, NatSection, SETTINGS, TracesSection, TransportKind};
 
 const LEAST: &str = "networkId: net\ntrustDomain: example.org\nname: alice\n";
 
@@ -31,34 +28,37 @@ fn the_least_file_takes_every_default() {
     assert!(loaded.warnings.is_empty());
     let config = loaded.config;
     assert_eq!(config.uri(), "spiffe://example.org/net/alice");
-    assert_eq!(config.listen_peer, "[::]:7450".parse().unwrap());
-    assert_eq!(config.listen_api, ApiAddress::Tcp("127.0.0.1:7451".parse().unwrap()));
-    assert_eq!(config.listen_admin, "127.0.0.1:7452".parse().unwrap());
-    assert_eq!(config.refresh_interval, Duration::from_secs(900));
-    assert_eq!(config.heartbeat_interval, Duration::from_secs(5));
-    assert_eq!(config.forget_after, Duration::from_secs(60));
-    assert_eq!(config.tls_directory, Path::new("/var/lib/sorcha/tls"));
-    assert_eq!(config.state_directory, Path::new("/var/lib/sorcha"));
-    assert_eq!((config.cache_bytes_max, config.body_bytes_max), (32 << 20, 64 << 20));
-    assert_eq!((config.retention_age, config.retention_bytes), (None, None));
-    assert_eq!((config.links_max, config.submissions_max), (1024, 4096));
-    assert_eq!((config.compression, config.climb_after), (Compression::Lz4, Duration::from_secs(45)));
-    assert_eq!((config.durable, config.submit_bytes_max), (true, 256 << 20));
-    assert_eq!((config.log_level.as_str(), config.log_format), ("info", LogFormat::Text));
-    assert_eq!(config.shutdown_deadline, Duration::from_secs(10));
-    let nat = Nat {
+    assert_eq!(config.listen.peer, "[::]:7450".parse().unwrap());
+    assert_eq!(config.listen.api, ApiAddress::Tcp("127.0.0.1:7451".parse().unwrap()));
+    assert_eq!(config.listen.admin, "127.0.0.1:7452".parse().unwrap());
+    assert_eq!(config.discovery.refresh_interval, Duration::from_secs(900));
+    assert_eq!(config.discovery.heartbeat_interval, Duration::from_secs(5));
+    assert_eq!(config.discovery.forget_after, Duration::from_secs(60));
+    assert_eq!(config.tls.directory, Path::new("/var/lib/sorcha/tls"));
+    assert_eq!(config.state.directory, Path::new("/var/lib/sorcha"));
+    assert_eq!((config.state.cache_bytes_max, config.limits.body_bytes_max), (32 << 20, 64 << 20));
+    assert_eq!((config.retention.age, config.retention.bytes), (None, None));
+    assert_eq!((config.limits.links_max, config.limits.submissions_max), (1024, 4096));
+    assert_eq!(
+        (config.links.compression, config.links.climb_after),
+        (Compression::Lz4, Duration::from_secs(45))
+    );
+    assert_eq!((config.state.durable, config.limits.submit_bytes_max), (true, 256 << 20));
+    assert_eq!((config.log.level.as_str(), config.log.format), ("info", LogFormat::Text));
+    assert_eq!(config.shutdown.deadline, Duration::from_secs(10));
+    let nat = NatSection {
         detect: true,
         stun_servers: Vec::new(),
         answer_stun: true,
         port_mapping: false,
         hole_punching: true,
     };
-    assert_eq!((config.nat, config.traces), (nat, None));
+    assert_eq!((config.nat, config.traces.collector), (nat, None));
     assert_eq!(
-        (config.transports, config.proxy),
-        (vec![LinkTransport::Stream, LinkTransport::Exchange, LinkTransport::Rest], None)
+        (config.links.rungs, config.proxy),
+        (vec![TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest], None)
     );
-    assert!(config.site.is_empty() && config.advertise.is_empty() && config.bootstrap.is_empty());
+    assert!(config.site.is_empty() && config.advertise.is_empty() && config.bootstrap.addresses.is_empty());
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn lan_discovery_is_off_in_a_pod_unless_it_is_turned_on() {
     let is_on = |more: &str, variables: &[(&str, &str)]| {
         let loaded = load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Check).unwrap();
         assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
-        loaded.config.discovers_lan
+        loaded.config.discovery.lan
     };
     let pod = ("KUBERNETES_SERVICE_HOST", "10.96.0.1");
     assert!(is_on("", &[]));
@@ -145,31 +145,41 @@ fn everything() -> ConfigFile {
 fn a_file_built_in_memory_loads_with_the_given_values() {
     let config = everything().check().unwrap();
     assert_eq!(config.site, "rack 7: \"left\"");
-    assert_eq!(config.listen_api, ApiAddress::Unix("/run/api.sock".into()));
-    assert!(config.gateways[0].contains([10, 244, 3, 4].into()) && config.gateways.len() == 2);
+    assert_eq!(config.listen.api, ApiAddress::Unix("/run/api.sock".into()));
+    assert!(config.listen.gateways[0].contains([10, 244, 3, 4].into()) && config.listen.gateways.len() == 2);
     assert_eq!(config.advertise, ["peer.example.org:7450", "[2001:db8::1]:7450"]);
-    assert_eq!(config.bootstrap, ["10.0.0.1:7450", "_sorcha._tcp.example.org"]);
+    assert_eq!(config.bootstrap.addresses, ["10.0.0.1:7450", "_sorcha._tcp.example.org"]);
     let stun_servers = vec!["stun.example.org:3478".to_owned()];
     assert_eq!(
         config.nat,
-        Nat { detect: false, stun_servers, answer_stun: false, port_mapping: true, hole_punching: false }
+        NatSection {
+            detect: false,
+            stun_servers,
+            answer_stun: false,
+            port_mapping: true,
+            hole_punching: false
+        }
     );
-    assert_eq!(config.forget_after, Duration::from_secs(5400));
-    assert_eq!((config.cache_bytes_max, config.body_bytes_max), (1 << 30, 1_000_000));
+    assert_eq!(config.discovery.forget_after, Duration::from_secs(5400));
+    assert_eq!((config.state.cache_bytes_max, config.limits.body_bytes_max), (1 << 30, 1_000_000));
     let age = Some(Duration::from_secs(30 * 86_400));
-    assert_eq!((config.retention_age, config.retention_bytes), (age, Some(10 << 30)));
-    assert_eq!(config.idempotency_key_age, Duration::from_secs(7 * 86_400));
-    assert_eq!((config.links_max, config.submissions_max), (7, 9));
-    assert_eq!((config.upload_max, config.download_max), (Some(512 << 10), Some(2 << 20)));
-    assert_eq!((config.compression, config.climb_after), (Compression::None, Duration::from_secs(120)));
-    assert_eq!((config.durable, config.submit_bytes_max), (false, 2 << 20));
-    assert_eq!(config.transports, [LinkTransport::Stream, LinkTransport::Rest]);
+    assert_eq!((config.retention.age, config.retention.bytes), (age, Some(10 << 30)));
+    assert_eq!(config.retention.idempotency_keys, Duration::from_secs(7 * 86_400));
+    assert_eq!((config.limits.links_max, config.limits.submissions_max), (7, 9));
+    assert_eq!((config.links.upload_max, config.links.download_max), (Some(512 << 10), Some(2 << 20)));
+    assert_eq!(
+        (config.links.compression, config.links.climb_after),
+        (Compression::None, Duration::from_secs(120))
+    );
+    assert_eq!((config.state.durable, config.limits.submit_bytes_max), (false, 2 << 20));
+    assert_eq!(config.links.rungs, [TransportKind::Stream, TransportKind::Rest]);
     let proxy = config.proxy.unwrap();
     assert_eq!(proxy.address, "proxy.example:3128");
     assert_eq!(proxy.credentials, Credentials::Directory("/run/proxy".into()));
     assert!(proxy.is_for("bob.test:1") && !proxy.is_for("bob.example:1") && !proxy.is_for("10.1.2.3:1"));
-    assert_eq!(config.traces, Some(Traces { collector: "collector.example:4318".to_owned(), one_in: 7 }));
-    assert_eq!((config.log_format, config.listen_peer.port()), (LogFormat::Json, 0));
+    let collector = Some("collector.example:4318".to_owned());
+    assert_eq!(config.traces, TracesSection { collector, one_in: 7 });
+    assert_eq!((config.log.format, config.listen.peer.port()), (LogFormat::Json, 0));
     let yaml = everything().to_yaml();
     assert_eq!(serde_saphyr::from_str::<ConfigFile>(&yaml).unwrap(), everything());
     assert_eq!(ConfigFile::default().to_yaml().trim(), "{}");
@@ -182,7 +192,7 @@ fn every_ipv4_address_takes_ipv6_too_where_a_file_asks_for_it() {
     let load = |listen: &str| {
         let file = format!("{LEAST}listen: {{{listen}}}\n");
         let config = load(&file, &surroundings(&[]), Mode::Check).unwrap().config;
-        [config.listen_peer, config.listen_admin].map(|address| address.to_string())
+        [config.listen.peer, config.listen.admin].map(|address| address.to_string())
     };
     let everywhere = "peer: '0.0.0.0:7450', admin: '0.0.0.0:7452'";
     assert_eq!(load(everywhere), ["0.0.0.0:7450", "0.0.0.0:7452"], "it keeps its meaning");
@@ -194,13 +204,13 @@ fn every_ipv4_address_takes_ipv6_too_where_a_file_asks_for_it() {
 fn a_backup_needs_a_location_and_a_retention_with_its_unit() {
     let load_backup =
         |fields: &str| load(&format!("{LEAST}backup: {{{fields}}}\n"), &surroundings(&[]), Mode::Run);
-    let backup = load_backup("to: s3://bucket/ledger").unwrap().config.backup.unwrap();
-    assert_eq!((backup.to.as_str(), backup.retention), ("s3://bucket/ledger", None));
+    let backup = load_backup("to: s3://bucket/ledger").unwrap().config.backup;
+    assert_eq!((backup.to.as_deref(), backup.retention), (Some("s3://bucket/ledger"), None));
     assert_eq!(backup.erasure_delay, Duration::from_secs(7 * 86_400));
     let forgotten = load_backup("keyFile: backup.key").unwrap();
     assert!(forgotten.warnings[0].to_string().contains("backup.to is missing"));
     let off = load_backup("to: none, keyFile: backup.key").unwrap();
-    assert!(off.config.backup.is_none() && off.warnings.is_empty());
+    assert!(off.config.backup.to.is_none() && off.warnings.is_empty());
     assert!(load_backup("to: /mnt/backup, retention: 365").unwrap_err().to_string().contains("out of range"));
 }
 
@@ -260,6 +270,15 @@ fn a_proxy_that_cannot_be_is_refused_with_where_it_stands() {
     let error = proxy_of("proxy: {url: 'http://al:secret@p:1'}\n", &[]).unwrap_err();
     assert!(error.contains("put them in proxy.credentialsDirectory (line 4)"), "{error}");
     assert!(!error.contains("secret"), "{error}");
+}
+
+#[test]
+fn the_proxy_of_the_environment_is_checked_beside_other_problems_but_not_in_place_of_a_refused_url() {
+    let environment = [("HTTPS_PROXY", "socks5://p:1")];
+    let error = proxy_of("limits: {linksMax: 0}\n", &environment).unwrap_err();
+    assert!(error.contains("limits.linksMax") && error.contains("HTTPS_PROXY"), "{error}");
+    let error = proxy_of("proxy: {url: 'ftp://q:1'}\n", &environment).unwrap_err();
+    assert!(error.contains("proxy.url") && !error.contains("HTTPS_PROXY"), "{error}");
 }
 
 #[test]
@@ -457,7 +476,7 @@ fn the_environment_overrides_the_file() {
     let config = loaded.config;
     assert_eq!((config.site.as_str(), config.name.as_str()), ("env", "carol"));
     assert_eq!(config.advertise, ["b:2", "c:3"]);
-    assert_eq!((config.links_max, config.refresh_interval), (5, Duration::from_secs(20)));
+    assert_eq!((config.limits.links_max, config.discovery.refresh_interval), (5, Duration::from_secs(20)));
 
     let wrong = surroundings(&[("SORCHA_LIMITS_LINKS_MAX", "many"), ("SORCHA_LIMITS_LINK_MAX", "5")]);
     let error = load(LEAST, &wrong, Mode::Run).unwrap_err().to_string();
@@ -498,14 +517,14 @@ fn file_and_environment_take_the_same_spellings() {
     ];
     let of_environment = load(LEAST, &surroundings(&variables), Mode::Check).unwrap().config;
     assert_eq!(of_file, of_environment);
-    assert_eq!((of_file.refresh_interval, of_file.links_max), (Duration::from_secs(600), 3));
-    assert_eq!((of_file.site.as_str(), of_file.log_level.as_str()), ("no", "off"));
+    assert_eq!((of_file.discovery.refresh_interval, of_file.limits.links_max), (Duration::from_secs(600), 3));
+    assert_eq!((of_file.site.as_str(), of_file.log.level.as_str()), ("no", "off"));
     assert_eq!(
-        (of_file.retention_age, of_file.body_bytes_max),
+        (of_file.retention.age, of_file.limits.body_bytes_max),
         (Some(Duration::from_secs(7_776_000)), 64_000_000)
     );
     assert_eq!((of_file.nat.detect, of_file.nat.port_mapping), (false, true));
-    assert_eq!(of_file.bootstrap, ["a.test:1"]);
+    assert_eq!(of_file.bootstrap.addresses, ["a.test:1"]);
 }
 
 #[test]

@@ -122,7 +122,7 @@ fn a_variable_means_the_same_in_every_ordinary_form() {
 #[test]
 fn a_comment_that_may_be_part_of_a_path_gives_a_warning() {
     let loaded = loaded(LEAST, &[("SORCHA_STATE_DIRECTORY", "/srv/disk #1")]);
-    assert_eq!(loaded.config.state_directory, Path::new("/srv/disk"));
+    assert_eq!(loaded.config.state.directory, Path::new("/srv/disk"));
     let warning = loaded.warnings[0].to_string();
     assert!(
         warning.contains("the part after '/srv/disk' that begins with # is ignored as a comment"),

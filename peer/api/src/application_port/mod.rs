@@ -103,7 +103,7 @@ impl ApplicationPort {
 
         let health = HealthReporter::default();
         grpc::report_serving(&health).await;
-        let body_bytes_max = api.node.transactions().settings().body_bytes_max;
+        let body_bytes_max = api.node.transactions().settings().limits.body_bytes_max;
         let cursors = Arc::clone(&api.cursors);
         let problems = api.node.problems().clone();
         // `with_state` makes the services of the routes now, and not for each request.
@@ -141,12 +141,12 @@ impl ApplicationPort {
 
 /// The applications never take all of a bound of the peer, so callers of the local API find room too.
 fn resource_pool(api: &LocalApi, submissions_max: usize, limits: PortLimits) -> ResourcePool {
-    let submit = api.node.transactions().settings();
+    let configured = api.node.transactions().settings().limits;
     ResourcePool::new(|resource| match resource {
         Resource::Connections => limits.connections,
         Resource::Requests => limits.requests,
         Resource::Submissions => submissions_max as u64,
-        Resource::BodyBytes => submit.total_bytes_max.max(submit.body_bytes_max),
+        Resource::BodyBytes => configured.submit_bytes_max.max(configured.body_bytes_max),
         Resource::HolderWaits => WAITING_MAX as u64,
     })
 }

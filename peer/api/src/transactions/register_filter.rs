@@ -39,7 +39,7 @@ impl RegisterFilter {
         let node = &self.node;
         let is_missing = |label: &&String| {
             node.registers().is_partial()
-                && !node.registers().settings().hold.contains(*label)
+                && !node.registers().settings().configured.hold.contains(*label)
                 && !node.registers().is_private_name(label)
         };
         let Some(label) = self.named.iter().find(is_missing) else { return Ok(()) };

@@ -187,19 +187,20 @@ pub fn main() -> ExitCode {
 fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
     match cli.command {
         Command::Run { config } => {
-            let (config, warnings) = config::load(config.as_deref(), Mode::Run)?;
-            tokio::runtime::Runtime::new()?.block_on(run::run(config, warnings))
+            let loaded = config::load(config.as_deref(), Mode::Run)?;
+            tokio::runtime::Runtime::new()?.block_on(run::run(loaded))
         }
         Command::Remote(command) => {
             tokio::runtime::Runtime::new()?.block_on(call(command, cli.output, console))
         }
         Command::Config(ConfigCommand::Check { file, config }) => {
-            let (config, warnings) = config::load(file.or(config).as_deref(), Mode::Check)?;
+            let config::LoadedConfig { config, warnings, .. } =
+                config::load(file.or(config).as_deref(), Mode::Check)?;
             for warning in warnings {
                 writeln!(console.err, "{warning}")?;
             }
             // A warning, because the file may exist only where the bridge runs.
-            if let Some(Err(problem)) = config.peer_token_file.as_deref().map(remote::read_token) {
+            if let Some(Err(problem)) = config.peer.token_file.as_deref().map(remote::read_token) {
                 writeln!(console.err, "peer.tokenFile: {problem}")?;
             }
             Ok(writeln!(console.out, "the configuration is valid")?)

@@ -73,7 +73,7 @@ impl BridgeAddress {
     }
 
     fn load_config(&self) -> Result<Config, Failure> {
-        Ok(config::load(self.config.as_deref(), Mode::Run)?.0)
+        Ok(config::load(self.config.as_deref(), Mode::Run)?.config)
     }
 
     fn resolve(&self) -> Result<String, Failure> {
@@ -82,7 +82,7 @@ impl BridgeAddress {
                 .map_err(Failure::usage)?
                 .to_string());
         }
-        let listen = self.load_config()?.listen_http;
+        let listen = self.load_config()?.listen.http;
         Ok(if listen.ip().is_unspecified() {
             format!("127.0.0.1:{}", listen.port())
         } else {

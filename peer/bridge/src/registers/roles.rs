@@ -43,8 +43,8 @@ pub(crate) struct KnownRoles {
 impl KnownRoles {
     /// Each installation has its own file, because several bridges may share a working directory.
     pub(crate) fn path(config: &Config) -> PathBuf {
-        let installation = sha256(format!("{} {}", config.services.register, config.peer_api));
-        config.state_directory.join(format!("roles-{}.json", &installation[..16]))
+        let installation = sha256(format!("{} {}", config.services.register, config.peer.api));
+        config.state.directory.join(format!("roles-{}.json", &installation[..16]))
     }
 
     /// A file that is missing or damaged is written again as soon as the peer answers.

@@ -230,7 +230,7 @@ impl StatusInputs<'_> {
     }
 
     fn describe_home(&self, channel: &Channel, observed: &Observations, status: &mut RegisterStatus) {
-        if self.config.redis.is_none() {
+        if self.config.services.redis.is_none() {
             let advice = "set services.redis, so that the validator learns their blueprints";
             status.warnings.push(format!("workflows at copies will fail: {advice}"));
         }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use sorcha_config::{BRIDGE_REGISTERS_MAX, RegisterHome};
 use sorcha_proto::v1::PeerInfo;
-use sorcha_text::api_address::ApiAddress;
 
 use super::offers;
 use super::plan::{Activity, Assignment, Planner, Role, pseudonym};
@@ -14,7 +13,7 @@ use super::rivals::{Overlap, Rival, find_rivals, is_acquainted};
 use super::roles::KnownRoles;
 use super::shared::{Observations, SharedRegister};
 use super::status::{CopyState, RegisterStatus, State, StatusInputs, Visibility};
-use crate::config::{Config, Services, Sharing};
+use crate::config::{Config, Sharing};
 use crate::installation::services::{Register, SYSTEM_REGISTER};
 use crate::network::channel::Channel;
 use crate::network::messages::{Cause, Choice, Claim, Fork, Head, Note, NoteContent, Progress};
@@ -99,26 +98,8 @@ impl Inputs {
         *register.observed.lock() =
             Observations { head: self.observed.head.or(Some(3)), ..self.observed.clone() };
         register.add_docket(2, 1, false);
-        let config = Config {
-            sharing: self.settings.clone(),
-            heartbeat: Duration::from_secs(1),
-            sealed_within: Duration::ZERO,
-            redis: None,
-            peer_api: ApiAddress::Tcp(String::new()),
-            peer_token_file: None,
-            state_directory: "state".into(),
-            listen_http: "127.0.0.1:0".parse().unwrap(),
-            listen_grpc: "127.0.0.1:0".parse().unwrap(),
-            services: Services {
-                register: String::new(),
-                tenant: String::new(),
-                validator: String::new(),
-                client_id: String::new(),
-                client_secret: String::new(),
-            },
-            log_level: String::new(),
-            logs_json: false,
-        };
+        let config =
+            Config { sharing: self.settings.clone(), heartbeat: Duration::from_secs(1), ..Config::default() };
         let inputs = StatusInputs {
             config: &config,
             view: &self.view,

@@ -43,7 +43,7 @@ pub(crate) async fn serve(supervisor: &Arc<Supervisor>) -> io::Result<()> {
         .merge(grpc::routes(bridge))
         .fallback(unknown_route);
     let serve = async |address| axum::serve(listen(address)?, app.clone()).await;
-    tokio::try_join!(serve(bridge.config.listen_http), serve(bridge.config.listen_grpc)).map(drop)
+    tokio::try_join!(serve(bridge.config.listen.http), serve(bridge.config.listen.grpc)).map(drop)
 }
 
 async fn unknown_route(headers: HeaderMap) -> Response {

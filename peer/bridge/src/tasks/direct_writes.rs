@@ -18,7 +18,7 @@ use crate::registers::shared::{DirectWrite, SharedRegister};
 const INTERVAL_MAX: Duration = Duration::from_secs(20);
 
 pub(super) async fn watch_direct_writes(bridge: Arc<Bridge>) {
-    let Some(events) = bridge.config.redis.clone().map(TransactionEvents::new) else { return };
+    let Some(events) = bridge.redis.clone().map(TransactionEvents::new) else { return };
     let mut watched: Vec<Arc<SharedRegister>> = Vec::new();
     let mut last = EntryId::default();
     loop {

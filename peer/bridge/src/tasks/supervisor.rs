@@ -108,7 +108,7 @@ impl Supervisor {
             tokio::task::block_in_place(|| roles.store(&KnownRoles::path(&bridge.config))).map_err(|error| {
                 format!(
                     "cannot write to {} ({error}), so after a restart without its peer the bridge may mistake an own register for a copy: set state.directory to a writable directory",
-                    bridge.config.state_directory.display()
+                    bridge.config.state.directory.display()
                 )
             })?;
             *stored = roles;

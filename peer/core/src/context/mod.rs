@@ -245,7 +245,7 @@ impl Context {
     /// Sets the time of the next input. Returns whether the wall clock has jumped since the last input.
     pub(crate) fn set_time(&mut self, now: Now) -> bool {
         self.now = now;
-        if self.store.floor.follow_clock(now, self.config.retention_age) {
+        if self.store.floor.follow_clock(now, self.config.retention.age) {
             // More transactions are accepted now, so reconciliation must not skip its next rounds.
             self.store.open_changes += 1;
             self.wake_in(Timer::Retention, RUN_INTERVAL);
@@ -263,7 +263,7 @@ impl Context {
     pub(crate) fn retention_window(&self, private: Option<RegisterId>) -> RetentionWindow {
         match private.and_then(|id| self.registers.get(&id)) {
             Some(register) => register.retention.window(),
-            None => self.store.floor.window(self.config.retention_age),
+            None => self.store.floor.window(self.config.retention.age),
         }
     }
 

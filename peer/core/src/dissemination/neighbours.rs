@@ -41,7 +41,7 @@ pub(crate) struct Neighbour {
 impl Neighbour {
     pub(super) fn of(session: &Session, ctx: &Context) -> Self {
         let now = ctx.now.time;
-        let interval = ctx.config.heartbeat_interval;
+        let interval = ctx.config.discovery.heartbeat_interval;
         Self {
             peer: session.peer.id,
             link: session.link,

@@ -26,7 +26,7 @@ impl CopyJudge {
         let apart = session.map(|session| session.apart).unwrap_or_default();
         // This runs for every acknowledgement, so the clocks are compared only if a window may depend on
         // them.
-        let time = if ctx.config.retention_age.is_none() && ctx.registers.is_empty() {
+        let time = if ctx.config.retention.age.is_none() && ctx.registers.is_empty() {
             TimeBounds::new(ctx.now.wall, ctx.now.wall, Duration::ZERO)
         } else {
             links.clocks(ctx.now).refresh_latest(ctx.time_bounds())

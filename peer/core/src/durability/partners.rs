@@ -13,7 +13,7 @@ pub(super) fn choose_link<'a>(
     ctx: &mut Context,
 ) -> Option<&'a Session> {
     let now = ctx.now.time;
-    let interval = ctx.config.heartbeat_interval;
+    let interval = ctx.config.discovery.heartbeat_interval;
     let eligible = links.active().filter(|session| is_eligible(session, ctx));
     let (responsive, silent): (Vec<_>, Vec<_>) =
         eligible.partition(|session| !session.is_suspect(now, interval));

@@ -37,7 +37,7 @@ impl Retention {
         // A deleted transaction must not be acknowledged afterwards, so pending acknowledgements go now.
         links.send_acks(NEVER, ctx);
         let (limits, kind) =
-            ctx.store.floor.begin_run(ctx.config.retention_age, ctx.config.retention_bytes, time);
+            ctx.store.floor.begin_run(ctx.config.retention.age, ctx.config.retention.bytes, time);
         let private = list_private_deletions(time, ctx);
         for (_, before) in &private {
             ctx.store.floor.note_deletion(*before);
@@ -85,7 +85,7 @@ impl Retention {
 fn apply_next_age(time: TimeBounds, ctx: &mut Context) {
     let Some((due, age)) = ctx.config.next_retention_age else { return };
     if time.trusted_for(age).is_some_and(|trusted| trusted.date() >= due) {
-        ctx.config.retention_age = Some(age);
+        ctx.config.retention.age = Some(age);
         ctx.config.next_retention_age = None;
     }
 }
@@ -106,8 +106,8 @@ fn list_private_deletions(time: TimeBounds, ctx: &Context) -> Vec<(RegisterId, W
 pub(super) fn start(ctx: &mut Context) {
     let has_private =
         ctx.registers.iter().any(|(_, register)| register.retention.window().is_limited(ctx.now.wall));
-    let has_age = ctx.config.retention_age.is_some() || ctx.config.next_retention_age.is_some();
-    if has_age || ctx.config.retention_bytes.is_some() || has_private {
+    let has_age = ctx.config.retention.age.is_some() || ctx.config.next_retention_age.is_some();
+    if has_age || ctx.config.retention.bytes.is_some() || has_private {
         plan(ctx);
     }
 }

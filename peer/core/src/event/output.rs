@@ -441,7 +441,7 @@ pub enum SubmitRefused {
         register: String,
     },
     /// The register is neither private nor listed, see
-    /// [`ProtocolConfig::allows_only_listed`](crate::ProtocolConfig::allows_only_listed).
+    /// `registers.onlyListed`.
     #[error(
         "this peer knows no private register '{register}', and accepts only listed open ones (registers.onlyListed): correct the name, or list it in registers.open"
     )]

@@ -102,7 +102,7 @@ impl ClockWatch {
             ctx.clock.record_comparison(lead_ms, apart);
         }
         // Every new link is pinged at once, so all linked peers have sent their time within one interval.
-        let interval = ctx.config.heartbeat_interval;
+        let interval = ctx.config.discovery.heartbeat_interval;
         let is_wrong = self.update(offsets_ms.clone(), ctx.now.time, interval);
         if is_wrong.is_some() {
             ctx.event(Event::ClockFault { fault: self.view(offsets_ms).fault });

@@ -72,7 +72,7 @@ pub(crate) fn open(
         let hello = Hello { session: ctx.rng.random(), ..hello };
         links.send(link, SendPriority::Control, Message::Hello(hello), ctx);
     }
-    ctx.wake_in(Timer::Liveness, ctx.config.heartbeat_interval);
+    ctx.wake_in(Timer::Liveness, ctx.config.discovery.heartbeat_interval);
 }
 
 /// The goodbye with which to refuse a new link to `peer`; `None` if the link is accepted.
@@ -91,7 +91,7 @@ fn refusal(
         (GoodbyeReason::Shutdown, "this peer is shutting down")
     } else if let Some(ban) = ban {
         return Some((GoodbyeReason::Banned, ban));
-    } else if links.len() >= ctx.config.links_max {
+    } else if links.len() >= ctx.config.limits.links_max {
         (GoodbyeReason::Full, "this peer has as many links as it takes")
     } else {
         return None;

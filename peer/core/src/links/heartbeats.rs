@@ -37,7 +37,7 @@ impl Heartbeats {
         // sends backlog pages supports that. Each side needs a pong in every sync interval to skip its round
         // of reconciliation, so the four pings of both turns must fit in that interval.
         link.has_double_turns =
-            theirs.backlog_pages && 4 * ctx.config.heartbeat_interval <= ctx.config.sync_interval;
+            theirs.backlog_pages && 4 * ctx.config.discovery.heartbeat_interval <= ctx.config.sync_interval;
         link
     }
 
@@ -54,7 +54,7 @@ impl Heartbeats {
         ctx: &mut Context,
     ) -> Vec<LinkId> {
         let now = ctx.now.time;
-        let interval = ctx.config.heartbeat_interval;
+        let interval = ctx.config.discovery.heartbeat_interval;
         if now.since(due) > interval {
             for session in links.iter_mut() {
                 session.liveness.postpone(now.since(due), now);
@@ -148,7 +148,7 @@ impl Heartbeats {
             !session.closure.unused && !session.closure.superseded && !links.is_linked(&session.peer.id);
         let Some(quiet) = session.liveness.quiet.as_ref().filter(|_| is_lost) else { return };
         let now = ctx.now.time;
-        let interval = ctx.config.heartbeat_interval;
+        let interval = ctx.config.discovery.heartbeat_interval;
         let process = (session.peer.id, session.incarnation);
         self.quiet_limits.end_link(process, quiet, session.liveness.idle(now), now, interval);
         if quiet.is_watch_link() {
@@ -172,7 +172,7 @@ impl Heartbeats {
     ) {
         let now = ctx.now.time;
         if notice == Some(PingNotice::Alarm) && !self.quiet_limits.is_alarmed(now) {
-            self.raise_alarm(links, now, ctx.config.heartbeat_interval);
+            self.raise_alarm(links, now, ctx.config.discovery.heartbeat_interval);
             ctx.wake_at(Timer::Liveness, now);
         }
         if let Some(session) = links.get_mut(link) {
@@ -201,7 +201,7 @@ impl Heartbeats {
         if jump_ms > CLOCK_OFFSET_MS_MAX / 2 {
             // One of the two clocks was set. The alarm pings all links, and their pongs show which clock it
             // was.
-            self.raise_alarm(links, now, ctx.config.heartbeat_interval);
+            self.raise_alarm(links, now, ctx.config.discovery.heartbeat_interval);
             ctx.wake_at(Timer::Liveness, now);
         }
         links.record_pong(link, sent, rtt, clock, ctx);
@@ -214,7 +214,7 @@ impl Heartbeats {
 /// second link to carry its alarm.
 fn choose_watcher(links: &mut Links, ctx: &Context) {
     let now = ctx.now.time;
-    let interval = ctx.config.heartbeat_interval;
+    let interval = ctx.config.discovery.heartbeat_interval;
     let candidates = links
         .active()
         .filter(|session| session.liveness.quiet.is_some() && !session.is_suspect(now, interval));

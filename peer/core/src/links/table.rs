@@ -260,8 +260,9 @@ impl Links {
     /// The median, over the responsive linked peers, of the number of sent or deferred transactions (pushes)
     /// that a peer has yet to acknowledge.
     pub(crate) fn count_backlog(&self, ctx: &Context) -> usize {
-        let answering =
-            self.active().filter(|session| !session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval));
+        let answering = self
+            .active()
+            .filter(|session| !session.is_suspect(ctx.now.time, ctx.config.discovery.heartbeat_interval));
         let mut backlogs: Vec<usize> = answering
             .map(|session| session.count_unacknowledged_pushes() + session.bulk.count_deferred())
             .collect();
@@ -280,7 +281,7 @@ impl Links {
 
     /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
-        let links = Size { name: "links", len: self.len(), max: ctx.config.links_max };
+        let links = Size { name: "links", len: self.len(), max: ctx.config.limits.links_max };
         self.iter().flat_map(Session::sizes).chain([self.bulk.black_holes.size(), links])
     }
 
@@ -307,7 +308,7 @@ impl Links {
     /// Pings an idle link that may be dead, so that it times out soon if it is.
     pub(crate) fn ping(&mut self, link: LinkId, ctx: &mut Context) {
         let now = ctx.now.time;
-        let interval = ctx.config.heartbeat_interval;
+        let interval = ctx.config.discovery.heartbeat_interval;
         if let Some(session) =
             self.get_mut(link).filter(|session| session.liveness.may_ping_again(interval, now))
         {

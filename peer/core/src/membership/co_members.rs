@@ -160,7 +160,7 @@ fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links, sites: &Si
 
 impl CoMembers {
     pub(super) fn size(&self, ctx: &Context) -> Size {
-        Size { name: "links wanted to co-members", len: self.targets.len(), max: ctx.config.links_max }
+        Size { name: "links wanted to co-members", len: self.targets.len(), max: ctx.config.limits.links_max }
     }
 
     pub(super) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>) {
@@ -237,7 +237,7 @@ impl CoMembers {
         ranked.sort_unstable();
         let mut wanted = BTreeSet::new();
         for (_, peer) in ranked {
-            if wanted.len() < ctx.config.links_max.div_ceil(2) {
+            if wanted.len() < ctx.config.limits.links_max.div_ceil(2) {
                 wanted.insert(peer);
             }
         }
@@ -262,7 +262,7 @@ impl CoMembers {
         // transactions of open registers, but would keep the grid from dialling that peer. The same holds for
         // a shortcut to a peer that has found an address since.
         for peer in links.relayed().chain(links.shortcuts().map(|session| &session.peer.id)) {
-            if self.targets.len() < ctx.config.links_max && directory.is_dialable(peer, &ctx.sites) {
+            if self.targets.len() < ctx.config.limits.links_max && directory.is_dialable(peer, &ctx.sites) {
                 self.targets.entry(*peer).or_default();
             }
         }
@@ -300,7 +300,7 @@ impl CoMembers {
             let wait = FIRST_DIAL_DELAY * (u32::from(!goes_first) + u32::from(is_for_grid));
             let is_due = *target.missing_since.get_or_insert(now) + wait <= now && target.retry.next <= now;
             let pending = self.operations.len();
-            let has_room = pending < DIALS_MAX && links.len() + pending < ctx.config.links_max;
+            let has_room = pending < DIALS_MAX && links.len() + pending < ctx.config.limits.links_max;
             if !is_due || !has_room || target.is_dialled || banned.contains(peer) {
                 continue;
             }

@@ -176,7 +176,7 @@ impl Connector {
                 session.reachable && !session.location.is_exposed && ctx.sites.is_foreign(session.location);
             // A silent link is left to end as a failure, because reports that its peer is missing are ignored
             // while the link stands.
-            let is_silent = || session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval);
+            let is_silent = || session.is_suspect(ctx.now.time, ctx.config.discovery.heartbeat_interval);
             if session.visit && !is_only_way && !is_wanted(&session.peer.id) && !is_silent() {
                 visits.push((session.link, session.peer.id, row));
             } else {
@@ -263,7 +263,7 @@ impl Connector {
                     let most = cut_off_wait_max(directory.network_size(), addresses);
                     contacts.shorten_backoff(&peer, most, now);
                 }
-                ctx.wake_in(Timer::Forget, ctx.config.forget_after / REPORTED_MISSING_DIVISOR);
+                ctx.wake_in(Timer::Forget, ctx.config.discovery.forget_after / REPORTED_MISSING_DIVISOR);
                 if !was_gone && contacts.get(&peer).is_some_and(|contact| contact.is_gone) {
                     gossip.report_missing(&peer, directory, links, ctx);
                 }
@@ -408,7 +408,7 @@ impl Connector {
             }
         }
         self.dial_scheduler.lost(&peer, directory, links, ctx);
-        ctx.wake_in(Timer::Forget, ctx.config.forget_after / RECONNECT_DIVISOR);
+        ctx.wake_in(Timer::Forget, ctx.config.discovery.forget_after / RECONNECT_DIVISOR);
         times_superseded
     }
 
@@ -465,7 +465,7 @@ impl Connector {
                 zone: record.zone.clone(),
                 software: record.software.clone(),
                 is_partial: record.is_partial,
-                link: session.map(|session| session.view(now, ctx.config.heartbeat_interval)),
+                link: session.map(|session| session.view(now, ctx.config.discovery.heartbeat_interval)),
                 detour: None,
                 last_seen: session
                     .map(|session| session.liveness.last_received.wall)

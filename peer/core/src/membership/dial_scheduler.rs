@@ -167,7 +167,7 @@ impl DialScheduler {
     /// candidates, members that may be gone, and forgotten peers. Sets `Timer::Dial` for the next dial.
     pub(super) fn dial(&mut self, directory: &Directory, links: &Links, ctx: &mut Context) {
         let now = ctx.now.time;
-        let room = ctx.config.links_max.saturating_sub(links.len() + self.dialling);
+        let room = ctx.config.limits.links_max.saturating_sub(links.len() + self.dialling);
         let width = self.window.width.saturating_sub(links.count_dialled_awaiting_hello());
         let slots = width.saturating_sub(self.dialling).min(room);
         // A known member needs no bootstrap dial: it is dialled if the grid needs it.
@@ -213,7 +213,7 @@ impl DialScheduler {
     }
 
     fn dial_forgotten(&mut self, width: usize, directory: &Directory, links: &Links, ctx: &mut Context) {
-        while self.dialling < width && links.len() + self.dialling < ctx.config.links_max {
+        while self.dialling < width && links.len() + self.dialling < ctx.config.limits.links_max {
             let Some((peer, address)) = self.forgotten.pop_first() else { break };
             if directory.members.get(&peer).is_none()
                 && !links.is_reached(&peer)
@@ -234,7 +234,7 @@ impl DialScheduler {
     ) {
         for peer in peers {
             let may_dial = self.dialling < self.window.width
-                && links.len() + self.dialling < ctx.config.links_max
+                && links.len() + self.dialling < ctx.config.limits.links_max
                 && !self.banned.contains(peer)
                 && self.contacts.next(peer).is_some_and(|at| at <= ctx.now.time);
             if let Some(member) = directory.members.get(peer).filter(|_| may_dial) {
@@ -283,7 +283,7 @@ impl DialScheduler {
         let reached = links.reached();
         let mut linked = self.links_by_row(&reached, directory, links, &ctx.sites);
         let own = directory.wanted_grid.row(&ctx.me);
-        while self.dialling < width && links.len() + self.dialling < ctx.config.links_max {
+        while self.dialling < width && links.len() + self.dialling < ctx.config.limits.links_max {
             let Some(peer) = list.pop() else { break };
             let row = directory.link_row(&peer, &ctx.sites);
             let suspected = self.contacts.is_suspected(&peer);

@@ -108,7 +108,7 @@ impl Exchange {
 
     fn interval(&self, directory: &Directory, ctx: &Context) -> Duration {
         let least = EXCHANGE_PAUSE_PER_MEMBER * directory.network_size().min(1_000) as u32;
-        self.pause.max(least).max(EXCHANGE_PAUSE_MIN).min(ctx.config.refresh_interval)
+        self.pause.max(least).max(EXCHANGE_PAUSE_MIN).min(ctx.config.discovery.refresh_interval)
     }
 
     /// An exchange delivered a record that gossip had missed. There may be more.

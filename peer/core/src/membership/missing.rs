@@ -59,7 +59,7 @@ impl MissingReports {
         ctx: &mut Context,
     ) -> bool {
         let Some(member) = directory.members.get(&missing.peer) else {
-            return self.note_unknown(*missing, ctx.now.time, ctx.config.forget_after);
+            return self.note_unknown(*missing, ctx.now.time, ctx.config.discovery.forget_after);
         };
         suspect_member(missing, member, contacts, gossip, links, ctx);
         false
@@ -115,7 +115,7 @@ fn suspect_member(
     ctx: &mut Context,
 ) {
     let now = ctx.now.time;
-    let forget_after = ctx.config.forget_after;
+    let forget_after = ctx.config.discovery.forget_after;
     let known = &member.record.record;
     let can_be_dialled = member.is_dialable(&ctx.sites);
     // If the member can be dialled, a dial decides, so the report counts even if the same process has signed

@@ -186,7 +186,7 @@ impl Membership {
         // A plain renewal is sent row by row if the links allow it. Any other record is gossiped.
         let mut is_routed = false;
         if let Some(record) = &record {
-            let refresh_ms = ctx.config.refresh_interval.as_millis() as u64;
+            let refresh_ms = ctx.config.discovery.refresh_interval.as_millis() as u64;
             is_routed = reason == SignReason::Renewal
                 && self.directory.own().is_some_and(|old| record.only_renews(old, refresh_ms))
                 && renewals::send_own(record, &self.directory, links, ctx);
@@ -254,12 +254,12 @@ impl Membership {
         let now = ctx.now.time;
         let from_itself = peer == from;
         let news = source != RecordSource::Response;
-        let refresh_ms = ctx.config.refresh_interval.as_millis() as u64;
+        let refresh_ms = ctx.config.discovery.refresh_interval.as_millis() as u64;
         let old = self.directory.members.get(&peer).map(|member| &member.record);
         // If the member may be gone, other peers are waiting for its record, so it is forwarded promptly.
         let suspected = self.connector.dial_scheduler.contacts.is_suspected(&peer);
         let periodic = !suspected && old.is_some_and(|old| record.only_renews(old, refresh_ms));
-        let pause = RELAY_PAUSE.min(ctx.config.refresh_interval / 2);
+        let pause = RELAY_PAUSE.min(ctx.config.discovery.refresh_interval / 2);
         let is_frequent =
             self.directory.members.get(&peer).is_some_and(|member| now.since(member.received_at) < pause);
         let has_new_certificate = old.is_some_and(|old| record.certificate != old.certificate);
@@ -316,7 +316,7 @@ impl Membership {
         self.connector.dial_scheduler.changed(&peer, &self.directory, links, ctx);
         // A report that the peer is missing may have arrived before its record.
         if change == Change::Joined
-            && let Some(missing) = self.missing.take_unknown(&peer, now, ctx.config.forget_after)
+            && let Some(missing) = self.missing.take_unknown(&peer, now, ctx.config.discovery.forget_after)
         {
             self.apply_missing(&[missing], links, ctx);
         }
@@ -388,7 +388,8 @@ impl Membership {
         if self.own_record.is_renewal_due(ctx) {
             self.sign_record(SignReason::Renewal, ctx);
         }
-        let stale = self.directory.members.stale(now, ctx.config.refresh_interval * LEASE_REFRESHES);
+        let stale =
+            self.directory.members.stale(now, ctx.config.discovery.refresh_interval * LEASE_REFRESHES);
         for peer in stale.into_iter().filter(|peer| !links.is_linked(peer)).collect::<Vec<_>>() {
             self.forget(peer, "its record was not renewed", links, ctx);
         }
@@ -434,7 +435,7 @@ impl Membership {
     /// reconnected. Also looks for the peers that were forgotten earlier.
     pub(crate) fn forget_unreachable(&mut self, links: &Links, ctx: &mut Context) {
         let now = ctx.now.time;
-        let forget_after = ctx.config.forget_after;
+        let forget_after = ctx.config.discovery.forget_after;
         if !links.is_cut_off() {
             for peer in self.connector.dial_scheduler.contacts.take_not_reconnected(now, forget_after) {
                 self.gossip.report_missing(&peer, &self.directory, links, ctx);

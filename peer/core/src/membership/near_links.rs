@@ -132,7 +132,7 @@ fn choose_members(rows: &[u32], directory: &Directory, links: &Links, ctx: &mut 
             in_row.push(peer);
         }
     }
-    let room = (ctx.config.links_max / 4 * 3).saturating_sub(links.len());
+    let room = (ctx.config.limits.links_max / 4 * 3).saturating_sub(links.len());
     let chosen = rows.iter().filter_map(|row| candidates[*row as usize].as_ref()?.choose(&mut ctx.rng));
     chosen.map(|peer| **peer).take(room).collect()
 }

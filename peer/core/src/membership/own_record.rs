@@ -106,7 +106,7 @@ impl OwnRecord {
     }
 
     pub(super) fn is_renewal_due(&self, ctx: &Context) -> bool {
-        ctx.now.time.since(self.signed_at) >= ctx.config.refresh_interval
+        ctx.now.time.since(self.signed_at) >= ctx.config.discovery.refresh_interval
     }
 
     pub(super) fn note_member_forgotten(&mut self) {
@@ -119,7 +119,7 @@ impl OwnRecord {
     /// There are two signs: the link is the first and the record is older than half of `forget_after`, or
     /// this peer has forgotten a quarter as many members as the network now has.
     pub(super) fn was_isolated(&self, is_first_link: bool, network_size: usize, ctx: &Context) -> bool {
-        let is_old = ctx.now.time.since(self.signed_at) >= ctx.config.forget_after / 2;
+        let is_old = ctx.now.time.since(self.signed_at) >= ctx.config.discovery.forget_after / 2;
         is_first_link && is_old || self.members_forgotten * 4 >= network_size && self.members_forgotten > 0
     }
 

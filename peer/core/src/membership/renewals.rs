@@ -34,7 +34,7 @@ pub(super) fn send_own(
     }
     let grid = &directory.routing_grid;
     let now = ctx.now.time;
-    let interval = ctx.config.heartbeat_interval;
+    let interval = ctx.config.discovery.heartbeat_interval;
     let own_row = grid.row(&ctx.me);
     let mut targets = Vec::new();
     let mut heads: BTreeMap<u32, Vec<LinkId>> = BTreeMap::new();

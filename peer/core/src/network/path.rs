@@ -15,11 +15,10 @@ pub const NEIGHBOURS_MAX: usize = 32;
 /// Local addresses in one message; the sender leaves out the rest.
 pub const LOCAL_ADDRESSES_MAX: usize = 8;
 
-/// Which shortcuts a peer opens. It introduces other peers in any case.
+/// Which shortcuts a peer opens, apart from the links to neighbours that `discovery.lan` turns on. The peer
+/// introduces other peers in any case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraversalConfig {
-    /// The peer sends beacons, tells neighbours its local addresses, and dials theirs.
-    pub finds_neighbours: bool,
     /// The peer asks for punches, and accepts such requests.
     pub punches: bool,
 }

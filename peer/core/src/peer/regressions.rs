@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::Peer;
 use super::rounds::Rounds;
-use crate::config::{Identity, ProtocolConfig};
+use crate::config::{Identity, LimitsSection, ProtocolConfig};
 use crate::data::envelope::{Envelope, Header, SignedRecord};
 use crate::data::payload::Codings;
 use crate::data::register::{RegisterKind, Scope};
@@ -400,7 +400,8 @@ fn a_round_whose_frame_was_lost_is_retried_soon() {
 fn a_peer_at_its_link_limit_does_not_dial() {
     let now = now_at(0);
     let bootstrap = vec![Address::new("boot:1")];
-    let mut peer = peer(ProtocolConfig { links_max: 1, bootstrap, ..ProtocolConfig::default() });
+    let limits = LimitsSection { links_max: 1, ..LimitsSection::default() };
+    let mut peer = peer(ProtocolConfig { bootstrap, limits, ..ProtocolConfig::default() });
     let dial = first_dial(&mut peer);
     link_up(&mut peer, 0, "other", None, now);
     link_up(&mut peer, 1, "boot", dial, now);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::Peer;
-use crate::config::{Identity, ProtocolConfig};
+use crate::config::{Identity, LimitsSection, ProtocolConfig};
 use crate::data::chunk_set::ChunkSet;
 use crate::data::envelope::{Carried, Envelope, Header, SignedRecord};
 use crate::data::headers::Headers;
@@ -346,7 +346,7 @@ fn a_second_hello_is_a_fault_but_a_hello_on_a_closing_link_is_not() {
     let wall = WallTime::from_unix_ms(WALL_MS);
     let mut seconds = 0;
     let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
-    let interval = config.heartbeat_interval;
+    let interval = config.discovery.heartbeat_interval;
     let mut peer =
         Peer::new(config, Identity { uri: link_peer(0).uri }, start, Now { time: Time::ZERO, wall });
     let dials_at_once = peer.membership.connector.dial_scheduler.window.width;
@@ -384,7 +384,7 @@ fn a_second_hello_is_a_fault_but_a_hello_on_a_closing_link_is_not() {
 fn a_local_stall_does_not_count_against_linked_peers() {
     let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
     let start = Start { incarnation: 1, ..Start::default() };
-    let interval = config.heartbeat_interval;
+    let interval = config.discovery.heartbeat_interval;
     let now = |time| Now { time: Time::ZERO + time, wall: WallTime::from_unix_ms(WALL_MS) };
     let mut peer = Peer::new(config, Identity { uri: link_peer(0).uri }, start, now(Duration::ZERO));
     peer.handle(now(Duration::ZERO), Input::LinkUp(accepted(1)));
@@ -484,7 +484,7 @@ proptest! {
         let config = ProtocolConfig {
             network: "test".into(),
             bootstrap: vec![Address::new("n0:1")],
-            links_max: 6,
+            limits: LimitsSection { links_max: 6, ..LimitsSection::default() },
             ..ProtocolConfig::default()
         };
         let mut now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(WALL_MS) };

@@ -110,7 +110,7 @@ impl Views<'_> {
 
     /// Whether a linked peer was heard within [`SILENCE_MAX`]. A silent link stays open for much longer.
     pub fn hears_any_peer(&self, now: Now) -> bool {
-        let interval = self.peer.context.config.heartbeat_interval;
+        let interval = self.peer.context.config.discovery.heartbeat_interval;
         self.peer.links.active().any(|session| session.silence(now.time, interval) < SILENCE_MAX)
     }
 
@@ -147,8 +147,8 @@ impl Views<'_> {
         }
         // A shorter age that still waits here may be in force at other peers.
         let waiting_age = config.next_retention_age.map(|(_, age)| age);
-        let by_size = config.retention_bytes.map(|_| RETAINED_AGE_MIN);
-        if let Some(age) = [config.retention_age, waiting_age, by_size].into_iter().flatten().min() {
+        let by_size = config.retention.bytes.map(|_| RETAINED_AGE_MIN);
+        if let Some(age) = [config.retention.age, waiting_age, by_size].into_iter().flatten().min() {
             let retention = SeriesRetention { age, held_since: WallTime::default() };
             match &config.holds {
                 OpenRegisters::All => retentions.extend([(Series::AllOpen, retention)]),
@@ -278,8 +278,10 @@ impl Views<'_> {
         sizes.extend(links.sizes(&self.peer.context));
         let submissions = self.peer.submissions.waiting.len();
         let effects = self.effects_under_way();
-        let effects_max =
-            config.submissions_max + PENDING_MAX + links.len() * usize::from(LOADS_MAX) + OTHER_EFFECTS_MAX;
+        let effects_max = config.limits.submissions_max
+            + PENDING_MAX
+            + links.len() * usize::from(LOADS_MAX)
+            + OTHER_EFFECTS_MAX;
         sizes.extend([
             self.peer.context.reputation.size(),
             self.peer.trust.bans.size(),
@@ -287,7 +289,7 @@ impl Views<'_> {
             self.peer.context.erasures.size(&self.peer.context.registers),
             self.peer.erasures.size(),
             self.peer.heartbeats.size(),
-            Size { name: "submissions under way", len: submissions, max: config.submissions_max },
+            Size { name: "submissions under way", len: submissions, max: config.limits.submissions_max },
             Size { name: "effects under way", len: effects, max: effects_max },
         ]);
         sizes

@@ -23,6 +23,7 @@ use bytes::Bytes;
 use sorcha_registers::{Provenance, REGISTERS_MAX, Sender, trust_domain_of};
 
 use self::exchange::Outgoing;
+use crate::config::DeclaredBy;
 use crate::context::register_table::{AdmitError, Register, RegisterTable};
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
@@ -176,7 +177,7 @@ impl Registers {
         {
             return withdrawal::send_refusal(link, id, links, ctx);
         }
-        let is_reserved = ctx.config.is_declared_by_operator
+        let is_reserved = ctx.config.registers.declared_by == DeclaredBy::Operator
             && trust_domain_of(&declaration.name) == trust_domain_of(&ctx.uri)
             && !declaration.is_of_operator();
         if declaration.network != ctx.config.network {

@@ -188,7 +188,7 @@ impl Submissions {
             return Err(SubmitRefused::Draining);
         }
         let bytes = submit.body.bytes().len() as u64;
-        let max = ctx.config.body_bytes_max.min(BODY_BYTES_MAX);
+        let max = ctx.config.limits.body_bytes_max.min(BODY_BYTES_MAX);
         if bytes > max {
             return Err(SubmitRefused::BodyTooLarge { bytes, max });
         }
@@ -213,7 +213,7 @@ impl Submissions {
             first.followers.push(submit.token);
             return Ok(None);
         }
-        if pending >= ctx.config.submissions_max {
+        if pending >= ctx.config.limits.submissions_max {
             return Err(busy);
         }
         Ok(Some(Box::new(Submission {
@@ -398,7 +398,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::config::{Identity, ProtocolConfig};
+    use crate::config::{Identity, LimitsSection, ProtocolConfig};
     use crate::context::StoreStatus;
     use crate::data::headers::Headers;
     use crate::data::tree::Body;
@@ -420,7 +420,8 @@ mod tests {
     }
 
     fn context(body_bytes_max: u64, submissions_max: usize) -> Context {
-        let config = ProtocolConfig { body_bytes_max, submissions_max, ..ProtocolConfig::default() };
+        let limits = LimitsSection { body_bytes_max, submissions_max, ..LimitsSection::default() };
+        let config = ProtocolConfig { limits, ..ProtocolConfig::default() };
         let store = StoreStatus::new(0, WallTime::default());
         Context::new(config, Identity { uri: "me".into() }, 1, 1, store, Now::default())
     }

@@ -64,10 +64,10 @@ impl Permissions {
     fn check_open(&mut self, label: &str, ctx: &Context) -> Result<(), SubmitRefused> {
         let config = &ctx.config;
         let register = || label.to_owned();
-        if config.open_labels.iter().any(|open| open == label) {
+        if config.registers.open.iter().any(|open| open == label) {
             return Ok(());
         }
-        if config.allows_only_listed {
+        if config.registers.only_listed {
             return Err(SubmitRefused::NotListed { register: register() });
         }
         // A label that an earlier version of this peer has used stays open until a private register of that

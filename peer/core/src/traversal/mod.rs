@@ -167,7 +167,7 @@ impl Traversal {
 pub(crate) fn start_timers(ctx: &mut Context) {
     let Some(config) = ctx.config.traversal.filter(|_| ctx.config.advertise.is_empty()) else { return };
     let now = ctx.now.time;
-    ctx.wake_at(Timer::Observe, (config.finds_neighbours || config.punches).then_some(now));
-    ctx.wake_at(Timer::Neighbours, config.finds_neighbours.then_some(now));
+    ctx.wake_at(Timer::Observe, (ctx.config.discovery.lan || config.punches).then_some(now));
+    ctx.wake_at(Timer::Neighbours, ctx.config.discovery.lan.then_some(now));
     ctx.wake_at(Timer::Punches, config.punches.then_some(now));
 }

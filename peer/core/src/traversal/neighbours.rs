@@ -58,7 +58,7 @@ impl Neighbours {
     /// Returns the entry of a neighbour, and schedules a check. `None` if the search is off, or the table is
     /// full of promising neighbours.
     fn admit(&mut self, peer: PeerId, ctx: &mut Context) -> Option<&mut Neighbour> {
-        if !ctx.config.traversal?.finds_neighbours || peer == ctx.me {
+        if ctx.config.traversal.is_none() || !ctx.config.discovery.lan || peer == ctx.me {
             return None;
         }
         if !self.all.contains_key(&peer) {

@@ -18,9 +18,9 @@ const COMPARED_MAX: usize = 8;
 /// Sends `Observe` on each link that leaves through this peer's NAT, until it is answered. Runs on
 /// `Timer::Observe`.
 pub(crate) fn request_observations(net: &mut Topology<'_>) {
-    let Some(config) = net.ctx.config.traversal.filter(|_| net.ctx.config.advertise.is_empty()) else {
+    if net.ctx.config.traversal.is_none() || !net.ctx.config.advertise.is_empty() {
         return;
-    };
+    }
     net.schedule_check(Timer::Observe);
     if !net.is_settled() {
         return;
@@ -38,7 +38,7 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
             .is_none_or(|at| now.since(at) >= REPEAT_AFTER_MIN.max(at.since(session.since.time)));
         if is_outgoing && can_answer && is_due && session.traversal.observed.is_none() {
             session.traversal.asked_at = Some(now);
-            requests.push((session.link, config.finds_neighbours && session.is_ordinary()));
+            requests.push((session.link, net.ctx.config.discovery.lan && session.is_ordinary()));
         }
     }
     for (link, finds_neighbours) in requests {

@@ -408,7 +408,7 @@ fn list_introducers(peer: &PeerId, net: &Topology<'_>) -> Vec<LinkId> {
     let directory = &net.membership.directory;
     let serves = |session: &&Session| {
         session.traversal.observed.is_some()
-            && !session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval)
+            && !session.is_suspect(ctx.now.time, ctx.config.discovery.heartbeat_interval)
     };
     let mut introducers: Vec<&Session> = net.links.active().filter(serves).collect();
     let row = directory.link_row(peer, &ctx.sites);

@@ -61,7 +61,7 @@ impl Topology<'_> {
     /// remote peer is neither shut out nor has just declined a link.
     pub(super) fn may_connect_to(&self, peer: &PeerId) -> bool {
         self.ctx.lifecycle.phase == Phase::Running
-            && self.links.len() < self.ctx.config.links_max
+            && self.links.len() < self.ctx.config.limits.links_max
             && self.membership.connector.allows_shortcut(peer, &self.membership.directory, self.ctx)
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use sorcha_peer_core::config::RegistersSection;
 use sorcha_peer_core::event::{Submit, SubmitRefused};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::label::{Spelling, has_private_form};
@@ -131,7 +132,10 @@ fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> 
 #[test]
 fn a_peer_that_has_not_reached_its_network_refuses_only_new_labels_of_private_form() {
     let alone = ProtocolConfig {
-        open_labels: vec!["listed.example/news".to_owned()],
+        registers: RegistersSection {
+            open: vec!["listed.example/news".to_owned()],
+            ..RegistersSection::default()
+        },
         kept_labels: ["own.example/kept".to_owned()].into(),
         used_labels: ["used.example/news".to_owned(), "partner.example/news".to_owned()].into(),
         trust_domains: vec!["partner.example".to_owned()],
@@ -153,9 +157,12 @@ fn a_peer_that_has_not_reached_its_network_refuses_only_new_labels_of_private_fo
 #[test]
 fn with_only_listed_registers_even_a_kept_label_is_refused() {
     let config = ProtocolConfig {
-        open_labels: vec!["news".to_owned()],
+        registers: RegistersSection {
+            open: vec!["news".to_owned()],
+            only_listed: true,
+            ..RegistersSection::default()
+        },
         kept_labels: ["prices".to_owned()].into(),
-        allows_only_listed: true,
         ..ProtocolConfig::default()
     };
     assert_eq!(refusal(&config, "news", Input::Submit), None);

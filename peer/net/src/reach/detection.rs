@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all, pending};
-use sorcha_config::Nat;
 use sorcha_peer_core::address::Reachability;
 use sorcha_peer_core::types::Address;
 use sorcha_peer_core::view::PeerView;
+use sorcha_settings::NatSection;
 use tokio::net::UdpSocket;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::{sleep, sleep_until};
@@ -38,7 +38,7 @@ pub struct Settings {
     /// Where the peer listens.
     pub listen: SocketAddr,
     /// `nat`.
-    pub nat: Nat,
+    pub nat: NatSection,
     /// `state.directory`, for the nonce of the port mapping.
     pub state_directory: PathBuf,
     /// `discovery.refreshInterval`: between two dial-backs while nothing changes.

@@ -36,8 +36,8 @@ impl TransportContext {
         forwarder: Forwarder,
     ) -> Self {
         Self {
-            links: LinkTable::new(config.links_max, inputs.clone(), forwarder),
-            bandwidth: BandwidthLimits::new(config.upload_max, config.download_max),
+            links: LinkTable::new(config.limits.links_max, inputs.clone(), forwarder),
+            bandwidth: BandwidthLimits::new(config.links.upload_max, config.links.download_max),
             config,
             tls,
             inputs,
@@ -47,6 +47,6 @@ impl TransportContext {
     }
 
     pub(crate) fn is_enabled(&self, transport: TransportKind) -> bool {
-        self.config.transports.contains(&transport)
+        self.config.links.rungs.contains(&transport)
     }
 }

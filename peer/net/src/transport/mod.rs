@@ -21,13 +21,10 @@
 //!
 //! A transport yields a byte stream for TLS; `tunnel` is an example. To add one:
 //!
-//! 1. Add a variant to `TransportKind` in the core.
+//! 1. Add a variant to `TransportKind` in `common/settings/src/types.rs`.
 //! 2. Open its stream in `dial/attempt.rs` (`open_over`), and pass accepted streams to `listen/acceptor.rs`.
-//! 3. Add its name to the setting `links.rungs` in `common/settings/src/table.rs`. `dial/selector.rs` chooses
-//!    among the enabled ones.
-//! 4. Add a variant to `LinkTransport` in `common/config/src/config.rs`, and to the list there that maps
-//!    names to variants.
-//! 5. Map that variant to the `TransportKind` in `peer/node/src/assembly/settings.rs` (`transport_kind`).
+//! 3. Add its name and its variant to the setting `links.rungs` in `common/settings/src/table.rs`.
+//!    `dial/selector.rs` chooses among the enabled ones.
 
 mod config;
 mod connection;
@@ -96,7 +93,7 @@ impl Transport {
         inputs: mpsc::Sender<Input>,
         rest: axum::Router,
     ) -> std::io::Result<(Self, SocketAddr)> {
-        let (socket, bound) = listen::bind(config.listen)?;
+        let (socket, bound) = listen::bind(config.listen.peer)?;
         let (incoming, relayed) = mpsc::channel(listen::CONNECTIONS_WAITING_MAX);
         let (to_listener, punched) = mpsc::channel(listen::CONNECTIONS_WAITING_MAX);
         let context = Arc::new(TransportContext::new(config, tls, inputs, Forwarder::new(incoming)));

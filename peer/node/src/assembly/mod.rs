@@ -76,7 +76,7 @@ impl SavedState {
     pub async fn open(config: &Config, own: &SpiffeId, open_store: OpenStore) -> Result<Self, AssemblyError> {
         let options = settings::store_options(config);
         let own = own.clone();
-        let retention_age = config.retention_age;
+        let retention_age = config.retention.age;
         let open = move || {
             let (store, mut recovered) = open_store(&options)?;
             let own_labels = OwnLabels::load(&options.directory, &store);
@@ -185,21 +185,21 @@ pub fn connect_parts(
     let readiness = Readiness::new(Arc::clone(&tls));
 
     let current_bans = watch::Sender::new(bans.clone());
-    let ban_file = BanFile::new(&config.state_directory, current_bans.subscribe());
+    let ban_file = BanFile::new(&config.state.directory, current_bans.subscribe());
     let (command_sender, commands) = mpsc::channel(COMMANDS_MAX);
     let node = NodeHandle::new(HandleSetup {
         commands: command_sender,
         events: broadcast::Sender::new(EVENTS_MAX),
         identity: settings::identity(config, recovered.incarnation),
         store,
-        state_directory: config.state_directory.clone(),
+        state_directory: config.state.directory.clone(),
         submit_settings: settings::submit_settings(config),
         register_settings: settings::register_settings(config, &tls, own_labels, retention_waits),
         reach: ReachHandle::new(settings::has_configured_address(config)),
         ban_file: ban_file.clone(),
     });
 
-    let partners = Partners::new(config.heartbeat_interval);
+    let partners = Partners::new(config.discovery.heartbeat_interval);
     let port = PeerPortParts {
         node: node.clone(),
         tls: Arc::clone(&tls),
@@ -243,7 +243,7 @@ impl Parts {
     /// Adds the bans of the configuration to the saved ones, and passes all to the transport. Returns them
     /// for the core.
     fn enforce_bans(&self, config: &Config, mut bans: Vec<Ban>) -> Vec<Ban> {
-        bans::save_denied(&config.state_directory, &self.tls.current());
+        bans::save_denied(&config.state.directory, &self.tls.current());
         bans.extend(bans::list_configured(&self.tls.current(), wall_now()));
         self.transport.set_bans(&bans);
         bans

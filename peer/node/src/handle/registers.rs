@@ -40,12 +40,12 @@ impl RegisterHandle {
 
     /// Whether this peer holds only some of the open registers.
     pub fn is_partial(&self) -> bool {
-        self.settings.is_partial()
+        self.settings.configured.is_partial()
     }
 
     /// Whether a label is in `registers.open`.
     pub fn is_listed_as_open(&self, label: &str) -> bool {
-        self.settings.open.iter().any(|open| open == label)
+        self.settings.configured.open.iter().any(|open| open == label)
     }
 
     /// Whether a label has the form `<trusted domain>/<name>` and is not in `registers.open`. As for

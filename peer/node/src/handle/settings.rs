@@ -6,13 +6,11 @@ use std::sync::Arc;
 use sorcha_peer_core::failure_domain::FailureDomains;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_identity::tls::TlsState;
+use sorcha_settings::{LimitsSection, RegistersSection};
 
 use super::open_namesakes::OpenNamesakes;
 use super::own_labels::OwnLabels;
 use super::retention_waits::RetentionWaits;
-
-/// In `registers.hold`: every open register.
-const ALL_REGISTERS: &str = "*";
 
 /// The identity of this peer in this run.
 #[derive(Debug, Clone)]
@@ -37,10 +35,8 @@ pub struct Identity {
 /// Settings for submissions.
 #[derive(Debug, Clone, Copy)]
 pub struct SubmitSettings {
-    /// Longest body.
-    pub body_bytes_max: u64,
-    /// Bytes of all bodies that are being submitted.
-    pub total_bytes_max: u64,
+    /// The limits on the size of bodies and on the submissions in progress.
+    pub limits: LimitsSection,
     /// Whether the state directory outlives its machine. Without that, each submission waits until other
     /// peers hold the transaction.
     pub is_durable: bool,
@@ -51,42 +47,17 @@ pub struct SubmitSettings {
 }
 
 /// Settings for registers.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct RegisterSettings {
-    /// `registers.hold`.
-    pub hold: Vec<String>,
-    /// `registers.open`.
-    pub open: Vec<String>,
+    /// The section `registers` of the configuration.
+    pub configured: RegistersSection,
     /// The open labels under which this peer has published.
     pub own_labels: Arc<OwnLabels>,
     /// The open registers under which it has recently published what was probably meant to be private.
     pub open_namesakes: Arc<OpenNamesakes>,
     /// The shorter retentions that are not in force yet.
     pub retention_waits: Arc<RetentionWaits>,
-    /// `registers.declaredBy` is `operator`.
-    pub is_declared_by_operator: bool,
     /// Signs declarations, and says which trust domains are trusted. Without it the peer cannot change
     /// registers.
     pub tls: Option<Arc<TlsState>>,
-}
-
-impl Default for RegisterSettings {
-    fn default() -> Self {
-        Self {
-            hold: vec![ALL_REGISTERS.to_owned()],
-            open: Vec::new(),
-            own_labels: Arc::default(),
-            open_namesakes: Arc::default(),
-            retention_waits: Arc::default(),
-            is_declared_by_operator: false,
-            tls: None,
-        }
-    }
-}
-
-impl RegisterSettings {
-    /// Whether the peer holds only some of the open registers.
-    pub fn is_partial(&self) -> bool {
-        self.hold.iter().all(|label| label != ALL_REGISTERS)
-    }
 }

@@ -65,7 +65,7 @@ impl NewSubmission {
 /// for all peers. The chunks of a larger one are compressed when they are read.
 async fn prepare_body(body: Bytes, settings: SubmitSettings) -> Result<Body, SubmitRefused> {
     let bytes = body.len() as u64;
-    let max = settings.body_bytes_max;
+    let max = settings.limits.body_bytes_max;
     if bytes > max {
         Err(SubmitRefused::BodyTooLarge { bytes, max })
     } else if settings.compresses && body.len() <= PUSH_BODY_BYTES_MAX {

@@ -112,7 +112,7 @@ impl MemberFiles {
 
     /// The files of a configured peer; `None` if it belongs to no network with a roster.
     pub fn of(config: &Config, uri: &SpiffeId) -> Option<Self> {
-        let files = Self::new(&config.state_directory, &config.tls_directory, uri.clone());
+        let files = Self::new(&config.state.directory, &config.tls.directory, uri.clone());
         files.has_roster().unwrap_or(false).then_some(files)
     }
 

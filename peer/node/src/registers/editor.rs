@@ -19,6 +19,7 @@ use sorcha_peer_system::clock::wall_now;
 use sorcha_registers::{
     Declaration, Edit, PeerPattern, Role, SignedDeclaration, TransactionNumber, full_name, trust_domain_of,
 };
+use sorcha_settings::DeclaredBy;
 use tokio::time::{Instant, sleep};
 
 use super::change::{Candidates, RegisterChange, RegisterError, resolve_members};
@@ -281,7 +282,7 @@ impl LockedRegister<'_> {
     fn first_declaration(&self) -> Result<Declaration, RegisterError> {
         let name = self.name;
         let identity = self.node.identity();
-        let settings = self.node.registers().settings();
+        let settings = &self.node.registers().settings().configured;
         let domain = trust_domain_of(&identity.uri);
         if let Some(view) = &self.view {
             let founder = &view.declaration.founder;
@@ -292,7 +293,7 @@ impl LockedRegister<'_> {
             Err(RegisterError::Invalid(format!(
                 "register {name} is not of this peer's trust domain {domain}: create it on a peer in the register's trust domain"
             )))
-        } else if settings.is_declared_by_operator {
+        } else if settings.declared_by == DeclaredBy::Operator {
             Err(RegisterError::NotAllowed(format!(
                 "only the operator declares registers of {domain} (registers.declaredBy): add it to spec.registers in the manifest"
             )))

@@ -11,7 +11,7 @@ use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_config::Config;
 use sorcha_peer_net::nat::interfaces::{self, AddressScope};
 use sorcha_proto::v1::{ListPeersRequest, PeerInfo};
-use sorcha_settings::setting;
+use sorcha_settings::ListenSection;
 
 use crate::cli::config_file::is_undialable;
 use crate::cli::nat;
@@ -25,7 +25,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Where new peers listen, whose configuration does not set `listen.peer`.
 pub(super) fn default_listen() -> SocketAddr {
-    sorcha_text::parse_listen_address(setting("listen.peer").default).expect("the default is valid")
+    ListenSection::default().peer
 }
 
 /// The port of new peers.
@@ -142,25 +142,25 @@ pub(super) async fn report_reach(
 
 /// Addresses for an invitation, the best first. Asks the running peer.
 pub(super) async fn of_peer(config: &Config) -> Result<Vec<String>, Failure> {
-    let api = config.listen_api.to_string().parse().map_err(Failure::usage)?;
-    let client = Client::connect(&api, config.token_file.as_deref(), TIMEOUT_DEFAULT).await?;
+    let api = config.listen.api.to_string().parse().map_err(Failure::usage)?;
+    let client = Client::connect(&api, config.listen.token_file.as_deref(), TIMEOUT_DEFAULT).await?;
     let status = client.status().await?;
     let peers = client.answer(client.node().list_peers(ListPeersRequest {})).await?.peers;
 
-    let port = config.listen_peer.port();
+    let port = config.listen.peer.port();
     // A peer that listens on one address refuses connections to the machine's other addresses.
-    let listens_everywhere = config.listen_peer.ip().is_unspecified();
+    let listens_everywhere = config.listen.peer.ip().is_unspecified();
     let local = if listens_everywhere { interfaces::local_addresses()? } else { Vec::new() };
     let local = local.into_iter().map(|it| SocketAddr::new(it.address, port).to_string());
     let mapped = status.reach.map(|reach| reach.mapped).filter(|mapped| !mapped.is_empty());
     let others = peers.into_iter().filter(can_newcomer_dial).map(|peer| peer.address).take(PEERS_MAX);
     let configured = config.advertise.iter().cloned();
-    let listening = (!listens_everywhere).then(|| config.listen_peer.to_string());
+    let listening = (!listens_everywhere).then(|| config.listen.peer.to_string());
     let all = configured.chain(status.addresses).chain(mapped).chain(listening).chain(others).chain(local);
     let mut known = BTreeSet::new();
     let is_useful = |address: &String| {
         let ip = address.parse::<SocketAddr>().map(|address| address.ip());
-        !ip.is_ok_and(|ip: IpAddr| ip.is_loopback() && config.listen_peer.ip() != ip)
+        !ip.is_ok_and(|ip: IpAddr| ip.is_loopback() && config.listen.peer.ip() != ip)
     };
     let mut useful: Vec<String> =
         all.filter(|address| is_useful(address) && known.insert(address.clone())).collect();

@@ -56,7 +56,7 @@ impl NewPeerArgs {
     fn find_state(&self) -> Result<PathBuf, Failure> {
         let inherits = self.replace && self.state == Path::new(STATE_DEFAULT);
         let present = if inherits { config_file::peek(&self.config) } else { None };
-        Ok(std::path::absolute(present.as_ref().map_or(&self.state, |config| &config.state_directory))?)
+        Ok(std::path::absolute(present.as_ref().map_or(&self.state, |config| &config.state.directory))?)
     }
 
     /// Fails if the machine has a peer that is not to be replaced. Changes nothing.
@@ -163,7 +163,7 @@ impl<'a> NewPeer<'a> {
         let kept = replacement.and_then(|replacement| replacement.kept_config);
         let keeps_config = kept.is_some();
         let (tls, proxy) = match kept {
-            Some(config) => (config.tls_directory, config.proxy),
+            Some(config) => (config.tls.directory, config.proxy),
             None => (state.join("tls"), proxy),
         };
         let files = MemberFiles::new(&state, &tls, new.uri.clone());

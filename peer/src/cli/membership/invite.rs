@@ -121,7 +121,7 @@ fn cancel(
         let id = hex::encode(invitation.id);
         let name = invitation.uri.peer();
         let action = format!("cancelled the invitation {id} for {name}");
-        admin_log::record(&membership.config.state_directory, "invitation.cancelled", action, console);
+        admin_log::record(&membership.config.state.directory, "invitation.cancelled", action, console);
         writeln!(console.out, "The invitation {id} for {name} is cancelled.")?;
     }
     Ok(())
@@ -164,7 +164,7 @@ async fn create(
     files.delete_old_invitations(Timestamp::now());
     files.write_invitation(&issued)?;
     let action = format!("invited {name} until {expires:.0}, with the invitation {}", hex::encode(issued.id));
-    admin_log::record(&config.state_directory, "invitation.created", action, console);
+    admin_log::record(&config.state.directory, "invitation.created", action, console);
     writeln!(console.out, "{}", invitation.to_text())?;
     let replaced = match roster.member(name) {
         Some(member) if member.key.is_some() => format!(

@@ -108,7 +108,7 @@ pub(in crate::cli) fn promote(args: &PromoteArgs, console: &mut Console<'_>) -> 
     // A root that this machine has is of no use: it is removed, about to expire, dated ahead, or was never
     // announced.
     let issuer = files.create_new_issuer(now)?;
-    owner::give_to_owner(&config.state_directory)?;
+    owner::give_to_owner(&config.state.directory)?;
     files.change_roster(|roster| {
         roster.set_issuer(&key, (&config.name, issuer.root()), false, now)?;
         issuer.renew(roster, network, now)?;
@@ -120,7 +120,7 @@ pub(in crate::cli) fn promote(args: &PromoteArgs, console: &mut Console<'_>) -> 
         Ok(())
     })?;
     admin_log::record(
-        &config.state_directory,
+        &config.state.directory,
         "issuer.promoted",
         format!("made {} an issuer", config.name),
         console,

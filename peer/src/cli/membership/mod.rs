@@ -76,7 +76,7 @@ impl ConfigArgs {
         }
         let config = config_file::load(&self.config, None, Mode::Run)?.config;
         let uri: SpiffeId = config.uri().parse().map_err(Failure::usage)?;
-        let files = MemberFiles::new(&config.state_directory, &config.tls_directory, uri);
+        let files = MemberFiles::new(&config.state.directory, &config.tls.directory, uri);
         if files.has_roster()? {
             return Ok(Membership { config, files });
         }

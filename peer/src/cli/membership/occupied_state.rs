@@ -14,7 +14,7 @@ use crate::cli::config_file::{self, FILE_DEFAULT};
 /// and keep its transactions.
 pub(super) fn check_vacant(state: &Path, uri: &SpiffeId) -> Result<(), Failure> {
     let configured =
-        config_file::peek(Path::new(FILE_DEFAULT)).filter(|config| config.state_directory == state);
+        config_file::peek(Path::new(FILE_DEFAULT)).filter(|config| config.state.directory == state);
     let resident = read_identity(state).or_else(|| configured.as_ref()?.uri().parse().ok());
     let is_taken = resident.as_ref().is_some_and(|resident| resident != uri) || configured.is_some();
     if !is_taken && !sorcha_peer_store::is_in_use(state) {

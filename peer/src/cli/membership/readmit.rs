@@ -68,7 +68,7 @@ pub(in crate::cli) async fn readmit(args: &ReadmitArgs, console: &mut Console<'_
     let (roster, is_back) =
         membership.files.change_roster(|roster| Ok(issuer.readmit(roster, &uri, Timestamp::now())?))?;
     if is_back {
-        admin_log::record(&config.state_directory, "member.admitted", format!("readmitted {name}"), console);
+        admin_log::record(&config.state.directory, "member.admitted", format!("readmitted {name}"), console);
     }
     match (is_back, roster.key_of(&name)) {
         (true, _) => writeln!(console.out, "{name} is a member again, with the machine that it had.")?,

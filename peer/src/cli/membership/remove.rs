@@ -92,7 +92,7 @@ pub(in crate::cli) async fn remove(args: &RemoveArgs, console: &mut Console<'_>)
         return Ok(());
     }
     let (after, _) = files.change_roster(|roster| Ok(apply(roster)?))?;
-    admin_log::record(&config.state_directory, "member.removed", format!("removed {name}"), console);
+    admin_log::record(&config.state.directory, "member.removed", format!("removed {name}"), console);
     writeln!(console.out, "{name} was removed: other peers refuse it as soon as they learn of it.")?;
     if is_invited {
         writeln!(

@@ -52,7 +52,7 @@ impl Replacement {
         new: NewIdentity<'_>,
     ) -> Result<Self, Failure> {
         let uses_state =
-            |config: &Config| std::path::absolute(&config.state_directory).is_ok_and(|path| path == state);
+            |config: &Config| std::path::absolute(&config.state.directory).is_ok_and(|path| path == state);
         let default = Path::new(FILE_DEFAULT);
         if config != default && config_file::peek(default).as_ref().is_some_and(uses_state) {
             return Err(Failure::Refused(format!(
@@ -61,7 +61,7 @@ impl Replacement {
             )));
         }
         let configured = config_file::peek(config);
-        let configured_state = configured.as_ref().map(|config| config.state_directory.clone());
+        let configured_state = configured.as_ref().map(|config| config.state.directory.clone());
         let configured = configured.filter(uses_state);
         let resident = read_identity(state).or_else(|| configured.as_ref()?.uri().parse().ok());
         // Each `init` creates another network, also under the same name.

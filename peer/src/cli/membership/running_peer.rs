@@ -12,8 +12,8 @@ use sorcha_proto::v1::{GetRegisterRequest, ListMembersRequest, ListRegistersRequ
 
 /// Fails unless the peer of this configuration answers.
 pub(super) async fn connect(config: &Config) -> Result<Client, Failure> {
-    let api = config.listen_api.to_string().parse().map_err(Failure::usage)?;
-    let client = Client::connect(&api, config.token_file.as_deref(), TIMEOUT_DEFAULT).await?;
+    let api = config.listen.api.to_string().parse().map_err(Failure::usage)?;
+    let client = Client::connect(&api, config.listen.token_file.as_deref(), TIMEOUT_DEFAULT).await?;
     if client.status().await?.uri == config.uri() {
         Ok(client)
     } else {

@@ -68,7 +68,7 @@ impl Submitter {
         let RegisterContext { bridge, register, channel } = &self.context;
         self.context.await_publishing().await;
         let client = bridge.peer.client().await?.clone();
-        let within = bridge.config.sealed_within;
+        let within = bridge.config.services.sealed_within;
         let cursor = channel.cursor(CURSOR);
         let label = channel.label(Topic::Submissions);
         let queue = WorkQueue::open(client, cursor, label, within + LEASE_MARGIN, within / 60).await;
@@ -123,13 +123,13 @@ impl Submitter {
         // If this was published before, an earlier bridge process may have given the transaction to the
         // validator.
         let is_repeated = self.publish_stage(message, id, Stage::Arrived, "", "Arrived").await?;
-        let quiet = if is_repeated { bridge.config.sealed_within } else { Duration::ZERO };
+        let quiet = if is_repeated { bridge.config.services.sealed_within } else { Duration::ZERO };
         let (attempts, is_new) = self.attempts.lock().enter(id, Instant::now() + quiet);
         let Ok(head) = timeout(GATE_WAIT, await_open(bridge, register)).await else {
             return Ok(Step::Finish(JobResult::Returned));
         };
         let height = head?.height;
-        let later = Instant::now() + bridge.config.sealed_within;
+        let later = Instant::now() + bridge.config.services.sealed_within;
         let await_own = |until| Ok(Step::Await { transaction: id.clone(), is_own: true, height, until });
         // The validator would list a repeated id in a second docket.
         match self.context.sealed_in(id, 2 * AGE_MAX_MS).await? {
@@ -159,13 +159,13 @@ impl Submitter {
         }
         if let Some(blueprint) = &submitted.blueprint_id
             && !self.blueprints.ensure(blueprint).await
-            && attempts.arrived.elapsed() < bridge.config.sealed_within / 3
+            && attempts.arrived.elapsed() < bridge.config.services.sealed_within / 3
         {
             // The validator would drop it, and the action would fail before it is sent again.
             return Ok(Step::Finish(JobResult::Failed("the bridge cannot use Redis".to_owned())));
         }
         let answer = bridge.services.submit(message.body.clone()).await;
-        let until = Instant::now() + bridge.config.sealed_within;
+        let until = Instant::now() + bridge.config.services.sealed_within;
         match answer {
             Ok(answer) if answer.status == StatusCode::OK => {
                 self.attempts.lock().note_sent(id, true, until);

@@ -111,7 +111,7 @@ impl Announcer {
         let header = incoming.push.envelope.header();
         let holders = &incoming.holders;
         let now = ctx.now;
-        let interval = ctx.config.heartbeat_interval;
+        let interval = ctx.config.discovery.heartbeat_interval;
         let active_links = links.active_links();
         let is_live_neighbour = |link| {
             links.get(link).is_some_and(|session| {
@@ -140,7 +140,7 @@ impl Announcer {
         let header = envelope.header();
         let grid = &directory.routing_grid;
         let now = ctx.now;
-        let interval = ctx.config.heartbeat_interval;
+        let interval = ctx.config.discovery.heartbeat_interval;
         let active_links = links.active_links();
         let is_lossy = misses.is_lossy();
         let own = grid.row(&ctx.me);
@@ -236,7 +236,8 @@ impl Announcer {
         } else {
             now.time
         });
-        let is_silent = |session: &Session| session.is_suspect(now.time, ctx.config.heartbeat_interval);
+        let is_silent =
+            |session: &Session| session.is_suspect(now.time, ctx.config.discovery.heartbeat_interval);
         // A silent neighbour may have failed, so this peer stops being calm and returns to the usual
         // announcements.
         if !sparse.is_empty() && misses.is_calm(now.time) && links.active().any(is_silent) {

@@ -106,7 +106,9 @@ pub(super) fn announce_in_row(
         .chain(before)
         .filter(|(peer, _)| grid.row(peer) == own_row && !incoming.holders.contains(peer))
         .filter_map(|(_, link)| net.links.get(*link))
-        .filter(|to| is_neighbour(to, header, ctx) && !to.is_suspect(now, ctx.config.heartbeat_interval));
+        .filter(|to| {
+            is_neighbour(to, header, ctx) && !to.is_suspect(now, ctx.config.discovery.heartbeat_interval)
+        });
     // The transaction was fetched from a peer that announces sparsely: the whole row may have missed the
     // push, and few of its peers have had an announcement.
     let row_may_lack = !incoming.pushed

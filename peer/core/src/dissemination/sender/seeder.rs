@@ -72,7 +72,7 @@ impl Seeder {
         let can_seed = |session: &&Session| {
             exchanges_chunks(session, header, ctx)
                 && session.reachable
-                && !session.is_suspect(now, ctx.config.heartbeat_interval)
+                && !session.is_suspect(now, ctx.config.discovery.heartbeat_interval)
                 && !ctx.reputation.is_graylisted(&session.peer.id, now)
         };
         let mut seeds: Vec<&Session> = net.links.active().filter(can_seed).collect();

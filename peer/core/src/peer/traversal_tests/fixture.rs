@@ -18,7 +18,9 @@ pub(super) const LISTENER: &str = "192.168.1.11:7450";
 /// Where the peer's links leave from, and how a NAT that preserves ports shows that.
 pub(super) const SOURCE: &str = "192.168.1.11:40000";
 pub(super) const PUBLIC: &str = "198.51.100.1:40000";
-pub(super) const ENABLED: TraversalConfig = TraversalConfig { finds_neighbours: true, punches: true };
+pub(super) fn all_enabled() -> ProtocolConfig {
+    ProtocolConfig { traversal: Some(TraversalConfig { punches: true }), ..ProtocolConfig::default() }
+}
 
 pub(super) fn at(address: &str) -> SocketAddr {
     address.parse().unwrap()
@@ -68,11 +70,11 @@ pub(super) struct TestPeer {
 impl TestPeer {
     /// A peer that knows these members, none of which has an address.
     pub(super) fn new(members: &[&str]) -> Self {
-        Self::start(ENABLED, members, Vec::new())
+        Self::start(all_enabled(), members, Vec::new())
     }
 
     pub(super) fn start(
-        traversal: TraversalConfig,
+        config: ProtocolConfig,
         members: &[&str],
         neighbours: Vec<(PeerId, SocketAddr)>,
     ) -> Self {
@@ -82,7 +84,6 @@ impl TestPeer {
             Arc::new(signed)
         };
         let known = members.iter().map(hidden).collect::<Vec<_>>().into();
-        let config = ProtocolConfig { traversal: Some(traversal), ..ProtocolConfig::default() };
         let now = Now { wall: WallTime::CLOCK_SET_MIN, ..Now::default() };
         let remote =
             Context::new(config.clone(), Identity::default(), 1, 1, StoreStatus::new(0, now.wall), now);

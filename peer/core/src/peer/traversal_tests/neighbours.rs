@@ -2,10 +2,10 @@
 
 use core::net::SocketAddr;
 
-use super::fixture::{ENABLED, LISTENER, PUBLIC, TestPeer, at, id, in_ring_order, link, relayed_link};
+use super::fixture::{LISTENER, PUBLIC, TestPeer, all_enabled, at, id, in_ring_order, link, relayed_link};
 use crate::event::{Event, Input, LinkOrigin, LinkUp, Output};
+use crate::network::path::LinkPath;
 use crate::network::path::TraversalMessage::{LocalAddresses, Observed};
-use crate::network::path::{LinkPath, TraversalConfig};
 use crate::types::PeerId;
 use crate::view::State;
 
@@ -39,7 +39,7 @@ fn both_ends_of_a_local_link_remember_it_and_dial_after_a_restart() {
             _ => None,
         });
         assert_eq!(saved, [vec![(id("till"), at(TILL))]]);
-        let mut restarted = TestPeer::start(ENABLED, &["till"], saved.concat());
+        let mut restarted = TestPeer::start(all_enabled(), &["till"], saved.concat());
         assert_eq!((take_dials(&mut restarted), count_beacons(&mut restarted)), (saved.concat(), 1));
         hear(&mut restarted, "till", "192.168.1.50:7450");
         assert_eq!(
@@ -132,7 +132,8 @@ fn beacons_become_rare_unless_the_peer_is_cut_off() {
 
 #[test]
 fn a_peer_with_the_search_turned_off_neither_dials_nor_sends_beacons() {
-    let config = TraversalConfig { finds_neighbours: false, ..ENABLED };
+    let mut config = all_enabled();
+    config.discovery.lan = false;
     let mut peer = TestPeer::start(config, &["till"], vec![(id("till"), at(TILL))]);
     hear(&mut peer, "till", TILL);
     peer.run_for(10);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::fixture::{ENABLED, PUBLIC, SOURCE, TestPeer, at, id, in_ring_order, link, relayed_link};
+use super::fixture::{PUBLIC, SOURCE, TestPeer, all_enabled, at, id, in_ring_order, link, relayed_link};
 use crate::event::{DialError, Input, Output};
 use crate::network::ban::{Ban, BannedBy, Subject};
 use crate::network::path::NatMapping::{Stable, Translated, Varying};
@@ -151,7 +151,9 @@ fn an_introducer_gets_two_punches_to_a_public_address_and_none_to_any_other() {
 
 #[test]
 fn a_peer_with_punching_turned_off_neither_asks_nor_accepts() {
-    let mut peer = TestPeer::start(TraversalConfig { punches: false, ..ENABLED }, &["rome"], Vec::new());
+    let mut config = all_enabled();
+    config.traversal = Some(TraversalConfig { punches: false });
+    let mut peer = TestPeer::start(config, &["rome"], Vec::new());
     let office = peer.add_observer("office", PUBLIC);
     peer.run_for(10);
     receive_step(&mut peer, office, "rome", Request(Stable));

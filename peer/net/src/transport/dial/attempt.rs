@@ -92,7 +92,7 @@ impl Dial<'_> {
     /// another machine has the address.
     pub(super) fn transports(self) -> Vec<TransportKind> {
         if self.path == LinkPath::Local {
-            return self.dialer.context.config.transports.iter().copied().take(1).collect();
+            return self.dialer.context.config.links.rungs.iter().copied().take(1).collect();
         }
         self.dialer.selector.candidates(self.address)
     }

@@ -41,7 +41,7 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     pub(crate) fn new(context: Arc<TransportContext>) -> Self {
-        let selector = TransportSelector::new(context.config.transports.clone(), context.config.timeouts);
+        let selector = TransportSelector::new(context.config.links.clone(), context.config.timeouts);
         Self {
             shared_port: context.config.shares_port.then(SharedPort::default),
             context,

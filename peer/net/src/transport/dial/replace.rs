@@ -89,7 +89,7 @@ async fn promote(dialer: Arc<Dialer>, address: Address, peer: PeerId, from: Tran
 
 /// Returns whether a new link is open.
 async fn retry_best_transport(dialer: &Arc<Dialer>, address: &Address, peer: PeerId) -> bool {
-    sleep(dialer.context.config.timeouts.promote_after / SECOND_CHANCE_DIVISOR).await;
+    sleep(dialer.context.config.links.climb_after / SECOND_CHANCE_DIVISOR).await;
     let Some(best) = dialer.selector.take_second_chance(address) else { return false };
     let _permit = dialer.permits.acquire().await;
     if dialer.context.stopping.is_cancelled() {

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_core::types::Address;
 use sorcha_peer_system::random;
+use sorcha_settings::LinksSection;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
@@ -41,8 +42,8 @@ struct Fallback {
 #[derive(Debug)]
 pub(crate) struct TransportSelector {
     fallbacks: Mutex<HashMap<Address, Fallback>>,
-    /// `links.rungs`: best first, at least one.
-    transports: Vec<TransportKind>,
+    /// Its `rungs` are the enabled transports: best first, at least one.
+    links: LinksSection,
     timeouts: Timeouts,
     /// Notified when fallbacks end earlier than planned.
     shortened: Notify,
@@ -51,13 +52,14 @@ pub(crate) struct TransportSelector {
 impl TransportSelector {
     /// # Panics
     ///
-    /// If `transports` is empty or not sorted, best first.
-    pub(super) fn new(transports: Vec<TransportKind>, timeouts: Timeouts) -> Self {
+    /// If `links.rungs` is empty or not sorted, best first.
+    pub(super) fn new(links: LinksSection, timeouts: Timeouts) -> Self {
+        let transports = &links.rungs;
         assert!(
             transports.is_sorted() && !transports.is_empty(),
             "wrong order of transports: {transports:?}"
         );
-        Self { fallbacks: Mutex::default(), transports, timeouts, shortened: Notify::new() }
+        Self { fallbacks: Mutex::default(), links, timeouts, shortened: Notify::new() }
     }
 
     /// The transports to try, in this order: from the fallback to the worst, then the better ones. The better
@@ -65,18 +67,21 @@ impl TransportSelector {
     pub(crate) fn candidates(&self, address: &Address) -> Vec<TransportKind> {
         let fallbacks = self.fallbacks.lock();
         let fallback = fallbacks.get(address).filter(|it| Instant::now() < it.until).map(|it| it.transport);
-        let (mut candidates, better): (Vec<TransportKind>, Vec<TransportKind>) =
-            self.transports.iter().partition(|transport| fallback.is_none_or(|it| **transport >= it));
+        let (mut candidates, better): (Vec<TransportKind>, Vec<TransportKind>) = self
+            .links
+            .rungs
+            .iter()
+            .partition(|transport| fallback.is_none_or(|fallback| **transport >= fallback));
         candidates.extend(better);
         candidates
     }
 
     pub(super) fn better_than(&self, transport: TransportKind) -> Vec<TransportKind> {
-        self.transports.iter().copied().filter(|better| *better < transport).collect()
+        self.links.rungs.iter().copied().filter(|better| *better < transport).collect()
     }
 
     fn next_worse(&self, transport: TransportKind) -> Option<TransportKind> {
-        self.transports.iter().copied().find(|worse| *worse > transport)
+        self.links.rungs.iter().copied().find(|worse| *worse > transport)
     }
 
     /// Returns the best transport, once for each fallback, unless its links broke early. It may have failed
@@ -85,12 +90,12 @@ impl TransportSelector {
         let mut fallbacks = self.fallbacks.lock();
         let fallback = fallbacks.get_mut(address).filter(|it| !it.is_confirmed && it.early_breaks == 0)?;
         fallback.is_confirmed = true;
-        self.transports.first().copied()
+        self.links.rungs.first().copied()
     }
 
     /// Waits until a link to this address may be replaced by one on a better transport.
     pub(super) async fn wait_for_promotion(&self, address: &Address) {
-        let default = Instant::now() + self.timeouts.promote_after;
+        let default = Instant::now() + self.links.climb_after;
         loop {
             let mut shortened = std::pin::pin!(self.shortened.notified());
             shortened.as_mut().enable();
@@ -108,7 +113,7 @@ impl TransportSelector {
         let now = Instant::now();
         let mut fallbacks = self.fallbacks.lock();
         for (_, fallback) in fallbacks.iter_mut().filter(|(at, it)| *at != address && it.early_breaks == 0) {
-            let soon = self.timeouts.promote_after.mul_f64(random::fraction() / 4.0);
+            let soon = self.links.climb_after.mul_f64(random::fraction() / 4.0);
             fallback.until = fallback.until.min(now + soon);
         }
         self.shortened.notify_waiters();
@@ -116,7 +121,7 @@ impl TransportSelector {
 
     /// Records that this transport was the first of the candidates to open a link.
     pub(super) fn record_success(&self, address: &Address, transport: TransportKind) {
-        if self.transports.first() != Some(&transport) {
+        if self.links.rungs.first() != Some(&transport) {
             return self.fall_back(address, transport, false);
         }
         let mut fallbacks = self.fallbacks.lock();
@@ -150,7 +155,7 @@ impl TransportSelector {
             if let Some(worse) = self.next_worse(transport) {
                 self.fall_back(address, worse, true);
             }
-        } else if self.transports.first() == Some(&transport) && is_stable {
+        } else if self.links.rungs.first() == Some(&transport) && is_stable {
             self.fallbacks.lock().remove(address);
         }
     }
@@ -171,7 +176,7 @@ impl TransportSelector {
         if fallback.transport != transport || fallback.until <= now {
             let factor =
                 (others as u32).max(1 << fallback.early_breaks.saturating_sub(1).min(5)).min(WAIT_FACTOR_MAX);
-            let wait = self.timeouts.promote_after.mul_f64(1.0 - random::fraction() * JITTER) * factor;
+            let wait = self.links.climb_after.mul_f64(1.0 - random::fraction() * JITTER) * factor;
             fallback.transport = transport;
             fallback.until = now + wait;
         }
@@ -187,7 +192,11 @@ mod tests {
         [TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest];
 
     fn selector() -> TransportSelector {
-        TransportSelector::new(TRANSPORTS.to_vec(), Timeouts::default())
+        selector_among(TRANSPORTS.to_vec())
+    }
+
+    fn selector_among(rungs: Vec<TransportKind>) -> TransportSelector {
+        TransportSelector::new(LinksSection { rungs, ..LinksSection::default() }, Timeouts::default())
     }
 
     #[tokio::test(start_paused = true)]
@@ -307,8 +316,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn disabled_transports_are_not_tried() {
-        let selector =
-            TransportSelector::new(vec![TransportKind::Stream, TransportKind::Rest], Timeouts::default());
+        let selector = selector_among(vec![TransportKind::Stream, TransportKind::Rest]);
         let address = Address::new("a:1");
         selector.record_link_end(&address, TransportKind::Stream, SECOND, true);
         let candidates = selector.candidates(&address);
@@ -316,7 +324,7 @@ mod tests {
             (candidates, selector.better_than(TransportKind::Rest)),
             (vec![TransportKind::Rest, TransportKind::Stream], vec![TransportKind::Stream])
         );
-        let selector = TransportSelector::new(vec![TransportKind::Rest], Timeouts::default());
+        let selector = selector_among(vec![TransportKind::Rest]);
         selector.record_success(&address, TransportKind::Rest);
         selector.record_timeout(&address, TransportKind::Rest);
         assert_eq!(

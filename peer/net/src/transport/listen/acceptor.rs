@@ -139,7 +139,7 @@ pub(super) async fn accept(
     };
     let acceptor = Arc::new(Acceptor {
         accepted,
-        connections: Arc::new(Semaphore::new(context.config.links_max + CONNECTIONS_SPARE)),
+        connections: Arc::new(Semaphore::new(context.config.limits.links_max + CONNECTIONS_SPARE)),
         anonymous: Arc::new(Semaphore::new(ANONYMOUS_MAX)),
         per_peer: KeyedSemaphore::new(CONNECTIONS_PER_PEER_MAX),
         peer_rate: KeyedRateLimit::new(CONNECTION_INTERVAL, CONNECTION_BURST),
@@ -206,7 +206,7 @@ struct Acceptor {
 
 impl Acceptor {
     fn is_gateway(&self, remote: SocketAddr) -> bool {
-        self.context.config.gateways.iter().any(|network| network.contains(remote.ip()))
+        self.context.config.listen.gateways.iter().any(|network| network.contains(remote.ip()))
     }
 
     async fn handle(
@@ -306,7 +306,7 @@ impl Acceptor {
     async fn accept_tls(&self, socket: Socket) -> std::io::Result<server::TlsStream<Socket>> {
         let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await?;
         let is_local = start.client_hello().server_name() == Some(LOCAL_SERVER_NAME);
-        if is_local && !self.context.config.accepts_local_links {
+        if is_local && !self.context.config.discovery.lan {
             return Err(std::io::Error::other("a peer looked for its neighbour, but discovery.lan is off"));
         }
         let config = Arc::clone(&self.context.tls.current().server);

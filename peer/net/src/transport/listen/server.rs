@@ -63,7 +63,7 @@ pub(super) async fn serve(
         "acceptor",
         accept(Arc::clone(&context), listener, banned_networks, tunnels, relayed, punched, accepted.clone()),
     );
-    let tunnels = Arc::new(TunnelServer::new(incoming, context.config.links_max + CONNECTIONS_SPARE));
+    let tunnels = Arc::new(TunnelServer::new(incoming, context.config.limits.links_max + CONNECTIONS_SPARE));
     let service = PeerLinkService {
         context: Arc::clone(&context),
         tunnels: Arc::clone(&tunnels),

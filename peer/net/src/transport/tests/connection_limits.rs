@@ -15,7 +15,6 @@ use crate::transport::Timeouts;
 const TIMEOUTS: Timeouts = Timeouts {
     handshake: Duration::from_secs(5),
     unused: Duration::from_secs(3),
-    promote_after: Duration::from_secs(2),
     stable_after: Duration::from_secs(10),
 };
 

@@ -17,19 +17,21 @@ use tokio::time::{Instant, timeout};
 use super::{Peer, TIMEOUT, TestAuthority, chunk, ping};
 use crate::transport::{Timeouts, TransportConfig};
 
-const TIMEOUTS: Timeouts = Timeouts {
-    handshake: Duration::from_secs(15),
-    unused: Duration::from_secs(15),
-    promote_after: Duration::from_secs(2),
-    stable_after: Duration::from_secs(1),
-};
+/// The times that decide when a peer changes the transport of a link.
+#[derive(Debug, Clone, Copy)]
+struct Delays {
+    climb_after: Duration,
+    stable_after: Duration,
+}
 
-/// With these timeouts, no fallback ends and no link counts as stable during a test.
-const LONG_TIMEOUTS: Timeouts = Timeouts {
-    promote_after: Duration::from_secs(3_600),
-    stable_after: Duration::from_secs(3_600),
-    ..TIMEOUTS
-};
+const DELAYS: Delays = Delays { climb_after: Duration::from_secs(2), stable_after: Duration::from_secs(1) };
+
+/// With these delays, no fallback ends and no link counts as stable during a test.
+const LONG_DELAYS: Delays =
+    Delays { climb_after: Duration::from_secs(3_600), stable_after: Duration::from_secs(3_600) };
+
+const ALL_TRANSPORTS: &[TransportKind] =
+    &[TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest];
 
 /// What a middlebox does.
 #[derive(Debug, Default)]
@@ -97,9 +99,18 @@ async fn forward(
     far.set_zero_linger()
 }
 
-async fn pair(authority: &TestAuthority, timeouts: Timeouts) -> (Peer, Peer) {
-    let tls = |name| authority.tls("net", name, Timestamp::now(), &[]);
-    (Peer::start_with(tls("alice"), 100, timeouts).await, Peer::start_with(tls("bob"), 100, timeouts).await)
+async fn start(authority: &TestAuthority, name: &str, transports: &[TransportKind], delays: Delays) -> Peer {
+    let mut config = TransportConfig::on_loopback();
+    config.links.rungs = transports.to_vec();
+    config.links.climb_after = delays.climb_after;
+    let timeouts = Timeouts { stable_after: delays.stable_after, ..Timeouts::default() };
+    Peer::start_as(authority.tls("net", name, Timestamp::now(), &[]), config, timeouts).await
+}
+
+async fn pair(authority: &TestAuthority, delays: Delays) -> (Peer, Peer) {
+    let alice = start(authority, "alice", ALL_TRANSPORTS, delays).await;
+    let bob = start(authority, "bob", ALL_TRANSPORTS, delays).await;
+    (alice, bob)
 }
 
 async fn open_link(alice: &mut Peer, bob: &mut Peer, address: &Address) -> (LinkUp, LinkUp) {
@@ -125,7 +136,7 @@ async fn exchange_pings(
 #[tokio::test]
 async fn where_http2_is_blocked_a_link_uses_http1_and_is_promoted_later() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = pair(&authority, TIMEOUTS).await;
+    let (mut alice, mut bob) = pair(&authority, DELAYS).await;
     let rules = Arc::<MiddleboxRules>::default();
     rules.blocks_h2.store(true, Ordering::Relaxed);
     let address = middlebox(&bob, Arc::clone(&rules)).await;
@@ -156,8 +167,8 @@ async fn where_http2_is_blocked_a_link_uses_http1_and_is_promoted_later() {
 async fn a_link_is_not_promoted_to_a_stream_that_would_be_cut() {
     let authority = TestAuthority::new();
     // However late the cut comes, the connection has not counted as stable before it.
-    let timeouts = Timeouts { stable_after: LONG_TIMEOUTS.stable_after, ..TIMEOUTS };
-    let (mut alice, mut bob) = pair(&authority, timeouts).await;
+    let delays = Delays { stable_after: LONG_DELAYS.stable_after, ..DELAYS };
+    let (mut alice, mut bob) = pair(&authority, delays).await;
     let rules = Arc::<MiddleboxRules>::default();
     rules.blocks_h2.store(true, Ordering::Relaxed);
     let address = middlebox(&bob, Arc::clone(&rules)).await;
@@ -176,11 +187,10 @@ async fn a_link_is_not_promoted_to_a_stream_that_would_be_cut() {
 #[tokio::test]
 async fn a_link_that_an_outage_left_on_calls_moves_to_a_stream_at_once() {
     let authority = TestAuthority::new();
-    let tls = |name| authority.tls("net", name, Timestamp::now(), &[]);
     // Neither passes within the test.
-    let timeouts = Timeouts { promote_after: 2 * TIMEOUT, stable_after: 2 * TIMEOUT, ..TIMEOUTS };
-    let mut alice = Peer::start_with(tls("alice"), 100, timeouts).await;
-    let mut bob = Peer::start_with(tls("bob"), 100, timeouts).await;
+    let delays = Delays { climb_after: 2 * TIMEOUT, stable_after: 2 * TIMEOUT };
+    let mut alice = start(&authority, "alice", ALL_TRANSPORTS, delays).await;
+    let mut bob = start(&authority, "bob", ALL_TRANSPORTS, delays).await;
     let rules = Arc::<MiddleboxRules>::default();
     let address = middlebox(&bob, Arc::clone(&rules)).await;
     rules.is_silent.store(true, Ordering::Relaxed);
@@ -198,12 +208,8 @@ async fn a_link_that_an_outage_left_on_calls_moves_to_a_stream_at_once() {
 #[tokio::test]
 async fn a_disabled_transport_is_neither_dialled_nor_accepted() {
     let authority = TestAuthority::new();
-    let tls = |name| authority.tls("net", name, Timestamp::now(), &[]);
-    let with = |transports: &[TransportKind]| TransportConfig {
-        transports: transports.to_vec(),
-        ..TransportConfig::on_loopback()
-    };
-    let peer = |name, transports: &[TransportKind]| Peer::start_as(tls(name), with(transports), TIMEOUTS);
+    let peer =
+        async |name: &str, transports: &[TransportKind]| start(&authority, name, transports, DELAYS).await;
     let all = [TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest];
     for (left, transport) in all.into_iter().enumerate().map(|(at, transport)| (&all[at..], transport)) {
         let mut alice = peer("alice", left).await;
@@ -229,13 +235,10 @@ async fn a_disabled_transport_is_neither_dialled_nor_accepted() {
 #[tokio::test]
 async fn a_listener_with_streams_only_is_linked_again_right_after_an_outage() {
     let authority = TestAuthority::new();
-    let tls = |name| authority.tls("net", name, Timestamp::now(), &[]);
-    let streams_only =
-        TransportConfig { transports: vec![TransportKind::Stream], ..TransportConfig::on_loopback() };
-    let mut bob = Peer::start_as(tls("bob"), streams_only, TIMEOUTS).await;
+    let mut bob = start(&authority, "bob", &[TransportKind::Stream], DELAYS).await;
     // A crash looks like this: the link breaks soon, or the next dial is accepted and not answered.
     for is_silent in [false, true] {
-        let mut alice = Peer::start_with(tls("alice"), 100, LONG_TIMEOUTS).await;
+        let mut alice = start(&authority, "alice", ALL_TRANSPORTS, LONG_DELAYS).await;
         let rules = Arc::<MiddleboxRules>::default();
         let address = middlebox(&bob, Arc::clone(&rules)).await;
         if is_silent {
@@ -254,7 +257,7 @@ async fn a_listener_with_streams_only_is_linked_again_right_after_an_outage() {
         let began = Stopwatch::start();
         let link = open_link(&mut alice, &mut bob, &address).await;
         assert_eq!(link.0.transport, TransportKind::Stream);
-        assert!(began.elapsed_without_load() < TIMEOUTS.promote_after, "{:?}", began.elapsed());
+        assert!(began.elapsed_without_load() < DELAYS.climb_after, "{:?}", began.elapsed());
         alice.transport.shutdown(TIMEOUT).await;
         bob.down(link.1.link).await;
     }
@@ -263,7 +266,7 @@ async fn a_listener_with_streams_only_is_linked_again_right_after_an_outage() {
 #[tokio::test]
 async fn where_connections_are_cut_a_tunnel_loses_no_frames() {
     let authority = TestAuthority::new();
-    let (mut alice, mut bob) = pair(&authority, LONG_TIMEOUTS).await;
+    let (mut alice, mut bob) = pair(&authority, LONG_DELAYS).await;
     let rules = Arc::<MiddleboxRules>::default();
     let address = middlebox(&bob, Arc::clone(&rules)).await;
     let first = open_link(&mut alice, &mut bob, &address).await;
@@ -292,7 +295,7 @@ async fn every_transport_passes_bulk_data() {
     let authority = TestAuthority::new();
     let transports = [TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest];
     for (at, transport) in transports.into_iter().enumerate() {
-        let (mut alice, mut bob) = pair(&authority, LONG_TIMEOUTS).await;
+        let (mut alice, mut bob) = pair(&authority, LONG_DELAYS).await;
         let address = bob.address();
         for above in &transports[..at] {
             alice.transport.dialer.selector.record_link_end(&address, *above, Duration::ZERO, true);
@@ -317,7 +320,7 @@ async fn a_tunnelled_link_ends_at_once_when_its_peer_stops() {
         [(TransportKind::Stream, TransportKind::Exchange), (TransportKind::Exchange, TransportKind::Rest)]
     {
         let authority = TestAuthority::new();
-        let (mut alice, mut bob) = pair(&authority, LONG_TIMEOUTS).await;
+        let (mut alice, mut bob) = pair(&authority, LONG_DELAYS).await;
         let address = bob.address();
         alice.transport.dialer.selector.record_link_end(&address, broken, Duration::ZERO, true);
         let link = open_link(&mut alice, &mut bob, &address).await;

@@ -143,7 +143,9 @@ async fn the_error_for_a_port_in_use_names_it_and_gives_advice() {
     let alice = authority.peer("alice").await;
     let start = |listen| {
         let tls = authority.tls("net", "bob", jiff::Timestamp::now(), &[]);
-        let config = TransportConfig { listen, links_max: 1, ..TransportConfig::on_loopback() };
+        let mut config = TransportConfig::on_loopback();
+        config.listen.peer = listen;
+        config.limits.links_max = 1;
         Transport::start(config, tls, tokio::sync::mpsc::channel(1).0, axum::Router::new())
     };
     let error = start(alice.at).unwrap_err();

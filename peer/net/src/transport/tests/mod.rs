@@ -84,7 +84,8 @@ impl Peer {
     }
 
     async fn start_with(tls: Arc<TlsState>, links_max: usize, timeouts: Timeouts) -> Self {
-        let config = TransportConfig { links_max, ..TransportConfig::on_loopback() };
+        let mut config = TransportConfig::on_loopback();
+        config.limits.links_max = links_max;
         Self::start_as(tls, config, timeouts).await
     }
 

@@ -99,7 +99,8 @@ async fn a_local_link_and_its_replacement_confirm_no_address() {
 #[tokio::test]
 async fn a_peer_without_lan_discovery_refuses_only_local_dials() {
     let authority = TestAuthority::new();
-    let config = TransportConfig { accepts_local_links: false, ..TransportConfig::on_loopback() };
+    let mut config = TransportConfig::on_loopback();
+    config.discovery.lan = false;
     let tls = authority.tls("net", "bob", Timestamp::now(), &[]);
     let mut bob = Peer::start_as(tls, config, Timeouts::default()).await;
     let mut alice = authority.peer("alice").await;

@@ -18,7 +18,9 @@ const LIMIT: usize = 16 * 1024;
 
 async fn limited_peer(authority: &TestAuthority, name: &str) -> Peer {
     let limit = Some(LIMIT as u64);
-    let config = TransportConfig { upload_max: limit, download_max: limit, ..TransportConfig::on_loopback() };
+    let mut config = TransportConfig::on_loopback();
+    config.links.upload_max = limit;
+    config.links.download_max = limit;
     Peer::start_as(authority.tls("net", name, Timestamp::now(), &[]), config, Timeouts::default()).await
 }
 

@@ -63,7 +63,7 @@ impl CertificateSources {
     /// Ends once the peer has a usable certificate. `None` if no source has to request one.
     pub fn request_first_certificate(&self, config: &Config) -> Option<impl Future<Output = ()>> {
         let request = self.sources.iter().find_map(|source| source.request_first_certificate())?;
-        keep_before_enrolment(&config.state_directory, &config.tls_directory, self.own.trust_domain());
+        keep_before_enrolment(&config.state.directory, &config.tls.directory, self.own.trust_domain());
         Some(request)
     }
 
@@ -77,9 +77,9 @@ impl CertificateSources {
             source.prepare_directory()?;
         }
         let tls = TlsState::load_to_start(
-            &config.tls_directory,
+            &config.tls.directory,
             denied_file,
-            bans::load_denied(&config.state_directory, &self.own).as_ref(),
+            bans::load_denied(&config.state.directory, &self.own).as_ref(),
             self.own.clone(),
             Timestamp::now(),
             self.sources.iter().any(|source| source.obtains_certificates()),

@@ -13,8 +13,8 @@ mod span;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_config::Traces;
 use sorcha_peer_core::event::Event;
+use sorcha_settings::TracesSection;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -31,12 +31,19 @@ const BATCH_MAX: usize = 512;
 /// How long a batch waits for further spans (guess: the page of the collector takes longer).
 const BATCH_DELAY: Duration = Duration::from_secs(1);
 
-/// Runs until the peer stops, and exports the spans that are in the queue by then.
-pub async fn export_traces(traces: Traces, node: NodeHandle, metrics: Metrics, stop: CancellationToken) {
+/// Runs until the peer stops, and exports the spans that are in the queue by then. Returns at once if no
+/// collector is set.
+pub async fn export_traces(
+    traces: TracesSection,
+    node: NodeHandle,
+    metrics: Metrics,
+    stop: CancellationToken,
+) {
+    let Some(collector) = &traces.collector else { return };
     let (queue, arrivals) = mpsc::channel(QUEUE_MAX);
     tokio::join!(
-        sample(traces.one_in, &node, &metrics, queue, &stop),
-        export_spans(&traces.collector, &node, &metrics, arrivals, &stop)
+        sample(traces.one_in as u64, &node, &metrics, queue, &stop),
+        export_spans(collector, &node, &metrics, arrivals, &stop)
     );
 }
 

@@ -128,9 +128,9 @@ impl Enrolment {
     /// As configured, or as `sorcha-peer enrol` has set it up. `None` if the certificates are written by
     /// another program.
     pub(super) fn of(config: &Config, uri: &SpiffeId) -> Option<Self> {
-        let tls = config.tls_directory.clone();
+        let tls = config.tls.directory.clone();
         let source =
-            config.tls_enrolment.clone().or_else(|| tls.join(SOURCE_FILE).exists().then(|| tls.clone()))?;
+            config.tls.enrolment.clone().or_else(|| tls.join(SOURCE_FILE).exists().then(|| tls.clone()))?;
         Some(Self::new(tls, source, uri.clone(), config.proxy.clone()))
     }
 

@@ -7,18 +7,15 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use sorcha_settings::{ENVIRONMENT, NONE};
 use sorcha_text::address::{is_host_name, without_http};
 use sorcha_text::{excerpt, parse_host_port, parse_network};
 
-use crate::problem::Origin;
-
-/// Variables with the proxy, and with hosts that are dialled directly. The first that is not empty applies.
-pub(crate) const HTTPS_VARIABLES: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
-pub(crate) const EXCEPT_VARIABLES: [&str; 2] = ["NO_PROXY", "no_proxy"];
+use crate::definition::{ENVIRONMENT, NONE};
+use crate::origin::Origin;
 
 /// The value of `proxy.url`.
-pub(crate) enum ProxyChoice {
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProxyChoice {
     /// No proxy.
     None,
     /// The proxy of the environment, if any.
@@ -162,7 +159,7 @@ impl Except {
     }
 }
 
-/// The further forms of a block that 780105f accepted: `[10.0.0.0]/8`, `10.0.0.0/+8`, `::ffff:10.0.0.0/64`.
+/// Reads further forms of a block, which released versions accept: `[10.0.0.0]/8`, `10.0.0.0/+8`, `::ffff:10.0.0.0/64`.
 fn loose_block(text: &str) -> Option<(IpAddr, u8)> {
     let (first, bits) = text.split_once('/')?;
     let first: IpAddr = first.trim_matches(['[', ']']).parse().ok()?;
@@ -180,7 +177,7 @@ fn addresses(text: &str) -> Option<Hosts> {
     if let Ok((first, bits)) = parse_network(text) {
         return Some(Hosts::Block(first, bits));
     }
-    let mut numbers: Vec<&str> = text.strip_suffix(".*")?.split('.').filter(|it| *it != "*").collect();
+    let mut numbers: Vec<&str> = text.strip_suffix(".*")?.split('.').filter(|part| *part != "*").collect();
     let given = numbers.len();
     numbers.resize(4, "0");
     let first = numbers.join(".").parse().ok().filter(|_| given < 4)?;
@@ -198,7 +195,7 @@ fn in_block(ip: IpAddr, block: IpAddr, bits: u8) -> bool {
 
 /// Reads `http://host:port`, or `host:port` alone; with `name:password@` before the host or without. The port
 /// is 80 where none is written. The error is a sentence about the text, without what may be a password.
-pub(crate) fn parse_url(text: &str) -> Result<(String, Credentials), String> {
+pub fn parse_url(text: &str) -> Result<(String, Credentials), String> {
     let (scheme, user, host) = parts(text);
     let shown = excerpt(host);
     match scheme.to_ascii_lowercase().as_str() {
@@ -375,7 +372,7 @@ mod tests {
             let refused = parse_url(text).expect_err(text);
             assert!(refused.contains(expected) && !refused.contains("secret"), "{text}: {refused}");
         }
-        let refused = ProxyChoice::parse("http://a:secret@p:1").err().expect("it holds a password");
+        let refused = ProxyChoice::parse("http://a:secret@p:1").expect_err("it holds a password");
         assert!(refused.contains("proxy.credentialsDirectory") && !refused.contains("secret"), "{refused}");
     }
 
