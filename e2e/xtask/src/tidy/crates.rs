@@ -60,7 +60,15 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
     (&["sorcha-peer-sim", "sorcha-operator-sim"], &[NETWORK, CLUSTER_CLIENT, DATABASE]),
     // Linked into both the peer and the operator.
     (
-        &["sorcha-web", "sorcha-cli", "sorcha-client", "sorcha-tls", "sorcha-file-watch", "sorcha-tasks"],
+        &[
+            "sorcha-web",
+            "sorcha-cli",
+            "sorcha-client",
+            "sorcha-tls",
+            "sorcha-file-watch",
+            "sorcha-state-file",
+            "sorcha-tasks",
+        ],
         &[CLUSTER_TYPES, CLUSTER_CLIENT, DATABASE],
     ),
     (&["sorcha-operator-services", "sorcha-operator-local"], &[CLUSTER_CLIENT, DATABASE]),
