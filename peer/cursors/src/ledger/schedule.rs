@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sorcha_peer_core::types::{LinkId, Time};
-use sorcha_peer_core::view::LinkedPeer;
+use sorcha_peer_core::view::{LagCause, LinkedPeer};
 
 use super::observation::Observation;
 
@@ -26,23 +26,34 @@ struct RequestTimes {
 #[derive(Debug, Default)]
 pub(super) struct RequestSchedule {
     links: BTreeMap<LinkId, RequestTimes>,
+    lag: Option<LagCause>,
     quarantined_origins: usize,
     retentions: usize,
 }
 
 impl RequestSchedule {
-    /// Returns the peers to ask now. A peer that is behind asks none, because it may still fetch what they
-    /// have removed from another peer.
+    /// Returns the peers to ask now. A peer that is catching up asks none, because it may still fetch what
+    /// they have removed from another peer.
     pub(super) fn take_due(&mut self, observation: &Observation, now: Time) -> Vec<LinkedPeer> {
-        let may_ask = observation.sync.lag_cause().is_none() && !observation.retentions.is_empty();
+        let lag = observation.sync.lag_cause();
+        let has_fetched = match lag {
+            None => true,
+            // This can last for good, for example after a body that did not fit on the disk. The
+            // administrator must still learn what the peer has missed.
+            Some(LagCause::Store) => observation.sync.is_caught_up,
+            Some(LagCause::Unlinked | LagCause::CatchingUp) => false,
+        };
+        let may_ask = has_fetched && !observation.retentions.is_empty();
         // A lag or a quarantine can keep transactions away while the links stay up, and a new register has
         // its own losses. After each of these, all links are asked as if they were new.
         if !may_ask
+            || self.lag != lag
             || self.quarantined_origins != observation.quarantined.len()
             || self.retentions != observation.retentions.len()
         {
             self.links.clear();
         }
+        self.lag = lag;
         self.quarantined_origins = observation.quarantined.len();
         self.retentions = observation.retentions.len();
         if !may_ask {
@@ -91,10 +102,22 @@ mod tests {
     fn a_link_is_asked_ever_more_seldom_and_anew_after_a_lag() {
         let mut schedule = RequestSchedule::default();
         let is_asked = |second: &u64| {
-            let phase = if *second == 50 { SyncPhase::Behind(LagCause::Store) } else { SyncPhase::Synced };
+            let phase =
+                if *second == 50 { SyncPhase::Behind(LagCause::CatchingUp) } else { SyncPhase::Synced };
             !schedule.take_due(&observe(phase), Time::from_micros(second * 1_000_000)).is_empty()
         };
         let asked: Vec<u64> = (0..=70).step_by(5).filter(is_asked).collect();
         assert_eq!(asked, [0, 5, 10, 20, 40, 55, 60, 65]);
+    }
+
+    #[test]
+    fn a_peer_whose_disk_refuses_a_transaction_still_asks_and_begins_anew_when_it_has_room() {
+        let mut schedule = RequestSchedule::default();
+        let is_asked = |second: &u64| {
+            let phase = if *second < 50 { SyncPhase::Behind(LagCause::Store) } else { SyncPhase::Synced };
+            !schedule.take_due(&observe(phase), Time::from_micros(second * 1_000_000)).is_empty()
+        };
+        let asked: Vec<u64> = (0..=65).step_by(5).filter(is_asked).collect();
+        assert_eq!(asked, [0, 5, 10, 20, 40, 50, 55, 60]);
     }
 }

@@ -15,6 +15,7 @@ use futures::stream::FuturesUnordered;
 use sorcha_peer_cursors::ledger::{LedgerInput, LedgerOutput, MissedNumbers, Observation, SequenceLedger};
 use sorcha_peer_net::transport::Transport;
 use sorcha_peer_system::clock::Clock;
+use sorcha_tasks::run_essential;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep_until;
 
@@ -48,7 +49,15 @@ async fn run_ledger(node: &NodeHandle, transport: &Transport, start: u64) -> Res
         };
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
-            ledger.handle(clock.now(), &storage, input);
+            let now = clock.now();
+            let store = storage.clone();
+            // Comparing thousands of reported ranges would hold up the main loop, which may share this
+            // thread.
+            let handling = spawn_blocking(move || {
+                run_essential("absences", || ledger.handle(now, &store, input));
+                ledger
+            });
+            ledger = handling.await.map_err(|_| Stopped)?;
             while let Some(output) = ledger.poll_output() {
                 match output {
                     LedgerOutput::Read(read) => {
