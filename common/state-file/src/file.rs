@@ -50,7 +50,7 @@ impl<T> StateFile<T> {
         let Shared { path, policy, .. } = &*self.0;
         let decoded = match read(path) {
             Ok(bytes) => (policy.format.decode)(&bytes),
-            Err(_) if !path.exists() => return None,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             Err(error) => Err(error.into()),
         };
         let mut damage = match decoded {

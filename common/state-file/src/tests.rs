@@ -59,6 +59,16 @@ fn a_damaged_file_counts_as_missing_and_is_logged_or_set_aside_as_declared() {
 }
 
 #[test]
+fn a_file_that_cannot_be_reached_is_logged() {
+    let directory = tempfile::tempdir().unwrap();
+    // Unlike missing permissions, a loop of links also stops root.
+    let path = directory.path().join("loop");
+    std::os::unix::fs::symlink(&path, &path).unwrap();
+    assert_eq!(open(&path, OnDamage::Log(count_log_line), OnFailedWrite::ReturnError).load(), None);
+    assert_eq!(LOGGED.get(), 1);
+}
+
+#[test]
 fn an_oversized_file_counts_as_damaged() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("large");
