@@ -244,8 +244,12 @@ impl SequenceLedger {
                 }
             }
             ReadPurpose::ExcludeHeld(mut absent) => {
-                comparison::remove_held(&mut absent, &data.map(LedgerData::into_held).unwrap_or_default());
-                self.finish_check(check, Some(absent), now, store);
+                // After a failed read the store may hold all of them, so they wait for the next report.
+                let absent = data.map(|data| {
+                    comparison::remove_held(&mut absent, &data.into_held());
+                    absent
+                });
+                self.finish_check(check, absent, now, store);
             }
         }
     }
