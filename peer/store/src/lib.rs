@@ -35,6 +35,10 @@
 //! Retention removes the open transactions that were published before a time called the *floor*. A
 //! transaction's *origin* is the peer that published it, and its *number* is the sequence number that the
 //! origin gave it. A *stream* is one series of such numbers, from one start of one origin.
+//!
+//! An *erasure* is a signed order to delete the bodies of some private transactions. A *run* of the peer
+//! lasts from one start to its end, whereas the type `Run` is an inclusive range of positions. The *record*
+//! of a peer is its signed description of itself.
 
 mod commands;
 mod contents;
@@ -153,6 +157,7 @@ impl Store {
             is_partial: options.is_partial,
             ..Settings::default()
         };
+        // `None`: no interceptor, with which tests inject disk faults.
         let (shared, recovered) = startup::open_directory(options, &settings, begin, None)?;
         Ok((Self { shared, own: options.own }, recovered))
     }
@@ -249,8 +254,9 @@ impl Store {
         self.shared.queue.push(WriteOperation::RemoveFromOutbox(keys), None);
     }
 
-    /// Runs one step of retention. `limits` apply to the open registers. `private` lists private registers,
-    /// each with the time before which its transactions are removed.
+    /// Runs one step of retention, which removes a limited number of transactions. `limits` apply to the open
+    /// registers. `private` lists private registers, each with the time before which its transactions are
+    /// removed.
     pub fn apply_retention(
         &self,
         limits: RetentionLimits,
@@ -319,6 +325,7 @@ impl Store {
     /// Accepts the loss of the damaged transactions that are missing now, so that they no longer count as
     /// missing.
     pub async fn accept_loss(&self) -> Result<(), StoreFault> {
+        // A settled position no longer counts as missing. `Some(false)` also accepts a loss of unknown size.
         let settled = (&self.shared.contents.lock().state.losses.missing).into();
         let accepted = LossRecord { settled, is_uncounted: Some(false), ..LossRecord::default() };
         self.shared.push_and_wait(WriteOperation::record_losses(accepted)).await.map(drop)
@@ -518,6 +525,7 @@ impl Store {
     /// peer, such as the store on a replaced disk. Does not block.
     pub fn has_assigned(&self, position: u64) -> bool {
         let positions = &self.shared.contents.lock().state.positions;
+        // `is_foreign` takes the position that a reader would read next, and checks the one before it.
         position <= positions.head && !positions.is_foreign(position + 1)
     }
 

@@ -47,8 +47,9 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Whether a transaction of this size gets a segment of its own. The disk reserve is too small for a
-    /// compaction to copy such a transaction. If the transaction is alone in its segment, no copy is needed.
+    /// Whether a transaction of this size gets a segment of its own. The disk space that the store keeps in
+    /// reserve is too small for a compaction to copy such a transaction. If the transaction is alone in its
+    /// segment, no copy is needed.
     pub(crate) fn needs_own_segment(&self, bytes: u64) -> bool {
         bytes > self.segment_bytes.max(2 * SEGMENT_BYTES_MIN)
     }

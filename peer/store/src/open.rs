@@ -3,6 +3,9 @@
 //!
 //! The log consists of *segments*. Each sealed segment has an index *table*, and the *lookup* is the index of
 //! ids and idempotency keys across all segments. A *snapshot* saves the state at the beginning of a segment.
+//!
+//! A transaction that the disk has lost counts as *missing* until it is stored again, usually because another
+//! peer has sent it, or until an administrator accepts the loss.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -94,6 +97,8 @@ pub(crate) fn open_folder(
     findings.log(folder.path());
     // From here on, a failed read is no longer retried: a running store must not block for that.
     folder.retries.set_patience(Duration::ZERO);
+    // An administrator may have put an intact copy of a damaged segment back into the folder. Link it into
+    // `damaged/`, so that its missing transactions can be recovered before compaction deletes them.
     keep_returned_segments(&folder, &contents);
 
     let open_segment = contents.open_segment.name;
@@ -109,6 +114,7 @@ pub(crate) fn open_folder(
     orphans.try_for_each(|name| folder.remove(&name.with_extension(TABLE))).map_err(failed)?;
 
     let shared = share(Arc::clone(&folder), contents, lookup, settings, limits);
+    // Note the end of the log in the file `tail`, by which the next start detects a truncated log.
     appender.write_tail(&shared);
     folder.room.note_snapshot_size(listing.snapshot_bytes);
     shared.measure_size();
@@ -161,11 +167,13 @@ fn open_lookup(
             remove(number).and_then(|()| open())?
         }
     };
+    // The lookup also keeps the ids of missing transactions, to recognise them when they arrive again.
     let needed = Needed {
         positions: state.positions.kept() | &state.losses.missing,
         keys_from: state.keys_from((settings.clock)()),
         ..Needed::default()
     };
+    // `u64::MAX` is the last segment to add: add all of them, including the open one.
     catch_up(&lookup, view, u64::MAX, open_segment.name.number, limits, needed).map(|()| lookup)
 }
 
@@ -178,6 +186,8 @@ fn share(
     limits: Limits,
 ) -> Arc<Shared> {
     let damage = DamageTracker::new(limits.refetch_wait);
+    // No reader has been told of a gap at the `unseen` lost positions. Readers wait there for a while, so
+    // that the transactions can return to their old positions.
     damage.reserve(&contents.state.losses.unseen);
     Arc::new(Shared {
         folder,

@@ -51,8 +51,9 @@ pub(crate) enum WriteOperation {
     ListOutbox(usize),
     /// Takes transactions out of the outbox, because other peers hold them.
     RemoveFromOutbox(Vec<SyncKey>),
-    /// Runs one step of retention. `limits` apply to the open registers. `private` lists private registers,
-    /// each with the time before which its transactions are removed.
+    /// Runs one step of retention, which removes a limited number of transactions. `limits` apply to the open
+    /// registers. `private` lists private registers, each with the time before which its transactions are
+    /// removed.
     ApplyRetention {
         limits: RetentionLimits,
         private: Vec<(RegisterId, WallTime)>,
@@ -103,7 +104,7 @@ impl WriteOperation {
             Self::Persist { envelope, body, .. } => body.bytes().len() + bytes_of(envelope),
             Self::Replace(envelope) | Self::PersistHeader { envelope, .. } => bytes_of(envelope),
             Self::TakeBack(found) => found.envelope.header().body_bytes as usize + bytes_of(&found.envelope),
-            // Each id stands for a header that is written again.
+            // For each erased id, the transaction's header is written again without the body.
             Self::Erase { erasure, .. } => 2048 + 512 * erasure.erasure.ids.len(),
             Self::Acknowledge { name, state, .. } => name.len() + 64 + 16 * state.ahead.len(),
             Self::ChangeCursor(name, change) => {

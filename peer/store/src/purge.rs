@@ -119,9 +119,9 @@ fn may_have_reason(shared: &Shared, segment: FileName, bytes: u64) -> bool {
     is_found || result.is_err()
 }
 
-/// Resets this peer's (`own`) confirmations of erasures in each register for which the start has found an
-/// erased reason on the disk. Version 0.2.0 leaves such reasons behind. Without its confirmation, the core
-/// purges again.
+/// Makes the core purge again where the start has found the reason of an erased transaction on the disk.
+/// Version 0.2.0 leaves such reasons behind. The core repeats the purge because this resets the confirmation
+/// in which this peer (`own`) states that it has purged the register's erasures.
 pub(crate) fn retract_confirmations(shared: &Shared, own: PeerId, erasures: &mut StoredErasures) {
     let registers = &shared.contents.lock().state.reasons.erased_in;
     for saved in erasures.confirmations.iter_mut().filter(|saved| registers.contains(&saved.register)) {

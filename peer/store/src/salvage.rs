@@ -4,6 +4,8 @@
 //!
 //! This runs at each start of the peer, before a purge deletes the copies, and in `store repair` and
 //! `store import`. To *take back* a transaction is to append it to the log again.
+//!
+//! A lost transaction counts as *missing* until it is stored again, or an administrator accepts the loss.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -228,6 +228,8 @@ impl Shared {
         let deadline = Instant::now() + REPAIR_WAIT_MAX;
         let mut repairs = 0;
         while !self.tasks.is_closed() {
+            // These counters rise when files are replaced or repaired, and when a lost transaction is stored
+            // again. They reveal whether that has happened during the read.
             let generation = self.tasks.generation();
             let returned = self.damage.returned();
             match work() {

@@ -56,16 +56,19 @@ pub(crate) fn open_directory(
     let (shared, open_findings) = open_folder(folder, settings, Some(lock))?;
     let recorded = record_import_losses(&shared, &findings);
     findings.extend(open_findings);
+    // Only count the losses for the metrics. No listener that could fetch their ids is registered yet.
     shared.damage.note_lost(std::iter::empty(), findings.lost_count());
     if let Err(error) = recorded.and_then(|()| begin_run(&shared, options, begin)) {
         shared.close();
         return Err(error.to_open_error(directory));
     }
+    // Recover missing transactions from the copies of damaged log files in `damaged/`.
     salvage(&shared, Salvager::Peer);
     // Compact now, because a peer that is restarted often would never run long enough for a scheduled
     // compaction.
     shared.tasks.request(|requests| requests.compacts_all = true);
     let mut recovered = read_recovered(&shared);
+    // If the disk still has text that may quote an erased body, make the core purge again.
     purge::retract_confirmations(&shared, options.own, &mut recovered.erasures);
     Ok((shared, recovered))
 }
@@ -151,7 +154,8 @@ fn read_recovered(shared: &Shared) -> RecoveredState {
     let mut registers = Vec::new();
     let saved = state.registers.records().filter_map(RegisterRecord::to_update);
     let saved = saved.map(|update| (update.id, update)).collect();
-    // If the index cannot be read, the first request for those transactions reports it.
+    // Find the registers with a visible transaction that their declarations (member lists) do not allow. If
+    // the index cannot be read, the first request for those transactions reports it.
     let invalid = contents.view.find_invalid(&saved).unwrap_or_default();
     for RegisterUpdate { id, participation, declarations, bases, reports, ignored_expiry, .. } in
         saved.into_values()

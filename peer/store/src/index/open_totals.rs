@@ -3,6 +3,10 @@
 //!
 //! The totals are counted from the index when a reader first asks for them, so that they do not slow down a
 //! start. From then on, the store's writer updates them with each added or removed transaction.
+//!
+//! The index consists of *parts*, about one for each segment (file of the log), with one *row* for each
+//! transaction. A *label* has what many rows share: the register, the origin (publishing peer) and its
+//! incarnation (start number).
 
 use std::sync::Arc;
 
@@ -83,6 +87,7 @@ impl OpenTotals {
         let table = part.table();
         let mut by_label = vec![OpenTotal::default(); table.label_count() as usize];
         part.scan_kept(|row, label| by_label[label as usize].merge(OpenTotal::of_row(&row)))?;
+        // The labels of open registers come before those of private ones. Read them in batches.
         for indices in Table::scan_steps(0..table.private_labels()?.start) {
             for (index, label) in indices.clone().zip(table.label_rows(indices)?) {
                 let added = by_label[index as usize];
@@ -114,6 +119,7 @@ impl OpenTotals {
                 total.transactions -= 1;
                 total.bytes = total.bytes.saturating_sub(row.bytes.into());
             }
+            // The register has lost its last transaction, or was never listed.
             (EntryChange::Removed, _) => drop(self.registers.remove(&register)),
         }
     }

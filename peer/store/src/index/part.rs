@@ -9,6 +9,9 @@
 //! A *slot* is the index of a row in the part's table, and a *rank* is its index in one of the table's sort
 //! orders. A *fingerprint* is the count and sum of a set of ids. An *open transaction* is one of an open (not
 //! private) register.
+//!
+//! A *position* is a transaction's number in the order of arrival at this peer. A *label* has what many rows
+//! share: the register, the origin (publishing peer) and its incarnation (start number).
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry as MapEntry;

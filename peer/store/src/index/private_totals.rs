@@ -4,6 +4,9 @@
 //!
 //! A transaction is *held* if readers get it, and *set aside* if it is hidden because the register's
 //! declarations do not allow it.
+//!
+//! The index consists of *parts*, about one for each segment, with one *row* for each transaction. A part's
+//! *label* sums up its rows of one register, origin (publishing peer) and incarnation (start number).
 
 use std::collections::BTreeMap;
 

@@ -78,6 +78,8 @@ pub(crate) fn inspect(
         listed.add(rows.iter().map(|(_, row)| (row.key.id, row.position)));
         rows.iter().map(|(_, row)| row.key.id).collect()
     };
+    // `unless` is a fingerprint for which the caller wants no details. Otherwise a small range is listed and
+    // a large one is split. With `parts == 0`, the caller wants the first ids of a large range instead.
     let detail = if query.unless == Some(fingerprint) {
         RangeDetail::Parts(Vec::new())
     } else if fingerprint.count <= u64::from(query.ids_max) {
@@ -145,6 +147,7 @@ fn find_spans(
 }
 
 impl Span {
+    /// Turns a key of this span into a bound, as peers exchange it.
     fn bound(&self, key: SyncKey) -> SyncBound {
         let register = self.register.map_or(RegisterId::MIN, |register| register.id);
         SyncBound { register, published: key.published, id: *key.id.as_bytes() }
@@ -256,6 +259,7 @@ fn first_rows(
             break;
         }
         for Slice { part, order, mut ranks, oldest, .. } in span.slices(view)? {
+            // The slices come oldest first. Once `rows` is full, only a key below its last one can enter.
             let last_wanted = rows.get(wanted - 1).map(|row| row.key);
             if last_wanted.is_some_and(|last| last.published < oldest) {
                 break;
@@ -286,6 +290,7 @@ fn split(
     // A subrange may end this many transactions away from its exact end, which saves most steps of the
     // search.
     let tolerance = count / (4 * wanted);
+    // The number of transactions before each cut: 25, 50 and 75 for 100 transactions in four subranges.
     let mut ends = (1..wanted).map(|part| count * part / wanted).peekable();
     // `part` is the subrange being filled. `before` counts the transactions in `parts` and in `part`.
     let mut parts = Vec::new();
@@ -349,7 +354,7 @@ fn take_first(
                 window.end = cut;
             } else {
                 // Skip every row with the pivot's key: a transaction that was restored at a new position has
-                // two.
+                // two rows with the same key.
                 window.start = cut;
                 while window.start < window.end && slice.key_at(window.start)? == pivot {
                     window.start += 1;

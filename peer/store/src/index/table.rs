@@ -4,6 +4,9 @@
 //! Each transaction has a *row*. Rows are sorted by position, and a *slot* is the index of a row. A *rank* is
 //! the index of a transaction in one of the two other sort orders (`Order`). A row refers to a *label*, which
 //! has the register, origin and incarnation that many rows share.
+//!
+//! Transactions share certificates and the final bytes of batch signatures (*signature ends*), which a
+//! segment stores in several copies.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

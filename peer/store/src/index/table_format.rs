@@ -9,6 +9,9 @@
 //! - A *label* has the register, origin and incarnation that many transactions share.
 //! - A *fingerprint* is the count and sum of a set of ids, which peers compare during reconciliation.
 //! - An *open* transaction belongs to an open register, as opposed to a private one.
+//!
+//! Transactions share certificates and the final bytes of batch signatures (*signature ends*), which a
+//! segment stores in several copies.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -106,8 +109,8 @@ pub(crate) struct TableHeader {
     /// When the last idempotency key was accepted.
     #[prost(uint64, tag = "12")]
     pub(crate) newest_key_unix_ms: u64,
-    /// Whether the section `Runs` is filled. It is left empty if there would be more than a small fraction as
-    /// many ranges as rows, as at a peer that holds only some registers.
+    /// Whether the section `Runs` is filled. It is left empty if the sequence numbers have so many gaps that
+    /// the ranges would take much space. That happens at a peer that holds only some registers.
     #[prost(bool, tag = "13")]
     pub(crate) has_runs: bool,
     /// Whether any transaction arrived long after its publication.

@@ -267,6 +267,7 @@ impl View {
         let mut valid = Vec::new();
         for part in self.parts() {
             let labels = part.labels_of(RegisterKey::private(update.id))?;
+            // Skip the rows if the part has nothing to restore, and even its highest numbers are allowed.
             if part.set_aside.is_empty()
                 && labels.iter().all(|label| update.allows(&label.origin, highest_number(label)))
             {

@@ -278,8 +278,9 @@ pub(crate) struct Summary {
     pub(crate) removed_numbers: Vec<RemovedNumber>,
     #[prost(message, optional, tag = "19")]
     pub(crate) losses: Option<LossRecord>,
-    /// The numbers of the segments (not positions) that store no reason why a private transaction was parked.
-    /// A reason may quote the body, so a purge must find every copy. Version 0.2.0 does not write this field.
+    /// The numbers of the segments (not positions) that store no reason why a private transaction was parked
+    /// (put aside by a subscriber that failed to process it). A reason may quote the body, so a purge must
+    /// find every copy. Version 0.2.0 does not write this field.
     #[prost(message, optional, tag = "24")]
     pub(crate) without_reasons: Option<PositionSet>,
     /// The sequence numbers that retention has removed. Version 0.2.0 does not write this field.
@@ -294,7 +295,8 @@ pub(crate) struct LossRecord {
     /// The positions that the lost transactions had.
     #[prost(message, required, tag = "1")]
     pub(crate) missing: PositionSet,
-    /// Lost positions that were found after the peer's last run had ended, so no reader has passed them.
+    /// Lost positions that were found after the peer's last run had ended, so no reader has been told of a
+    /// gap there. The transactions can return to these positions.
     #[prost(message, required, tag = "2")]
     pub(crate) unseen: PositionSet,
     /// Lost positions whose transactions no other peer was known to hold.

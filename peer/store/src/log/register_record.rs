@@ -46,7 +46,7 @@ pub(crate) struct RegisterRecord {
     #[prost(bytes = "vec", tag = "8")]
     reports: Vec<u8>,
     /// A [`Participation`]: whether this peer takes part in the register. Version 0.2.0 ignores this field,
-    /// and so takes part again.
+    /// so after a downgrade the peer takes part in the register again.
     #[prost(uint32, tag = "18")]
     participation: u32,
     /// The register's expiry time when this peer was added, which this peer does not apply

@@ -149,6 +149,7 @@ fn decode(
             Some(Scanned::Change(change.ok_or(Undecodable)?, extent))
         }
         Kind::Certificate | Kind::SignatureEnd => {
+            // Each copy of a shared frame begins with its name, which is the offset of the first copy.
             let (name, content) = content.split_first_chunk().ok_or(Undecodable)?;
             let frame = || SharedFrame { kind, offset: extent.offset, content: content.to_vec() };
             result.shared.entry(u32::from_le_bytes(*name)).or_insert_with(frame);

@@ -15,11 +15,13 @@ pub(crate) struct Tail {
     pub(crate) store: u64,
     /// The number of the open segment.
     pub(crate) segment: u64,
+    /// The synced length of that segment.
     pub(crate) segment_bytes: u64,
     /// The last assigned position.
     pub(crate) head: u64,
     /// The position just before the first one that is assigned after the peer's last start.
     pub(crate) run_head: u64,
+    /// The number of the peer's last start.
     pub(crate) incarnation: u64,
 }
 

@@ -304,6 +304,7 @@ impl SegmentWriter {
                 self.append_shared(copy.kind, copy.name, &copy.content);
             }
             if !is_last {
+                // A certificate that has got its far copy still needs the last one, at `last_from`.
                 let far_from = if is_far { copy.last_from } else { copy.far_from };
                 self.pending_copies.push(PendingCopy { far_from, has_near_copy: true, ..copy });
             }

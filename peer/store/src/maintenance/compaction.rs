@@ -10,6 +10,10 @@
 //!
 //! On a full disk the delay is dropped. If there is no room to copy all that must stay, the segment is
 //! compacted piece by piece (`split`).
+//!
+//! A segment's bytes are *needed*, *removed* (transactions that have left the store) or *obsolete* (expired
+//! idempotency keys, and state changes that a snapshot replaces). Removed and obsolete bytes are its
+//! *garbage*.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -103,8 +107,9 @@ impl Compactor {
         let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
         let mut segments: Vec<Usage> = segments.map(|parts| Usage::of(parts, keys_from)).collect();
         drop(view);
-        // A purge of erased bodies may have found a segment with the reason for which a cursor parked a
-        // transaction. Count one removed byte for such a segment, so that it is rewritten.
+        // A subscriber that fails to process a transaction may store a reason, which can quote the body. A
+        // purge of erased bodies lists the segments that may have such a reason. Count one removed byte for
+        // such a segment, so that it is rewritten.
         let with_reasons = shared.contents.lock().state.reasons.to_rewrite.clone();
         for usage in &mut segments {
             usage.removed_bytes += u64::from(usage.names.iter().any(|name| with_reasons.contains(name)));
@@ -112,6 +117,7 @@ impl Compactor {
         for unneeded in
             segments.extract_if(.., |usage| usage.entries == 0 && usage.number() < snapshot_segment)
         {
+            // `None`: take the segment out of the index without a replacement.
             install(shared, &unneeded.names, None, |_, _, _| ())?;
             self.delete_unused(shared, &unneeded.names)?;
         }
@@ -249,6 +255,7 @@ impl Compactor {
                 copy_bytes_min = copy_bytes_min.min(cut.copy_bytes);
                 continue;
             }
+            // While the loan is held, the copy may use the disk space that the store keeps in reserve.
             let _loan = shared.folder.room.lend_to_compaction(cut.copy_bytes);
             cut.move_end(shared, output).inspect_err(|error| self.note_failure(error, cut.copy_bytes))?;
             self.pending_cut = Some(cut);

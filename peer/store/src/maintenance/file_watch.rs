@@ -4,6 +4,9 @@
 //! A deleted file can be read for as long as it is open. The store therefore *holds* the most important
 //! segments (files of the log) open, and *writes back* a deleted one by copying it from the open file. A held
 //! file whose name is gone, or leads to another file, is called *displaced*.
+//!
+//! The writer appends to the *open* segment; all earlier ones are *sealed*. A *snapshot* is the store's state
+//! at the start of a segment, and the file `tail` notes where the log ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -63,6 +66,8 @@ impl FileWatch {
             if files.get(&file).copied().unwrap_or(0) >= expected {
                 continue;
             }
+            // The file is missing or too short. A displaced file can be written back; any other needs a
+            // repair.
             last.segment.hold();
             if !shared.folder.is_displaced(&file) {
                 suspects.insert(Suspect::Segment(name.number));
@@ -142,6 +147,8 @@ fn hold_segments(shared: &Shared) {
     // Segments whose index is still in memory are skipped. The writer holds each segment from its creation,
     // and it stays held until it has a table.
     let mut sealed: Vec<_> = view.parts().iter().rev().filter(|part| part.entries().is_none()).collect();
+    // `false` sorts first, so segments with transactions of the outbox (which no other peer is known to hold)
+    // come first. `part.held` has the positions that readers get, and is unrelated to held files.
     sealed.sort_by_cached_key(|part| part.held.is_disjoint(&outbox));
     for (rank, part) in sealed.into_iter().enumerate() {
         if rank < HELD_SEGMENTS_MAX {

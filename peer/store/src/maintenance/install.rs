@@ -49,6 +49,7 @@ pub(super) fn install(
         if contents.view.replace(&view, old, parts) {
             under_lock(&mut contents, &view, kept.into_all());
             drop(contents);
+            // Tell the readers that files have changed, so that a read that failed on an old file is retried.
             shared.tasks.next_generation();
             return Ok(());
         }

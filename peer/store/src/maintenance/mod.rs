@@ -97,6 +97,7 @@ impl Maintenance {
             let requests = self.watch_files_until(next_pass);
             self.snapshot = requests.snapshot.or(self.snapshot.take());
             if self.shared.tasks.is_closed() {
+                // This is the last chance to restore a deleted file: its bytes are gone once it is closed.
                 self.file_watch.check(&self.shared, self.snapshot_segment);
                 // A final snapshot leaves less of the log for the next start to replay.
                 return drop(self.write_snapshot());
@@ -182,6 +183,7 @@ impl Maintenance {
             Ok(())
         };
         let indexed = self.remove_outlines().and(self.shrink_lookup()).and(indexed);
+        // The last argument lets the compactor seal the open segment, unless a snapshot is still unwritten.
         let due = self.compactor.step(&self.shared, self.snapshot_segment, self.snapshot.is_none());
         snapshot_result?;
         let waits_for_room = match indexed {

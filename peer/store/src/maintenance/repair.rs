@@ -146,16 +146,21 @@ fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> 
     }
     let table = table.write(folder, name).unwrap_or(table);
     install(shared, &[name], Some((name, table)), |contents, before, lost| {
+        // The totals of the registers may include lost transactions, so they must be counted again.
         contents.open_totals = OpenTotalsCache::Empty;
         contents.is_private_stale |=
             !lost.is_empty() && before.parts_of(&[name]).any(|part| part.totals.private_bytes > 0);
         findings.add_lost(&lost, &contents.state.outbox);
+        // Make readers wait at the lost positions, so that the transactions can return there.
         shared.damage.reserve(&(&lost & &contents.state.positions.held));
         contents.state.lose(&lost);
         contents.state.losses.add_ids(findings.lost_ids());
+        // This has the lost transactions fetched from other peers.
         shared.damage.note_lost(findings.lost_ids().map(|(id, _)| id), lost.len());
+        // The cache of the newest transactions may still have lost ones.
         shared.recent.lock().clear();
     })?;
+    // If transactions are lost, keep the file in `damaged/`, because compaction will replace it.
     findings.keep_damaged_segments(folder);
     findings.log(folder.path());
     if !findings.lost.is_empty() {
@@ -190,6 +195,7 @@ fn rebuild_lookup(shared: &Shared) -> Result<(), StoreError> {
     let path = path_of(&shared.folder, numbers.max().unwrap_or(0) + 2);
     let (view, open) = shared.view_and_open_segment();
     let new = old.empty_copy(path.clone());
+    // Fill in the sealed segments. The entries of later segments are copied from the old lookup below.
     let filled =
         catch_up(&new, &view, open.number - 1, open.number, &shared.limits, shared.needed_in_lookup());
     filled.inspect_err(|_| drop(std::fs::remove_dir_all(&path)))?;

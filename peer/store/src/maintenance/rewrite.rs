@@ -98,6 +98,7 @@ fn append_records(
             // A key stays in the record of its transaction, because a separate record would make the copy
             // larger than the original.
             let mut copy = Transaction { placement, key: digests.get(&stored.position).copied(), ..stored };
+            // Embed the key only if the record reproduces it exactly. It then needs no record of its own.
             copy.key = copy.idempotency_key().filter(|key| keys.remove(key)).map(|key| key.digest);
             Record::Transaction(copy)
         };

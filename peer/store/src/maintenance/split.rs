@@ -3,8 +3,9 @@
 //! truncated. A compaction therefore needs only enough free space for one transaction. The pieces are joined
 //! once there is room.
 //!
-//! A crash is harmless. It may leave the moved transactions in both files, and then the later file counts. It
-//! may also leave a segment without its *table* (its index), which the next start rebuilds.
+//! A crash is harmless. It may leave the moved transactions in both files, and a start then uses the records
+//! in the new file. It may also leave a segment without its *table* (its index), which the next start
+//! rebuilds.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

@@ -53,6 +53,7 @@ pub(crate) fn read_after(
     limit: usize,
 ) -> Result<Vec<StoredTransaction>, StoreError> {
     let found = read_around(shared, position, 0, limit)?;
+    // With fewer than `limit` results, the reader passes all positions up to the end of the log.
     let last = found.last().filter(|_| found.len() == limit).map_or(u64::MAX, |last| last.position);
     shared.damage.check_gap((position.saturating_add(1), last)).map(|()| found)
 }
@@ -104,6 +105,8 @@ pub(crate) fn read_filtered(
     // The read ends before the next positions that a start of the peer has skipped.
     let next_start =
         state.positions.unassigned((from, u64::MAX)).next().map_or(u64::MAX, |(first, _)| first - 1);
+    // Find the sealed segment at which the read ends. Only parts of the index that are in memory have
+    // `entries`.
     let last_part = view
         .parts()
         .iter()
@@ -117,6 +120,7 @@ pub(crate) fn read_filtered(
     if to < position + limit as u64 {
         return Ok(None);
     }
+    // `wide`: a name in the filter matches both the private and the open register of that name.
     let matcher = Matcher::wide(filter, |name| state.registers.id_of(name));
     drop(contents);
     let positions = matcher.find(&view, (from, to), limit, Direction::Ascending)?;

@@ -83,6 +83,8 @@ pub(crate) fn read_highest(
         raise(range.stream, range.numbers.1, range.published);
     }
     for part in view.parts().iter().filter(|part| part.first <= position) {
+        // The labels give the highest numbers of a part of the index that lies wholly before `position`. Of
+        // any other part, the single entries must be read.
         if part.last < position {
             for label in part.table().label_rows(0..part.table().label_count())? {
                 raise(stream_of(&label), label.highest_sequence, label.oldest);

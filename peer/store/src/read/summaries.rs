@@ -3,6 +3,9 @@
 //!
 //! A transaction's *origin* is the peer that published it, and its *number* is the origin's sequence number.
 //! The *floor* is the time before which retention has removed the transactions of open registers.
+//!
+//! An *open* register is one that is not private. The index consists of *parts*, whose *labels* list the
+//! pairs of origin and register that occur in them.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -107,6 +110,8 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     let Some(cursor) = state.cursors.get(name).cloned() else { return Ok(None) };
     // Whether the cursor has left positions before the oldest stored transaction unacknowledged.
     let has_lost = positions.count_unacknowledged(&cursor.state, positions.before_oldest()) > 0;
+    // `ahead` counts the transactions that were acknowledged out of order, and `parked` those that the
+    // subscriber has failed to process. `server` is the peer that last claimed the right to serve the cursor.
     let ahead =
         cursor.state.ahead.iter().map(|(from, to)| positions.held.range_cardinality(*from..=*to)).sum();
     let replica = state.cursors.replica(name);

@@ -24,10 +24,10 @@ use crate::log::name::{FileName, SEGMENT};
 use crate::report::{Fault, FaultKind, LISTED_MAX, LostTransaction, describe_lost};
 use crate::state::losses::LOST_IDS_MAX;
 
-/// The most faults, ranges of positions and single transactions that are logged, each.
+/// The most faults that are logged. The same limit applies to ranges of lost positions, and to lost ids.
 const LOGGED_MAX: usize = 20;
 
-/// The second names under which damaged files are kept.
+/// The paths under which damaged files are kept, so that their data can still be recovered.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct KeptFiles {
     /// The most valuable damaged segment, or the database of an imported store.

@@ -66,6 +66,7 @@ pub(crate) fn catch_up(
             }
         }
     }
+    // Merge the new runs, so that a search need not read each of them.
     if runs > 1
         && let Err(error) = lookup.merge_all(needed, lookup.tree_len())
     {

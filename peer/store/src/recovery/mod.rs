@@ -109,7 +109,9 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     }
 
     // If a position has several records, the last one counts. So the parts of the index are built from the
-    // last segment backwards, and each removes the positions that it has from `held` and `set_aside`.
+    // last segment backwards, and each removes the positions that it has from `held` (the transactions that
+    // readers get) and `set_aside` (those that are hidden, because their private register does not allow
+    // them).
     let mut held = state.positions.held.clone();
     let mut set_aside = state.positions.set_aside.clone();
     let open_segment = Segment::new(folder, open_name, BTreeMap::new());
@@ -128,11 +130,13 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
         missing.iter().filter(|position| *position > ending.confirmed_head).collect();
     missing -= &unacknowledged;
     state.remove(&unacknowledged);
+    // Readers are not told that they have missed anything at a vacated position.
     state.positions.vacated |= unacknowledged;
     if !missing.is_empty() {
         find_lost_ids(folder, listing, &missing, &mut findings);
     }
     findings.add_lost(&missing, &state.outbox);
+    // No reader has been told of a gap at these positions, so the transactions can return to them.
     state.losses.unseen |= &missing & &state.positions.held;
     state.lose(&missing);
     state.apply(&findings.to_loss_record().into());

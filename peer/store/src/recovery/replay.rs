@@ -154,6 +154,7 @@ impl<'a> Replay<'a> {
             Scanned::Change(change, _) => self.apply(change, name, damage_end),
             Scanned::IdempotencyKey(_) => {}
         })?;
+        // If the file was truncated, the outline may still have the records beyond its end.
         self.apply_outline(name, length..u64::MAX);
         self.next_segment = name.number + 1;
         self.previous_bytes = Some(length);
@@ -328,6 +329,7 @@ impl<'a> Replay<'a> {
                 positions.head
             );
             self.findings.add_unknown_loss(FaultKind::Envelope, message);
+            // Any subscriber may have missed a transaction up to this position, whatever its filter.
             self.state.removed.add_unknown(run_head);
             positions.raise_head(run_head);
         }
@@ -355,6 +357,7 @@ impl<'a> Replay<'a> {
             Some(tail) => {
                 self.note_missing_segments(tail.segment + 1);
                 self.next_segment = self.next_segment.max(tail.segment + 1);
+                // `u64::MAX`: the damage, if any, reaches to the end of the log.
                 self.claim_up_to(tail.head, u64::MAX);
                 self.state.positions.raise_head(tail.head);
                 self.state.incarnation = self.state.incarnation.max(tail.incarnation);

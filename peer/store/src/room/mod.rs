@@ -221,7 +221,7 @@ impl Room {
             || self.last_transaction_bytes().is_some_and(|bytes| bytes < MIB)
     }
 
-    /// Whether transactions lack room, or have less room than a segment plus the headroom.
+    /// Whether the disk is full, or the room for transactions is less than a segment plus the headroom.
     pub(crate) fn is_nearly_full(&self) -> bool {
         let near_bytes = HEADROOM_BYTES + self.account.lock().segment_bytes;
         self.is_full() || self.last_transaction_bytes().is_some_and(|bytes| bytes < near_bytes)

@@ -4,7 +4,8 @@
 //!
 //! A *position* is a transaction's place in the order of arrival. A private transaction is *set aside*
 //! (hidden from readers) while its register does not allow it. A *reason* is the text that says why a
-//! subscriber has parked a transaction. It may quote the body, so it is erased together with the body.
+//! subscriber has parked a transaction. To park a transaction is to put it aside after failing to process it.
+//! The reason may quote the body, so it is erased together with the body.
 
 pub(crate) mod cursors;
 pub(crate) mod erasures;
@@ -50,7 +51,8 @@ pub(crate) struct State {
     pub(crate) floor: WallTime,
     /// The floor has risen in memory since it was last written to the log.
     pub(crate) is_floor_unrecorded: bool,
-    /// When the floor was last lowered on request, by `Store::accept_expired`.
+    /// When the floor was last lowered on request, by `Store::accept_expired`. The core ignores what
+    /// declarations say has expired before this time.
     pub(crate) accepts_expired_before: WallTime,
     /// The number of the last start.
     pub(crate) incarnation: u64,
@@ -97,6 +99,8 @@ impl State {
                 self.key_age_ms = run.key_age_ms;
                 self.outbox |= run.outbox.decode_positions();
                 self.is_outbox_lost = false;
+                // From now on, readers may be told of gaps at the lost positions, so a later start must not
+                // reserve those positions for the returning transactions.
                 self.losses.unseen.clear();
             }
             Change::Remove(removal) => {
@@ -109,9 +113,12 @@ impl State {
             Change::LeaveOutbox(positions) => {
                 let positions = positions.decode_positions();
                 self.outbox -= &positions;
+                // A transaction that is set aside is deleted when it leaves the outbox.
                 self.positions.set_aside -= positions;
             }
             Change::SaveCursor(record) => {
+                // A new cursor must not inherit which lost transactions an earlier one of its name had
+                // acknowledged.
                 if self.cursors.get(&record.name).is_none() {
                     self.losses.forget_cursor(&record.name);
                 }
@@ -133,6 +140,7 @@ impl State {
                 self.registers.save(&change.register);
                 self.positions.move_aside(&change.set_aside.decode_positions());
                 self.outbox |= change.returned.decode_positions() & &self.positions.set_aside;
+                // The peer has left the register: forget its removed sequence numbers and its reasons.
                 if change.register.participation() == Participation::Left {
                     self.removed.forget_ranges(&change.register.id);
                     self.erase_reasons();

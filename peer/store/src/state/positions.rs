@@ -32,8 +32,8 @@ pub(crate) struct Positions {
     /// Positions with a private transaction that its register does not allow. No reader gets it, but it may
     /// become valid again.
     pub(crate) set_aside: RoaringTreemap,
-    /// Positions whose transactions were set aside, have returned elsewhere after a loss, or were never
-    /// acknowledged before a crash.
+    /// Empty positions at which a reader misses nothing. The transaction was set aside, or was lost and then
+    /// stored again at a new position, or was never acknowledged before a crash.
     pub(crate) vacated: RoaringTreemap,
     /// Positions whose transactions the disk has lost.
     pub(crate) lost: RoaringTreemap,
@@ -185,6 +185,8 @@ impl Positions {
                 items.push(LogItem::Removed { from: next, to: first - 1 });
             }
             if last >= next {
+                // Vacated positions are reported as unassigned too, because the reader misses nothing in
+                // either case.
                 items.push(LogItem::Unassigned { from: first.max(next), to: last.min(to) });
                 next = last.saturating_add(1);
             }

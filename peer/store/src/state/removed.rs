@@ -4,8 +4,8 @@
 //! That tells whether a subscriber with a filter may have missed a transaction. If there are too many labels,
 //! the older ones are dropped and become *unknown*: their removals then match every filter.
 //!
-//! For each private register, it keeps the highest removed sequence number of each origin, which the removal
-//! of a writer needs.
+//! For each private register, it keeps the highest removed sequence number of each origin, because the
+//! removal of a writer needs that writer's highest number, even if retention has removed the transaction.
 //!
 //! For cursors that fail over to other peers, it keeps all removed sequence numbers, as *ranges*.
 

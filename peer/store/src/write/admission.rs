@@ -12,8 +12,8 @@ use crate::queue::Request;
 use crate::room::Purpose;
 use crate::shared::Shared;
 
-/// On a full disk the writer asks for a compaction after this time, or after it has written so many bytes
-/// (guesses).
+/// On a full disk the writer asks for a compaction after this time, or once the store's size has changed by
+/// `REMINDER_BYTES` (guesses).
 const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 const REMINDER_BYTES: u64 = 256 * 1024;
 
@@ -28,6 +28,7 @@ fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> 
             Some(Purpose::Records)
         }
         WriteOperation::ChangeCursor(_, change) => {
+            // A change that deletes the cursor is always tried.
             (!change.update.identity.is_deleted()).then_some(Purpose::Records)
         }
         // If the register has transactions, its new declaration may shorten their retention and so free

@@ -47,6 +47,7 @@ pub(crate) struct Appender {
     /// The name of the open segment.
     name: FileName,
     writer: SegmentWriter,
+    /// Repeats the segment's state changes and transaction ids in a second file, in case of damage.
     outline: OutlineWriter,
     /// Builds the index entries of the written transactions.
     maker: EntryMaker,
@@ -83,6 +84,7 @@ impl Appender {
             }
         }
         let writer = SegmentWriter::new(file, name, length);
+        // Keep the file open, so that it can be restored if another program deletes it.
         contents.open_segment.hold();
         Ok(Self {
             name,
@@ -209,6 +211,8 @@ impl Appender {
         let mut contents = shared.contents.lock();
         contents.view.last_entries(&segment, shared.limits.part_entries).change_bytes += writer.len();
         contents.open_segment = segment;
+        // Note whether a purge must search the sealed segment for subscribers' error texts, which may quote
+        // erased bodies.
         contents.state.reasons.note_sealed(self.name.number);
         let snapshot = Snapshot::new(name, &contents.state);
         drop(contents);

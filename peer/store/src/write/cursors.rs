@@ -3,8 +3,8 @@
 //! A cursor has a position up to which everything is acknowledged, and *runs* (ranges) of later positions
 //! that were acknowledged out of order. Its *replica* has the state that does not depend on positions, which
 //! other peers can keep too. To *export* positions is to add their transactions' sequence numbers to the
-//! replica. The replica's *identity* tells a cursor from others that have had its name: the greater identity
-//! replaces the smaller one.
+//! replica. The replica's *identity* tells a cursor from others that have had its name: if two cursors have
+//! the same name, the cursor with the greater identity replaces the other cursor.
 
 use std::sync::Arc;
 
@@ -103,6 +103,7 @@ impl CursorPlanner<'_> {
         let before =
             if update.identity.is_deleted() { None } else { self.find(name)?.filter(|_| !is_replaced) };
         let replica = self.merge(name, present, update, *exported_to);
+        // Let no further operation join the group, because it could still see the replaced cursor.
         self.group.is_closed |= is_replaced;
         if update.identity.is_deleted() {
             return Ok(true);
@@ -154,7 +155,7 @@ impl CursorPlanner<'_> {
             let record =
                 ReplicaRecord { update: sorcha_peer_wire::encode_replica(name, update), exported_to };
             // Write the record twice if losing it would make the cursor skip a transaction, so that one
-            // flipped bit cannot cause that.
+            // flipped bit cannot cause that. `history` has the filters with which the cursor was read.
             if present.is_none_or(|old| {
                 old.identity != merged.identity
                     || old.parked != merged.parked

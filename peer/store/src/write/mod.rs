@@ -73,7 +73,8 @@ impl Writer {
         let mut group = self.begin_group();
         retention::plan_floor(&self.shared, &mut group);
         self.commit(group, Replies::new());
-        // The last chance to replace a `tail` that another program has deleted.
+        // This is the last chance to restore the file `tail`, which records the end of the log, if another
+        // program has deleted it.
         if let Err(error) = self.appender.reopen_tail(&self.shared) {
             tracing::debug!(%error, "could not restore the file `tail`, which records the end of the log");
         }
@@ -101,6 +102,8 @@ impl Writer {
                 }
                 _ => self.plan(&operation, &mut group),
             };
+            // An operation that is too large for one group is committed and planned again until it is
+            // complete.
             while group.is_unfinished {
                 let fault = self.commit(group, std::mem::take(&mut replies));
                 group = self.begin_group();
@@ -148,6 +151,8 @@ impl Writer {
             if self.shared.limits.needs_own_segment(largest) && self.appender.has_entries() {
                 self.try_to_seal();
             }
+            // If the disk is too full for this write, the loan releases the space that the store keeps in
+            // reserve.
             let _loan = room.lend(bytes);
             let started = Instant::now();
             let generation = self.shared.tasks.generation();
@@ -190,6 +195,7 @@ impl Writer {
 
     /// Closes the open segment for writing, and begins the next.
     fn seal(&mut self) -> Result<(), StoreError> {
+        // Even a loan of 0 bytes makes room for a small write, such as the first record of a segment.
         let _loan = self.shared.folder.room.lend(0);
         self.appender.begin_segment(&self.shared)
     }

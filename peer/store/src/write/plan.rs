@@ -3,6 +3,9 @@
 //!
 //! The outbox lists the transactions submitted at this peer that no other peer is known to hold. A private
 //! transaction is set aside while the declarations of its register do not allow it.
+//!
+//! The *lookup* is the index of ids and idempotency keys. A group that *is closed* takes no further
+//! operation.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -141,6 +144,7 @@ impl Planner<'_> {
                 if let Err(detail) = check_readable(envelope, body.map(Arc::as_ref)) {
                     return Ok(Err(StoreFault::Failed(detail)));
                 }
+                // A transaction that the disk has lost gets its old position back, if that is still reserved.
                 let lost_at = returns::find_lost_position(self.shared, &id)?;
                 let (position, moved_from) = returns::choose_position(self.shared, self.group, lost_at);
                 let placement =
@@ -341,6 +345,7 @@ impl Planner<'_> {
         // Written twice, so that one flipped bit cannot make this peer a member again.
         self.group.add_change(saved.clone());
         self.group.add_change(saved);
+        // `LeaveOutbox` deletes the transactions that are set aside, whether or not they are in the outbox.
         self.group.add_change(Change::LeaveOutbox(positions));
         self.group.index.unindexed.extend(entries);
         self.group.is_closed = true;

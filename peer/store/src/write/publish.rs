@@ -23,6 +23,7 @@ pub(super) fn publish(shared: &Shared, group: &Group, written: &Written) {
     apply(shared, group, &mut contents, written);
     let missing = &contents.state.losses.missing;
     if missing.len() < missing_before {
+        // Wake the readers that wait for these lost transactions.
         shared.damage.note_returned(missing_before - missing.len(), missing);
     }
     let is_whole_again = missing_before > 0 && missing.is_empty() && !written.entries.is_empty();
@@ -44,6 +45,7 @@ pub(super) fn publish(shared: &Shared, group: &Group, written: &Written) {
     });
     if !group.index.unindexed.is_empty() {
         narrow_oldest_open(shared, group);
+        // Wake the maintenance thread, which schedules the compaction of the removed records.
         shared.tasks.request(|_| ());
     }
 }

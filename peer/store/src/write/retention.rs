@@ -137,15 +137,16 @@ fn record_ranges(view: &View, entries: &[&Entry], is_partial: bool) -> RangesRec
         ranges.extend(entries.into_iter().zip(numbers).map(|(entry, numbered)| to_range(entry, numbered)));
     }
     RemovedRange::join_all(&mut ranges);
+    // A single step evicts no ranges, and removes no transaction without recording its number (hence 0).
     RangesRecord::new(&ranges, EvictedRanges::default(), 0)
 }
 
 /// Returns each transaction's sequence number within its open register. `entries` must have one label, and be
 /// in ascending order.
 ///
-/// The index lacks these numbers, so they are read from the log. If the first and the last number show that
-/// none is missing in between, the rest need not be read. Otherwise each half is handled in the same way.
-/// Damage must not stop retention, so an unreadable record gets the number that the index has.
+/// The index lacks these numbers, so they are read from the log. If five entries begin with number 10 and end
+/// with 14, the three in between need not be read. Otherwise each half is handled in the same way. Damage
+/// must not stop retention, so an unreadable record gets the number that the index has.
 fn read_register_numbers(view: &View, entries: &[&Entry]) -> Vec<Numbered> {
     let read = |entry: &&Entry| match view.read(&[entry.row.position]).as_deref() {
         Ok([stored]) => Numbered::new(stored.position, stored.envelope.header(), true),

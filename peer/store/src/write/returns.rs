@@ -80,7 +80,7 @@ pub(super) fn take_back(shared: &Shared, group: &mut Group, found: &Transaction)
     }
     let (position, moved_from) = choose_position(shared, group, Some(lost_at));
     let placement = Placement { enters_outbox, is_set_aside, moved_from };
-    // A retry may have submitted another transaction under the key meanwhile.
+    // Drop the idempotency key if a client's retry has submitted another transaction under it meanwhile.
     let key = found.key.filter(|_| stored_key.is_none_or(|stored| stored.id == id));
     group.add_transaction(Transaction { position, body, placement, key, ..found.clone() }, None);
     Ok(true)
