@@ -100,7 +100,7 @@ fn submit(network: &mut ScriptedNetwork, origin: usize, tokens: Range<u64>) {
 fn relay(network: &mut ScriptedNetwork, total: u64) {
     network.run_until(STEP_MAX, "all transactions are stored everywhere and confirmed", |network| {
         let replies = network.machines.iter().flat_map(|machine| &machine.journal.holders_replies);
-        network.machines.iter().all(|machine| machine.disk.store.log.len() as u64 == total)
+        network.machines.iter().all(|machine| machine.disk.store.log.entries().len() as u64 == total)
             && replies.filter(|(_, holders)| *holders >= HOLDERS).count() as u64 == total
     });
     network.run_for(PAUSE);
@@ -112,10 +112,10 @@ fn deliver(network: &ScriptedNetwork, subscriptions: &mut [Subscription]) {
     for (peer, Subscription { feed, progress }) in subscriptions.iter_mut().enumerate() {
         let store = &network.machines[peer].disk.store;
         let now = network.now_at(peer);
-        let head = store.log.len() as u64;
+        let head = store.log.entries().len() as u64;
         let read = |position: u64| {
-            let arrived = &store.log[position as usize - 1];
-            Arrival { position, header: store.transactions[&arrived.id].0.header(), received: arrived.at }
+            let arrived = &store.log.entries()[position as usize - 1];
+            Arrival { position, header: arrived.header(), received: arrived.received }
         };
         let mut items = Vec::new();
         loop {

@@ -4,7 +4,9 @@
 //! deliveries and frames. From the core (the protocol state machine) it reads only the views that the real
 //! peer also exposes.
 
+pub(crate) mod absences;
 mod convergence;
+pub mod cursors;
 mod delivery;
 mod erasure_spread;
 pub(crate) mod erasures;
@@ -18,16 +20,23 @@ pub(crate) mod shortcuts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
+use sorcha_peer_core::delivery::{Run, Series};
 use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::event::{EvidenceKind, Verdict, Verifiable};
+use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::message::{Frame, Message, short_id};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{LinkId, PeerId, TxId};
+use sorcha_peer_cursors::Event;
+use sorcha_peer_cursors::ledger::MissedNumbers;
 
 pub use self::convergence::{Holdings, counts, floor};
+use self::cursors::CursorChecker;
 use self::delivery::Delivery;
+pub use self::delivery::SUBSCRIBER_CURSOR;
 pub use self::erasures::ErasureChecker;
 pub use self::liveness::EFFECT_MAX;
 use self::registers::Finding;
@@ -40,7 +49,6 @@ use crate::peers::Machine;
 use crate::property::Property;
 use crate::queue::Micros;
 use crate::seal;
-use crate::subscriber::SubscriberEvent;
 
 /// Maximum number of violations kept per run; the first ones show the cause.
 const VIOLATIONS_MAX: usize = 20;
@@ -84,6 +92,8 @@ pub struct Checker {
     pub secrecy: Secrecy,
     /// Follows erasures.
     pub erasures: ErasureChecker,
+    /// Follows the cursors of the workers, if the run has any.
+    pub cursors: Option<CursorChecker>,
     /// Complete transactions received and not yet acknowledged, by receiving link end and frame number.
     arrived: BTreeMap<LinkId, BTreeMap<u64, TxId>>,
     /// The violations so far.
@@ -187,7 +197,7 @@ impl Checker {
         (property, how): (Property, &str),
         disk: &Disk,
     ) {
-        if disk.store.find(&id).is_some() {
+        if disk.store.find(&id).is_some() || disk.store.has_discarded(&id) {
             self.promised.entry(peer).or_default().insert(id);
         } else {
             let detail = format!("peer {peer} {how} {id}, which is not on its disk");
@@ -263,6 +273,32 @@ impl Checker {
         self.deliveries.entry(peer).or_default().expired(ids);
     }
 
+    /// A peer's list of the transactions that it has missed for good is about to change. `has_retention` says
+    /// whether any transactions of the run expire.
+    pub fn on_missed(&mut self, at: Micros, machine: &Machine, missed: &MissedNumbers, has_retention: bool) {
+        let count_signed = |stream: &Stream| match stream.series {
+            Series::Open(_) => None,
+            _ => self.signed.get(&(stream.origin, stream.incarnation, stream.private())).copied(),
+        };
+        let without_cause = || format!("{} transactions, although nothing expires", missed.count());
+        let wrong = absences::find_false_alarm(machine, missed, count_signed);
+        if let Some(what) = wrong.or_else(|| (!has_retention && missed.count() > 0).then(without_cause)) {
+            let peer = machine.number;
+            self.violated(
+                at,
+                Property::MissedIsTrue,
+                &[peer],
+                format!("peer {peer} says that it has missed {what}"),
+            );
+        }
+    }
+
+    /// Checks that each peer knows what it has missed under this retention, after it has been in sync for
+    /// long.
+    pub fn expect_losses_reported(&mut self, at: Micros, machines: &[Machine], retention: Duration) {
+        self.record(at, machines.iter().find_map(|machine| absences::find_silent_loss(machine, retention)));
+    }
+
     /// A core reported evidence against an honest peer.
     pub fn on_accused(&mut self, at: Micros, peer: usize, accused: usize, kind: EvidenceKind, detail: &str) {
         if matches!(kind, EvidenceKind::Protocol | EvidenceKind::BadSignature | EvidenceKind::BadBody) {
@@ -274,8 +310,8 @@ impl Checker {
 
     /// A peer has crashed; this is what its disk still has.
     pub fn on_crash(&mut self, at: Micros, peer: usize, store: &Store) {
-        let lost =
-            self.promised.get(&peer).and_then(|ids| ids.iter().find(|id| store.find(id).is_none())).copied();
+        let is_lost = |id: &&TxId| store.find(id).is_none() && !store.has_discarded(id);
+        let lost = self.promised.get(&peer).and_then(|ids| ids.iter().find(is_lost)).copied();
         if let Some(id) = lost {
             let detail = format!("peer {peer} said that it holds {id}; after a crash it is not on its disk");
             self.violated(at, Property::SurvivesCrash, &[peer], detail);
@@ -283,9 +319,6 @@ impl Checker {
         // The group that was being committed may have reached the disk.
         for (id, _) in self.secrecy.transactions().iter().filter(|(id, _)| store.find(id).is_some()) {
             self.holdings.add_private_holder(peer, *id);
-        }
-        if let Some(delivery) = self.deliveries.get_mut(&peer) {
-            delivery.peer_stopped();
         }
     }
 
@@ -302,19 +335,20 @@ impl Checker {
 
     /// The subscriber at a peer subscribes, for the first time or again.
     pub fn on_subscribed(&mut self, peer: usize, store: &Store) {
-        self.deliveries.entry(peer).or_default().peer_started(store);
+        self.deliveries.entry(peer).or_default().subscribed(store);
     }
 
     /// The subscriber at a peer receives an event.
-    pub fn on_subscriber_event(&mut self, at: Micros, peer: usize, event: SubscriberEvent, store: &Store) {
+    pub fn on_subscriber_event(&mut self, at: Micros, peer: usize, event: &Event, store: &Store) {
         // What arrived after the last save was checked by `on_written`, against a declaration that the disk
         // may have refused.
-        if let SubscriberEvent::Delivered { position, id, .. } = event
-            && let Some(header) = store.find(&id).map(|envelope| envelope.header())
+        if let Event::Transaction { stored, .. } = event
+            && let header = stored.envelope.header()
             && let Some(saved) = header.private.and_then(|register| store.registers.get(&register))
-            && position <= saved.saved_at
+            && stored.position <= saved.saved_at
             && !self.holdings.writers.may_hold(saved.declarations.merged(), header)
         {
+            let id = stored.envelope.id();
             let detail = format!("peer {peer} delivered {id}, which its saved declaration makes invalid");
             self.violated(at, Property::OnlyWritersPublish, &[peer], detail);
         }
@@ -322,6 +356,11 @@ impl Checker {
         if let Some((property, what)) = found {
             self.violated(at, property, &[peer], format!("peer {peer}: {what}"));
         }
+    }
+
+    /// The subscription at a peer passes positions without telling its subscriber.
+    pub fn on_subscriber_skip(&mut self, peer: usize, run: Run, store: &Store) {
+        self.deliveries.entry(peer).or_default().skipped(run, store);
     }
 
     /// A peer's disk has committed a group of writes: checks that the subscriber's cursor has skipped no
@@ -355,7 +394,7 @@ impl Checker {
             let peer = machine.number;
             let store = &machine.disk.store;
             let delivery = self.deliveries.entry(peer).or_default();
-            if let Some(id) = delivery.find_undelivered(store, store.log.len()).filter(|_| machine.runs()) {
+            if let Some(id) = delivery.find_undelivered(store, store.log.head()).filter(|_| machine.runs()) {
                 let detail = format!("peer {peer}: the subscriber never got {id}");
                 self.violated(at, Property::DeliveredOnce, &[peer], detail);
             }

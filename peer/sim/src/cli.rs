@@ -15,12 +15,11 @@ use crate::scenario::bulk::file::{BulkFile, Reports, read as read_bulk};
 use crate::scenario::cell_report::CellReport;
 use crate::scenario::cells::{self, Bars};
 use crate::scenario::discovery::{self, Discovery};
-use crate::scenario::failover::Failover;
 use crate::scenario::files::{self, BadInput, count};
 use crate::scenario::matrix;
 use crate::scenario::reach::Reach;
-use crate::scenario::soak::Soak;
 use crate::scenario::soak::report::{InjectedFaultReport, InjectedFaultsReport};
+use crate::scenario::soak::{Cursors, Soak};
 use crate::world::Settings;
 
 /// Simulates Sorcha peers by running the real protocol code with a virtual clock, network and disk.
@@ -49,8 +48,6 @@ enum Command {
     Bulk(BulkArgs),
     /// Inject random faults into a small network and check that all properties hold
     Soak(Box<SoakArgs>),
-    /// Fail subscribers over between peers under random faults and check that no transaction is skipped
-    Failover(Failover),
     /// Inject each known bug in turn and verify that the checker of `soak` catches it
     #[command(name = "plants")]
     InjectedFaults(InjectedFaultsArgs),
@@ -214,6 +211,13 @@ impl Command {
                 show(out, output, &reports)?;
                 Ok(!args.check || reports.0.iter().all(|report| report.missed.is_empty()))
             }
+            Self::Soak(args)
+                if args.soak.cursors == Some(Cursors::Failover) && args.soak.describes_network() =>
+            {
+                let message =
+                    "--cursors failover chooses its own network; remove the flags that describe one";
+                Err(BadInput(message.to_owned()).into())
+            }
             Self::Soak(args) if args.print_mix => {
                 write!(out, "{}", args.soak.mix_of(args.soak.seed).write())?;
                 Ok(true)
@@ -222,11 +226,6 @@ impl Command {
                 let report = args.soak.run()?;
                 show(out, output, &report)?;
                 Ok(!report.failed())
-            }
-            Self::Failover(failover) => {
-                let report = failover.run();
-                show(out, output, &report)?;
-                Ok(report.violations.is_empty())
             }
             Self::InjectedFaults(args) => {
                 let mut faults = Vec::new();
@@ -249,6 +248,7 @@ impl InjectedFaultsArgs {
             peers: None,
             malicious: None,
             routers: Some(0.0),
+            cursors: None,
             sites: false,
             registers: false,
             erasures: false,

@@ -68,6 +68,14 @@ pub enum InjectedFault {
     OutboxForgotten,
     /// Transactions that are too old for other peers to accept are not republished
     PublishedOnce,
+    /// The ledger of missed transactions does not see every third arrival
+    ArrivalsHidden,
+    /// The result of the ledger of missed transactions is dropped
+    MissedDropped,
+    /// The store forgets the earlier filters of a cursor
+    FilterHistoryForgotten,
+    /// Responses do not tell workers that a keeper is cut off from the others
+    AloneNotTold,
     /// Transactions of private registers are pushed on all links
     PushedToAll,
     /// A member that was removed from a register can still fetch its transactions
@@ -109,7 +117,15 @@ impl InjectedFault {
 
     /// Whether the fault shows only when retention is enabled.
     pub fn shows_with_retention(self) -> bool {
-        matches!(self, Self::OutboxForgotten | Self::PublishedOnce)
+        matches!(
+            self,
+            Self::OutboxForgotten | Self::PublishedOnce | Self::ArrivalsHidden | Self::MissedDropped
+        )
+    }
+
+    /// Whether the fault shows only where workers fail over.
+    pub fn shows_with_failover(self) -> bool {
+        matches!(self, Self::FilterHistoryForgotten | Self::AloneNotTold)
     }
 
     /// Whether the fault shows only with private registers.
@@ -147,6 +163,10 @@ impl InjectedFault {
             Self::PushedToAll | Self::RemovedServed | Self::UndeclaredPublished | Self::ErasuresToAll => {
                 &[Property::OnlyMembersLearn]
             }
+            Self::ArrivalsHidden => &[Property::MissedIsTrue],
+            Self::MissedDropped => &[Property::LossesAreReported],
+            Self::FilterHistoryForgotten => &[Property::NothingSkipped],
+            Self::AloneNotTold => &[Property::WorkersLeaveLoneKeeper],
             Self::LastValidIgnored => &[Property::OnlyWritersPublish],
             Self::RemovalNotAwaited => &[Property::ConfirmedStaysValid],
             Self::GrantWins => &[Property::MembersAgree],

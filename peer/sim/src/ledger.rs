@@ -185,6 +185,8 @@ pub struct Ledger {
     pub payload_between_regions: u64,
     /// Transactions that subscribers got after a later one of the same origin.
     pub late_deliveries: u64,
+    /// How often a peer has warned that it has missed transactions for good.
+    pub missed_warnings: u64,
     /// Chunks that arrived at each peer.
     pub chunks: BTreeMap<usize, u64>,
     /// Beacons that each peer sent.

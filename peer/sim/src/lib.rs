@@ -6,17 +6,21 @@
 //! identified by the hash of its trace.
 //!
 //! - [`world`] takes events from the [`queue`] and hands them to [`peers`] and executes their effects.
-//! - [`subscriber`] is the application that reads from each peer, using the real subscription logic.
+//! - Beside a checker, each machine also runs the real cursor service ([`cursor_host`]), which subscribers
+//!   and workers use; [`worker_mix`] has their parameters. It also runs the real ledger of missed
+//!   transactions ([`absence_host`]).
 //! - [`network`], [`disk`], [`adversary`] and [`clique`] simulate faults; [`ledger`] and [`acquaintance`]
 //!   count; [`check`] checks each [`property`], and [`injected_fault`] tests the checker.
 //! - [`scenario`] drives a world and reports the results, with helpers from [`report`]; [`cli`] is the user
 //!   interface.
 
+pub mod absence_host;
 pub mod acquaintance;
 pub mod adversary;
 pub mod check;
 pub mod cli;
 pub mod clique;
+pub mod cursor_host;
 pub mod disk;
 pub mod injected_fault;
 pub mod ledger;
@@ -27,10 +31,11 @@ pub mod probe;
 pub mod property;
 pub mod queue;
 pub mod random;
+pub mod register_set;
 mod remembered_hashes;
 pub mod report;
 pub mod scenario;
 pub mod seal;
-pub mod subscriber;
 pub mod trace;
+pub mod worker_mix;
 pub mod world;

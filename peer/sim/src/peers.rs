@@ -1,5 +1,6 @@
-//! One simulated machine: the real core (the protocol state machine) of its peer, its disk, its clocks, its
-//! uplink, and the faults that a scenario has given it. `World` keeps a `Machine` for each peer.
+//! One simulated machine: the real core (the protocol state machine) and the real cursor service of its peer,
+//! its disk, its clocks, its uplink, and the faults that a scenario has given it. `World` keeps a `Machine`
+//! for each peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,8 +15,10 @@ use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::register::{Declaration, OpenRegisters, RegisterId, Role};
 use sorcha_peer_core::types::{Address, LinkId, Now, OpId, PeerId, Time, WallTime};
 
+use crate::absence_host::AbsenceHost;
 use crate::adversary::Adversary;
 use crate::clique::Clique;
+use crate::cursor_host::{CursorHost, CursorStorage};
 use crate::disk::Disk;
 use crate::injected_fault::InjectedFault;
 use crate::network::egress::Egress;
@@ -23,7 +26,6 @@ use crate::network::line::Line;
 use crate::probe::Journal;
 use crate::queue::Micros;
 use crate::seal;
-use crate::subscriber::Subscriber;
 
 /// The wall clock at the start of the simulation: 2026-01-01T00:00:00Z.
 pub const WALL_START_MS: u64 = 1_767_225_600_000;
@@ -103,6 +105,8 @@ pub struct Machine {
     pub behind_nat: bool,
     /// Whether it links in its LAN and through NATs; `None`: it acts as a version that can do neither.
     pub traversal: Option<TraversalConfig>,
+    /// It has `discovery.lan` switched off.
+    pub ignores_lan: bool,
     pub site: &'static str,
     /// The name by which its own region dials it, if it is in a cluster.
     pub cluster_name: Option<Address>,
@@ -136,8 +140,10 @@ pub struct Machine {
     pub trap: Option<Moment>,
     /// Pending effects and their start times; tracked only if there is a checker.
     pub asked: BTreeMap<OpId, Micros>,
-    /// Its subscriber while it runs; only if there is a checker.
-    pub subscriber: Option<Subscriber>,
+    /// The real cursor service, while the peer runs; only if there is a checker.
+    pub cursors: Option<CursorHost>,
+    /// The real ledger of missed transactions, while the peer runs; only if there is a checker.
+    pub absences: Option<AbsenceHost>,
     /// The real core, while it runs.
     pub core: Option<Peer>,
     /// Whether it is running, stopped or dead.
@@ -161,6 +167,8 @@ pub struct Machine {
     pub wake: Option<Micros>,
     /// How far its wall clock is ahead of the simulation's, ms.
     pub wall_ahead_ms: i64,
+    /// The time that all wall clocks have skipped together, ms.
+    pub skipped_ms: u64,
     /// Whether it has been on for long, see [`sorcha_peer_core::config::next_incarnation`].
     pub is_steady: bool,
     /// The value of its monotonic clock at the start of the simulation.
@@ -229,8 +237,19 @@ impl Machine {
 
     /// Both clocks as the peer reads them.
     pub fn now(&self, at: Micros) -> Now {
-        let wall = (WALL_START_MS + at / 1000).saturating_add_signed(self.wall_ahead_ms);
+        let wall = (WALL_START_MS + self.skipped_ms + at / 1000).saturating_add_signed(self.wall_ahead_ms);
         Now { time: Time::from_micros(self.monotonic_start + at), wall: WallTime::from_unix_ms(wall) }
+    }
+
+    /// Tells the store the time with which it dates the next commit.
+    pub(crate) fn set_store_clock(&mut self, at: Micros) {
+        self.disk.store.now = self.now(at).wall;
+        self.disk.store.time = at;
+    }
+
+    /// The store as the cursor service sees it.
+    pub(crate) fn cursor_storage(&self, at: Micros) -> CursorStorage<'_> {
+        CursorStorage { disk: &self.disk, core: self.core.as_ref(), now: self.now(at) }
     }
 
     /// The simulation's time of a point on the peer's monotonic clock.

@@ -105,6 +105,45 @@ pub enum Property {
     OnlyNeighboursLearn,
     /// a version that cannot link in LANs or through NATs gets no frame about that
     OldVersionsNotAsked,
+    /// a cursor skips no transaction
+    ///
+    /// In the end, each transaction that its workers have asked for is processed, parked or reported as a
+    /// gap.
+    NothingSkipped,
+    /// a keeper stores as done only what a worker has got
+    ///
+    /// Applies after every commit, so that the keeper would skip nothing if all others vanished.
+    ProgressIsTrue,
+    /// an acknowledged transaction is repeated only in the documented cases
+    ///
+    /// Applies to runs in which one keeper fails at a time.
+    RepeatsAreBounded,
+    /// a cursor reports no gap if nothing can have been missed
+    NoFalseGaps,
+    /// subscribers get every erasure, and no erased transaction
+    ErasuresApply,
+    /// after healing, all keepers and workers agree on the server of each cursor
+    OneServer,
+    /// after healing, all keepers have the same replica of each cursor
+    ReplicasConverge,
+    /// keepers stop sending updates once nothing changes
+    ExchangeGoesQuiet,
+    /// workers that ask for ordered batches never have two at once
+    OrderedTakesAlternate,
+    /// workers leave a keeper that is cut off, and continue within 10 s
+    WorkersLeaveLoneKeeper,
+    /// workers continue while every keeper is cut off
+    LoneKeepersServe,
+    /// every message between keepers fits into a frame
+    FramesFit,
+    /// a peer says that it has missed a transaction only if retention can have caused that
+    ///
+    /// The transaction exists, is not its own, and has not arrived.
+    MissedIsTrue,
+    /// a peer says that it has missed the expired transactions between two that it has got
+    LossesAreReported,
+    /// after healing, every peer says that it is in sync
+    SyncCompletes,
     /// every effect is answered
     ///
     /// The core does not keep waiting for an effect that was answered.

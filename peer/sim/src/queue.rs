@@ -11,6 +11,11 @@ use std::collections::BTreeMap;
 /// Virtual time: microseconds since the simulation began.
 pub type Micros = u64;
 
+/// A millisecond of virtual time.
+pub const MS: Micros = 1_000;
+/// A second of virtual time.
+pub const SECOND: Micros = 1_000 * MS;
+
 /// A slot is 2^9 = 512 µs wide: at 10,000 peers some hundred events.
 const SLOT_BITS: u32 = 9;
 /// Number of slots, a power of two. They cover 2.1 s, more than the delay of nearly all frames.

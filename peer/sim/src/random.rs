@@ -54,6 +54,10 @@ pub enum Purpose {
     LocalPort = 11,
     /// The port that a NAT chooses for a connection.
     PublicPort = 12,
+    /// Whether a flaky disk disturbs an operation.
+    Flaky = 13,
+    /// Whether a message between keepers of cursors is lost, repeated or late.
+    Stray = 14,
 }
 
 /// A number from `[0, 1)` for draw number `draw` of the pair or direction (`a`, `b`).

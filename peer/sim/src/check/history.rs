@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use sorcha_peer_core::envelope::Envelope;
+use sorcha_peer_core::view::SyncPhase;
 
 use super::registers::Finding;
 use crate::peers::Machine;
@@ -48,8 +49,13 @@ impl History {
     /// Finds out whether a peer claims to have caught up on registers of which it lacks a transaction.
     pub(crate) fn find_false_claim(&self, machine: &Machine) -> Option<Finding> {
         let view = machine.core.as_ref()?.view();
-        let private = view.registers().into_iter().filter(|register| register.is_caught_up);
-        let open = view.status().caught_up.then_some(None);
+        let sync = view.sync_state();
+        // A peer that is in sync has also caught up on each register that it shares with a linked member.
+        let is_in_sync = matches!(sync.phase, SyncPhase::Fetching | SyncPhase::Synced);
+        let registers = view.registers().into_iter();
+        let private =
+            registers.filter(|register| register.is_caught_up || is_in_sync && !register.linked.is_empty());
+        let open = (sync.is_caught_up || is_in_sync).then_some(None);
         let missing = private.map(|register| Some(register.id)).chain(open).find_map(|claimed| {
             self.missing_at(machine).find(|envelope| envelope.header().private == claimed)
         })?;

@@ -289,6 +289,11 @@ impl Settlement<'_> {
         // version.
         let is_shared = holders.iter().any(|holder| *holder != peer) || store.erasures.names(register, &id);
         let has_expired = is_shared && header.published < self.floor(known);
+        // A transaction that is set aside is deleted once it leaves the outbox, for which a member must hold
+        // it.
+        if store.has_discarded(&id) && is_shared {
+            return None;
+        }
         if store.find(&id).is_none() {
             let detail = format!("{id} of {}, acknowledged by peer {peer}, is not on its disk", known.name);
             return (!has_expired).then(|| (Property::NothingLost, vec![peer], detail));

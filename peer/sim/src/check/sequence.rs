@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use sorcha_peer_core::delivery::{PREDECESSOR_WAIT, Run, START_WINDOW_BEFORE};
 use sorcha_peer_core::types::{PeerId, TxId};
 
-use crate::disk::{Arrived, Store};
+use crate::disk::{LogEntry, Store};
 use crate::queue::Micros;
 
 /// Incarnation and sequence: what orders the transactions of one origin.
@@ -65,7 +65,7 @@ struct Life {
     release: Option<(PeerId, u64)>,
     /// The highest number reported as removed, by origin.
     removed: BTreeMap<PeerId, Number>,
-    /// When each position was committed; `None`: before the start.
+    /// When each entry of the log was committed; `None`: before the start.
     committed_at: Vec<Option<Micros>>,
 }
 
@@ -78,16 +78,20 @@ struct Progress {
 }
 
 impl OrderChecker {
-    /// The peer has started; the subscriber had acknowledged the transactions at these positions.
-    pub(super) fn peer_started(&mut self, store: &Store, acknowledged: impl Iterator<Item = u64>) {
-        let start = store.cursor.position;
-        self.life = Life { committed_at: vec![None; store.log.len()], ..Life::default() };
-        for position in acknowledged {
-            let Arrived { origin, number, .. } = store.log[position as usize - 1];
+    /// A subscription begins after the position `start`. The subscriber had acknowledged these entries.
+    pub(super) fn subscribed<'a>(
+        &mut self,
+        store: &Store,
+        start: u64,
+        acknowledged: impl Iterator<Item = &'a LogEntry>,
+    ) {
+        self.life = Life { committed_at: vec![None; store.log.entries().len()], ..Life::default() };
+        // A subscription looks no further back.
+        let before_window = store.log.held_within((1, start)).nth_back(START_WINDOW_BEFORE as usize);
+        for &LogEntry { position, series: origin, number, .. } in acknowledged {
             // Its predecessors were delivered, or reported as missing, before it was.
             self.life.accounted_for.add(origin, number.0, (1, number.1));
-            // A subscription looks no further back.
-            if position + START_WINDOW_BEFORE > start {
+            if before_window.is_none_or(|entry| entry.position < position) {
                 self.life.acknowledged.insert(position, (origin, number));
             }
         }
@@ -96,12 +100,12 @@ impl OrderChecker {
 
     /// The store has committed a batch of writes.
     pub(super) fn committed(&mut self, at: Micros, store: &Store) {
-        self.life.committed_at.resize(store.log.len(), Some(at));
+        self.life.committed_at.resize(store.log.entries().len(), Some(at));
     }
 
     /// The transactions at these positions are reported as removed.
     pub(super) fn report_removed(&mut self, (from, to): Run, store: &Store) {
-        for Arrived { origin, number, .. } in &store.log[from as usize - 1..to as usize] {
+        for LogEntry { series: origin, number, .. } in store.log.within((from, to)) {
             self.life.accounted_for.add(*origin, number.0, (number.1, number.1));
             let highest = self.life.removed.entry(*origin).or_insert(*number);
             *highest = (*highest).max(*number);
@@ -113,9 +117,15 @@ impl OrderChecker {
         }
     }
 
-    /// Checks the delivery of the transaction at a position. Returns a description of the violation, if any.
-    pub(super) fn deliver(&mut self, position: u64, late: bool, store: &Store) -> Option<String> {
-        let Arrived { origin, number, .. } = store.log[position as usize - 1];
+    /// It is the turn of an erased transaction, which the subscriber does not get.
+    pub(super) fn skip(&mut self, entry: &LogEntry, store: &Store) {
+        self.life.is_due(entry.position, entry.series, entry.number, store);
+        self.life.advance(entry.position, entry.series, entry.number, store);
+    }
+
+    /// Checks the delivery of a transaction. Returns a description of the violation, if any.
+    pub(super) fn deliver(&mut self, entry: &LogEntry, late: bool, store: &Store) -> Option<String> {
+        let &LogEntry { position, series: origin, number, .. } = entry;
         if !self.life.is_due(position, origin, number, store) {
             let last = self.life.position;
             return Some(format!("was delivered after number {last}, and had waited for none of its origin"));
@@ -147,11 +157,12 @@ impl OrderChecker {
         // A subscription does not wait for the end of an earlier incarnation, nor for numbers before the
         // first one that it saw.
         let not_waited_for = highest.is_some_and(|highest| incarnation < highest.0)
-            || progress
-                .is_none_or(|progress| number < progress.first || progress.position <= store.removed_to());
+            || progress.is_none_or(|progress| {
+                number < progress.first || progress.position <= store.log.removed_to()
+            });
         // Retention had removed it, and its origin has published it again.
-        let mut before = store.log[..position as usize - 1].iter();
-        let arrived_earlier = before.any(|arrived| (arrived.origin, arrived.number) == (origin, number));
+        let mut before = store.log.within((1, position - 1)).iter();
+        let arrived_earlier = before.any(|arrived| (arrived.series, arrived.number) == (origin, number));
         (!was_missed && !not_waited_for && !arrived_earlier)
             .then(|| format!("is {number:?} of its origin and late, but was never reported as missing"))
     }
@@ -175,21 +186,22 @@ impl OrderChecker {
         // After retention has removed an origin's last position, its order restarts at the lowest number that
         // is read in the same batch.
         let last = self.life.origins.get(&origin).map_or(0, |progress| progress.position);
-        if store.removed_to() > 0 && last <= store.removed_to() {
+        if store.log.removed_to() > 0 && last <= store.log.removed_to() {
             return None;
         }
         let mut has_waited = false;
-        let log = (1..).zip(&store.log).zip(&self.life.committed_at);
-        for ((position, arrived), committed_at) in log.filter(|((_, arrived), _)| arrived.origin == origin) {
+        let log = store.log.entries().iter().zip(&self.life.committed_at);
+        for (arrived, committed_at) in log.filter(|(arrived, _)| arrived.series == origin) {
+            let position = arrived.position;
             let (of, sequence) = arrived.number;
-            if of == incarnation && (from..=to).contains(&sequence) && store.is_at(position) {
+            if of == incarnation && (from..=to).contains(&sequence) && arrived.is_held() {
                 return Some(format!("{gap_message}, and {sequence} is at position {position}"));
             }
             // For a transaction committed before the start, the wait is measured by the wall clock, which may
             // have jumped since.
             let long_ago =
                 committed_at.is_none_or(|time| time + PREDECESSOR_WAIT.as_micros() as Micros <= at);
-            has_waited |= long_ago && arrived.number > (incarnation, to) && !is_delivered(&arrived.id);
+            has_waited |= long_ago && arrived.number > (incarnation, to) && !is_delivered(&arrived.id());
         }
         (!has_waited)
             .then(|| format!("{gap_message}, and nothing has waited for them for {PREDECESSOR_WAIT:?}"))
@@ -211,7 +223,7 @@ impl Life {
         match self.origins.get_mut(&origin) {
             // Acknowledged as late.
             Some(progress) if number <= progress.highest => {}
-            Some(progress) if progress.position > store.removed_to() => {
+            Some(progress) if progress.position > store.log.removed_to() => {
                 progress.highest = number;
                 progress.position = progress.position.max(position);
             }
@@ -230,7 +242,7 @@ impl Life {
             // It has waited for the backlog of the previous incarnation, which has no known end.
             self.release = Some((origin, u64::MAX));
             return true;
-        } else if position <= store.removed_to()
+        } else if position <= store.log.removed_to()
             || self.release.is_some_and(|(of, before)| of == origin && position < before)
         {
             return true;
@@ -259,13 +271,14 @@ impl Life {
             ));
         }
         // Any number may come first if the origin is new, or if retention has removed its last position.
-        let last = progress.filter(|progress| progress.position > store.removed_to())?.highest;
+        let last = progress.filter(|progress| progress.position > store.log.removed_to())?.highest;
         let next = if incarnation == last.0 { last.1.saturating_add(1) } else { 1 };
         let is_complete =
             next >= sequence || self.accounted_for.covers(origin, incarnation, (next, sequence - 1));
         (!is_complete).then(|| {
             format!(
-                "is {number:?} of its origin and was delivered after {after:?}, with no gap reported for the numbers between"
+                "is {number:?} of its origin and was delivered after {after:?}, with no gap reported for \
+                 the numbers between"
             )
         })
     }

@@ -7,16 +7,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sorcha_peer_core::delivery::StoredErasure;
 use sorcha_peer_core::erasure::{Confirmations, SignedErasure, StoredErasures};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::types::{TxId, WallTime};
 
 /// The erasures on one disk.
 #[derive(Debug, Clone, Default)]
 pub struct SavedErasures {
     /// By register and mark.
     records: BTreeMap<(RegisterId, u64), Arc<SignedErasure>>,
+    /// In the order of their arrival.
+    arrivals: Vec<StoredErasure>,
     pub(super) confirmations: BTreeMap<RegisterId, Confirmations>,
     /// Erased or expired bodies with their registers. The store no longer reads them, but their bytes are on
     /// the disk until a purge.
@@ -24,8 +27,16 @@ pub struct SavedErasures {
 }
 
 impl SavedErasures {
-    pub(super) fn save(&mut self, signed: Arc<SignedErasure>) {
-        self.records.insert((signed.erasure.register, signed.mark()), signed);
+    pub(super) fn save(&mut self, signed: Arc<SignedErasure>, received: WallTime) {
+        if !self.has(signed.erasure.register, signed.mark()) {
+            self.records.insert((signed.erasure.register, signed.mark()), signed.clone());
+            self.arrivals.push(StoredErasure { signed, received });
+        }
+    }
+
+    /// All erasures, in the order of their arrival.
+    pub fn arrivals(&self) -> &[StoredErasure] {
+        &self.arrivals
     }
 
     /// All erasures.
@@ -51,6 +62,7 @@ impl SavedErasures {
     /// As a starting peer gets them.
     pub fn to_stored(&self) -> StoredErasures {
         let confirmations = self.confirmations.values().cloned().collect();
-        StoredErasures { erasures: self.all().cloned().collect(), confirmations }
+        let erasures = self.arrivals.iter().map(|stored| stored.signed.clone()).collect();
+        StoredErasures { erasures, confirmations }
     }
 }

@@ -5,20 +5,32 @@
 //! arrival, cursors) and can be slow, full, fail, lose power, or be replaced by an older copy. It knows
 //! nothing of the network.
 
+mod cursors;
 mod erasures;
 pub mod index;
+mod ledger_reads;
+mod log;
+mod log_reads;
 pub(crate) mod shared_bodies;
 mod store;
+mod write;
 
 use sorcha_peer_core::config::next_incarnation;
+use sorcha_peer_core::delivery::position_before_start;
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{Input, OutboxItem, OutboxList, RetentionLimits, RetentionStep, StoreFault};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{TxId, WallTime};
+use sorcha_peer_cursors::OperationId;
 
+pub use self::cursors::{Cursors, StoredCursor};
 pub use self::erasures::SavedErasures;
+pub use self::ledger_reads::read_numbers;
+pub use self::log::{Fate, Log, LogEntry, series_of};
+pub use self::log_reads::read_log;
 use self::store::replace;
-pub use self::store::{Arrived, SavedRegister, Store, StoredTransaction, Write, stream_of};
+pub use self::store::{SavedRegister, Store, StoredTransaction};
+pub use self::write::Write;
 use crate::injected_fault::InjectedFault;
 use crate::queue::Micros;
 
@@ -48,13 +60,15 @@ pub struct Trouble {
     pub full: bool,
     pub writes_fail: bool,
     pub reads_fail: bool,
+    /// Single reads and writes of the cursor service fail or take long, at random.
+    pub is_flaky: bool,
     /// The factor by which its latency is multiplied.
     pub slowness: u64,
 }
 
 impl Default for Trouble {
     fn default() -> Self {
-        Self { full: false, writes_fail: false, reads_fail: false, slowness: 1 }
+        Self { full: false, writes_fail: false, reads_fail: false, is_flaky: false, slowness: 1 }
     }
 }
 
@@ -68,6 +82,17 @@ impl Trouble {
     }
 }
 
+/// What the commit of a group has done.
+#[derive(Debug, Default)]
+pub struct Commit {
+    /// The transactions that were not held before.
+    pub new: Vec<TxId>,
+    /// The answers to the core's effects.
+    pub answers: Vec<Input>,
+    /// For each write to a cursor, the service's operation and whether the write had an effect.
+    pub cursor_writes: Vec<(Option<OperationId>, bool)>,
+}
+
 /// A disk with what is durable and what is not yet.
 #[derive(Debug, Default)]
 pub struct Disk {
@@ -79,10 +104,12 @@ pub struct Disk {
     pub trouble: Trouble,
     /// While this is set, writes are queued and no commit begins.
     pub is_stalled: bool,
+    /// How often the durable content was replaced by a backup or by an empty store.
+    pub replacements: u32,
     /// The last copy of what was durable.
     pub backup: Option<Box<Store>>,
     /// The fault injected into its driver, if any.
-    injected: Option<InjectedFault>,
+    pub(crate) injected: Option<InjectedFault>,
     /// With [`InjectedFault::OmittedSync`]: what has really reached the disk, and the number of commits since
     /// then.
     reached: Box<Store>,
@@ -96,7 +123,14 @@ impl Disk {
     }
 
     /// Queues a write. Returns true if no group is being committed, so the caller must begin one.
-    pub fn write(&mut self, write: Write) -> bool {
+    pub fn write(&mut self, mut write: Write) -> bool {
+        match (self.injected, &mut write) {
+            (Some(InjectedFault::FilterHistoryForgotten), Write::Cursor { write, .. }) => {
+                cursors::drop_filter_history(write);
+            }
+            (Some(InjectedFault::HeldBackPassed), Write::Cursor { write, .. }) => cursors::close_holes(write),
+            _ => {}
+        }
         self.waiting.push(write);
         self.syncing.is_empty()
     }
@@ -111,28 +145,26 @@ impl Disk {
         !self.syncing.is_empty()
     }
 
-    /// Makes the current group durable. Returns its new transactions and the answers to its effects.
-    pub fn commit(&mut self) -> (Vec<TxId>, Vec<Input>) {
-        let mut new = Vec::new();
-        let mut done = Vec::new();
+    /// Makes the current group durable.
+    pub fn commit(&mut self) -> Commit {
+        let mut commit = Commit::default();
         for write in std::mem::take(&mut self.syncing) {
+            let refusal = self.store.refusal(&write);
+            let is_refused = refusal.is_some();
+            let mut cursor_operation = None;
             match &write {
-                // Retention has removed the transaction since the peer loaded it.
-                Write::Replace { op, envelope } if !self.store.holds(&envelope.id()) => {
-                    let fault =
-                        StoreFault::Refused(format!("transaction {} is not held any more", envelope.id()));
-                    done.push(Input::Persisted { op: *op, result: Err(fault) });
-                }
                 Write::Transaction { op, .. }
                 | Write::Replace { op, .. }
                 | Write::Register { op, .. }
                 | Write::Header { op, .. }
                 | Write::Erasure { op, .. } => {
-                    done.push(Input::Persisted { op: *op, result: Ok(()) });
+                    commit.answers.push(Input::Persisted { op: *op, result: refusal.map_or(Ok(()), Err) });
                 }
+                Write::Cursor { operation, .. } => cursor_operation = Some(*operation),
                 _ => {}
             }
-            new.extend(self.store.apply(write, self.injected));
+            let has_effect = !is_refused && self.store.apply(write, &mut commit.new, self.injected);
+            commit.cursor_writes.extend(cursor_operation.map(|operation| (operation, has_effect)));
         }
         if self.injected == Some(InjectedFault::OmittedSync) {
             self.unreached += 1;
@@ -141,7 +173,7 @@ impl Disk {
                 *self.reached = self.store.clone();
             }
         }
-        (new, done)
+        commit
     }
 
     /// Simulates a power loss: queued writes are lost; the group in progress reaches the disk entirely or not
@@ -153,7 +185,7 @@ impl Disk {
         } else if let Some(Write::Erasure { erasure, .. }) = self.syncing.first()
             && erasure.mark().is_multiple_of(2)
         {
-            self.store.erasures.save(erasure.clone());
+            self.store.erasures.save(erasure.clone(), self.store.now);
         }
         self.syncing.clear();
         self.waiting.clear();
@@ -164,12 +196,16 @@ impl Disk {
         }
     }
 
-    /// Records a start durably and returns the new incarnation, see [`next_incarnation`].
+    /// Records a start durably and returns the new incarnation, see [`next_incarnation`]. The log continues
+    /// at a much higher position.
     pub fn begin_incarnation(&mut self, wall: WallTime, is_steady: bool, entropy: u64) -> u64 {
         if self.injected != Some(InjectedFault::SequenceReused) || self.store.incarnation == 0 {
             self.store.incarnation = next_incarnation(self.store.incarnation, wall, is_steady, entropy);
         }
-        *self.reached = self.store.clone();
+        self.store.log.skip_to(position_before_start(self.store.log.head(), wall, entropy));
+        if self.injected == Some(InjectedFault::OmittedSync) {
+            *self.reached = self.store.clone();
+        }
         self.store.incarnation
     }
 
@@ -178,6 +214,7 @@ impl Disk {
     pub fn replace(&mut self, by_backup: bool) -> Store {
         let new = self.backup.as_deref().filter(|_| by_backup).cloned().unwrap_or_default();
         *self.reached = new.clone();
+        self.replacements += 1;
         std::mem::replace(&mut self.store, new)
     }
 
@@ -277,9 +314,9 @@ mod tests {
             assert!(disk.begin());
             assert!(!disk.write(transaction(2, 10)), "a busy disk gathers the next group");
             assert!(!disk.write(transaction(3, 10)));
-            let (new, done) = disk.commit();
+            let Commit { new, answers, .. } = disk.commit();
             assert_eq!(new.len(), 1);
-            assert!(matches!(done[..], [Input::Persisted { op: OpId(1), result: Ok(()) }]), "{done:?}");
+            assert!(matches!(answers[..], [Input::Persisted { op: OpId(1), result: Ok(()) }]), "{answers:?}");
             assert!(disk.begin());
             assert!(!disk.write(transaction(4, 10)));
             assert_eq!(disk.unsynced().count(), 3);
@@ -297,8 +334,8 @@ mod tests {
         disk.write(transaction(1, 10));
         disk.write(transaction(1, 10));
         disk.begin();
-        let (new, done) = disk.commit();
-        assert_eq!((new.len(), done.len(), disk.store.log.len()), (1, 2, 1));
+        let Commit { new, answers, .. } = disk.commit();
+        assert_eq!((new.len(), answers.len(), disk.store.log.entries().len()), (1, 2, 1));
     }
 
     #[test]
@@ -307,7 +344,7 @@ mod tests {
         let mut disk = Disk::default();
         disk.write(transaction(7, bytes));
         disk.begin();
-        let id = disk.commit().0[0];
+        let id = disk.commit().new[0];
         let Some(Loaded::Envelope { body: None, .. }) = disk.store.load(&id, &LoadWhat::Envelope) else {
             panic!("a large body must not travel with its envelope");
         };

@@ -1,117 +1,59 @@
-//! The durable content of a simulated disk (transactions, their order of arrival, the outbox, private
-//! registers), and how writes and retention change it. `Disk` applies committed writes here; the core's reads
-//! and the checker are answered from it.
+//! The model of the peer's store: the durable content of a simulated disk (transactions, their order of
+//! arrival, the outbox, private registers, cursors), and how writes and retention change it. `Disk` applies
+//! committed writes here; the reads of the core, the cursor service and the checker are answered from it.
+//!
+//! `tests/integration/real_store/` compares its answers with those of `sorcha-peer-store`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, Header, SignedRecord, SyncKey};
-use sorcha_peer_core::erasure::{Confirmations, SignedErasure, erased_ids};
-use sorcha_peer_core::event::{LoadWhat, Loaded, RangeQuery, RangeView, RetentionLimits, RetentionStep};
+use sorcha_peer_core::erasure::{SignedErasure, erased_ids};
+use sorcha_peer_core::event::{
+    LoadWhat, Loaded, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
+};
+use sorcha_peer_core::failover::{self, Numbered};
 use sorcha_peer_core::message::SyncBound;
+use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::{
     RegisterId, RegisterUpdate, Selection, StoredAs, StoredRegister, TransactionNumber,
 };
 use sorcha_peer_core::tree::{self, Body};
-use sorcha_peer_core::types::{OpId, PeerId, TxId, WallTime, bounds};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime, bounds};
+use sorcha_peer_cursors::ledger::ExpectedTimes;
+use sorcha_peer_cursors::{RemovedRange, RemovedRanges};
 use sorcha_registers::{Change, Declarations, Role};
 
+use super::cursors::{Cursors, Surroundings};
 use super::erasures::SavedErasures;
 use super::index::{self, Index};
+use super::log::{Fate, Log, LogEntry};
+use super::write::Write;
 use crate::injected_fault::InjectedFault;
-
-/// One write on its way to the disk.
-#[derive(Debug, Clone)]
-pub enum Write {
-    /// A transaction; the core gets an answer when it is committed.
-    Transaction {
-        /// The id of the effect.
-        op: OpId,
-        /// Header and proof.
-        envelope: Arc<Envelope>,
-        /// The whole body.
-        body: Arc<Body>,
-        /// For a transaction submitted at this peer: its idempotency key, which may be empty.
-        submitted: Option<String>,
-    },
-    /// A transaction whose body is erased; the core gets an answer when it is committed.
-    Header {
-        /// The id of the effect.
-        op: OpId,
-        /// Header and proof.
-        envelope: Arc<Envelope>,
-    },
-    /// An erasure, which takes the bodies from the transactions that it names; the core gets an answer when
-    /// it is committed.
-    Erasure {
-        /// The id of the effect.
-        op: OpId,
-        /// What to store.
-        erasure: Arc<SignedErasure>,
-    },
-    /// Replaces the confirmations of a register's erasures.
-    Confirmations(Confirmations),
-    /// Replaces the envelope of a republished transaction; the core gets an answer when it is committed.
-    Replace {
-        /// The id of the effect.
-        op: OpId,
-        /// The envelope with its new signature.
-        envelope: Arc<Envelope>,
-    },
-    /// The declarations of a private register; the core gets an answer when they are committed.
-    Register {
-        /// The id of the effect.
-        op: OpId,
-        /// What to store.
-        update: Arc<RegisterUpdate>,
-    },
-    /// Removes these transactions from the outbox.
-    Delivered(Vec<SyncKey>),
-    /// Saves a peer's record.
-    Remember(Arc<SignedRecord>),
-    /// Deletes a peer's record.
-    Forget(PeerId),
-    /// Saves what the subscriber has acknowledged.
-    Cursor(CursorState),
-}
+use crate::queue::Micros;
 
 /// A transaction with its body, unless that is erased.
 pub type StoredTransaction = (Arc<Envelope>, Option<Arc<Body>>);
-
-/// An entry in the order of arrival. It remains after retention has removed the transaction.
-#[derive(Debug, Clone, Copy)]
-pub struct Arrived {
-    /// The id of the transaction.
-    pub id: TxId,
-    /// The peer that published it. If it is numbered within its register: the [`stream_of`] that peer and
-    /// that register.
-    pub origin: PeerId,
-    /// Its incarnation and sequence.
-    pub number: (u64, u64),
-    /// When it arrived, by the machine's own clock.
-    pub at: WallTime,
-}
-
-/// Identifies the series of numbers in which a subscriber gets transactions; `register`: `None` for all open
-/// ones together.
-pub fn stream_of(origin: PeerId, register: Option<&str>) -> PeerId {
-    register.map_or(origin, |register| PeerId::of_uri(&format!("{origin} {register}")))
-}
 
 /// A private register on a disk.
 #[derive(Debug, Clone)]
 pub struct SavedRegister {
     pub declarations: Declarations,
     /// The write that saved them.
-    update: RegisterUpdate,
+    pub(super) update: RegisterUpdate,
     /// The last position in the order of arrival when they were saved.
     pub saved_at: u64,
     /// For the checker: the members that this disk has ever had as removed by another peer, each with its
     /// changes then.
     pub removals: BTreeMap<String, Vec<Change>>,
+}
+
+impl SavedRegister {
+    fn is_left(&self) -> bool {
+        self.update.participation == Participation::Left
+    }
 }
 
 /// The durable content of a disk.
@@ -121,13 +63,9 @@ pub struct Store {
     pub transactions: BTreeMap<TxId, StoredTransaction>,
     /// Transactions that a saved declaration makes invalid. They are neither served, compared nor delivered.
     pub set_aside: BTreeMap<TxId, StoredTransaction>,
-    /// Positions in `log` whose transactions were set aside. A restored transaction gets a new position.
-    pub hidden: BTreeSet<u64>,
     /// The private registers.
     pub registers: BTreeMap<RegisterId, SavedRegister>,
     pub erasures: SavedErasures,
-    /// The highest number of each origin in each private register that was ever held.
-    pub last_numbers: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
     /// The peer that uses the store.
     pub peer: PeerId,
     /// Whether that peer holds only some of the open registers.
@@ -142,39 +80,102 @@ pub struct Store {
     pub records: BTreeMap<PeerId, Arc<SignedRecord>>,
     /// The neighbours in the LAN, which a real peer keeps in a file beside its store.
     pub neighbours: Vec<(PeerId, SocketAddr)>,
+    /// Since when the peer expects the transactions of each register, which is in such a file too.
+    pub expected_times: Option<ExpectedTimes>,
     /// The retention floor: transactions published before it are removed, except those in the outbox.
     pub floor: WallTime,
-    /// Transactions in the order of arrival; index 0 is position 1.
-    pub log: Vec<Arrived>,
-    /// Positions in `log` whose transactions retention has removed. Such a transaction may arrive again at a
-    /// later position.
-    removed: BTreeSet<u64>,
+    /// The transactions in the order of arrival.
+    pub log: Log,
+    /// The sequence numbers of the transactions that retention has removed.
+    pub removed_ranges: Arc<RemovedRanges>,
+    /// The last removed position whose number is no longer in `removed_ranges`; 0 if there is none.
+    pub last_unnumbered: u64,
+    /// When the latest removed transaction of each origin in each open register was published.
+    pub(super) last_removed_open: BTreeMap<(PeerId, RegisterId), WallTime>,
+    pub cursors: Cursors,
     /// The machine's wall clock, used as the arrival time of the next commits.
     pub now: WallTime,
-    /// What the subscriber has acknowledged; positions count from 1.
-    pub cursor: CursorState,
+    /// The virtual time of the next commits.
+    pub time: Micros,
     /// The incarnation of the last start.
     pub(super) incarnation: u64,
 }
 
 impl Store {
-    /// Applies a write. Returns the transactions that were not held before.
-    pub(super) fn apply(&mut self, write: Write, injected: Option<InjectedFault>) -> Vec<TxId> {
+    /// Why the store refuses a write, if it does.
+    pub(super) fn refusal(&self, write: &Write) -> Option<StoreFault> {
+        let reason = match write {
+            // Retention has removed the transaction since the peer loaded it.
+            Write::Replace { envelope, .. } if !self.holds(&envelope.id()) => {
+                format!("transaction {} is not held any more", envelope.id())
+            }
+            Write::Transaction { envelope, .. } | Write::Header { envelope, .. }
+                if self.set_aside.contains_key(&envelope.id()) =>
+            {
+                format!("transaction {} is set aside", envelope.id())
+            }
+            _ => return None,
+        };
+        Some(StoreFault::Refused(reason))
+    }
+
+    /// Applies a write. Adds the transactions that were not held before to `new`. Returns false if the write
+    /// was for a cursor that another one has replaced.
+    pub(super) fn apply(
+        &mut self,
+        write: Write,
+        new: &mut Vec<TxId>,
+        injected: Option<InjectedFault>,
+    ) -> bool {
         match write {
             Write::Transaction { envelope, body, submitted, .. } => {
-                return self.add((envelope, Some(body)), submitted, injected);
+                new.extend(self.add((envelope, Some(body)), submitted, injected));
             }
-            Write::Header { envelope, .. } => return self.add((envelope, None), None, injected),
+            Write::Header { envelope, .. } => new.extend(self.add((envelope, None), None, injected)),
             Write::Erasure { erasure, .. } => self.erase(erasure, injected),
             Write::Confirmations(all) => drop(self.erasures.confirmations.insert(all.register, all)),
-            Write::Register { update, .. } => return self.save_register(&update, injected),
+            Write::Register { update, .. } => new.extend(self.save_register(&update, injected)),
             Write::Replace { envelope, .. } => self.replace(envelope),
-            Write::Delivered(keys) => self.outbox.retain(|key| !keys.contains(key)),
-            Write::Remember(record) => drop(self.records.insert(record.peer, record)),
+            Write::Delivered(keys) => self.remove_from_outbox(&keys),
+            Write::Remember(record) => self.save_record(record),
             Write::Forget(peer) => drop(self.records.remove(&peer)),
-            Write::Cursor(state) => self.cursor.merge(&state),
+            Write::Cursor { name, write, .. } => {
+                return self.change_cursors(|cursors, store| cursors.write(&name, &write, store));
+            }
         }
-        Vec::new()
+        true
+    }
+
+    fn change_cursors<T>(&mut self, change: impl FnOnce(&mut Cursors, &Surroundings<'_>) -> T) -> T {
+        let forbids_body = |register: RegisterId, id: &TxId| {
+            self.erasures.names(register, id)
+                || self.registers.get(&register).is_some_and(SavedRegister::is_left)
+        };
+        let store = Surroundings { head: self.log.head(), time: self.time, forbids_body: &forbids_body };
+        change(&mut self.cursors, &store)
+    }
+
+    fn save_record(&mut self, new: Arc<SignedRecord>) {
+        if self.records.get(&new.peer).is_none_or(|known| new.record.is_newer_than(&known.record)) {
+            self.records.insert(new.peer, new);
+        }
+    }
+
+    /// Takes transactions out of the outbox, and deletes those among them that are set aside.
+    fn remove_from_outbox(&mut self, keys: &[SyncKey]) {
+        for key in keys {
+            if self.outbox.remove(key) {
+                self.discard(|id, _| *id == key.id);
+            }
+        }
+    }
+
+    /// Deletes transactions that are set aside. The bytes of their bodies stay until a purge.
+    fn discard(&mut self, is_discarded: impl Fn(&TxId, &Envelope) -> bool) {
+        let discarded = self.set_aside.extract_if(.., |id, (envelope, _)| is_discarded(id, envelope));
+        for (id, (envelope, body)) in discarded {
+            self.erasures.unpurged.extend(envelope.header().private.zip(body).map(|bytes| (id, bytes)));
+        }
     }
 
     /// Stores a transaction. Returns its id if it was not held before.
@@ -183,11 +184,13 @@ impl Store {
         (envelope, body): StoredTransaction,
         submitted: Option<String>,
         injected: Option<InjectedFault>,
-    ) -> Vec<TxId> {
+    ) -> Option<TxId> {
         let id = envelope.id();
-        let arrived = self.arrival(&envelope);
-        let new = !self.holds(&id);
-        if new {
+        let is_new = !self.holds(&id);
+        if is_new || injected == Some(InjectedFault::DeliveredTwice) {
+            self.log.append(envelope.clone(), self.now, self.is_partial);
+        }
+        if is_new {
             self.outbox.extend(submitted.is_some().then(|| envelope.key()));
             self.hold(envelope, body);
         } else {
@@ -196,10 +199,7 @@ impl Store {
         if let Some(key) = submitted.filter(|key| !key.is_empty()) {
             self.accepted.entry(key).or_insert(id);
         }
-        if new || injected == Some(InjectedFault::DeliveredTwice) {
-            self.log.push(arrived);
-        }
-        Vec::from_iter(new.then_some(id))
+        is_new.then_some(id)
     }
 
     fn erase(&mut self, signed: Arc<SignedErasure>, injected: Option<InjectedFault>) {
@@ -213,7 +213,8 @@ impl Store {
                 self.erasures.unpurged.extend(body.take().map(|body| (id, (register, body))));
             }
         }
-        self.erasures.save(signed);
+        self.erasures.save(signed, self.now);
+        self.change_cursors(|cursors, store| cursors.erase_reasons(store.forbids_body));
     }
 
     /// Whether the body of a transaction of this private register is on the disk, even if the store no longer
@@ -224,51 +225,67 @@ impl Store {
             || self.erasures.unpurged.get(id).is_some_and(|(of, _)| *of == register)
     }
 
-    fn arrival(&self, envelope: &Envelope) -> Arrived {
-        let header = envelope.header();
-        let is_by_register = header.private.is_none() && self.is_partial;
-        let register = (header.private.is_some() || is_by_register).then_some(&*header.register);
-        let sequence = if is_by_register { header.register_sequence } else { header.sequence };
-        let origin = stream_of(header.origin, register);
-        Arrived { id: envelope.id(), origin, number: (header.incarnation, sequence), at: self.now }
-    }
-
     fn hold(&mut self, envelope: Arc<Envelope>, body: Option<Arc<Body>>) {
-        let header = envelope.header();
-        if let Some(register) = header.private {
-            let last = self.last_numbers.entry((register, header.origin)).or_default();
-            *last = header.number().max(*last);
-            self.set_aside.remove(&envelope.id());
-        } else {
+        if envelope.header().private.is_none() {
             self.index.insert(envelope.key());
         }
         self.transactions.insert(envelope.id(), (envelope, body));
     }
 
+    /// Sets aside the transactions that a register's declarations make invalid.
+    fn set_invalid_aside(&mut self, update: &RegisterUpdate, injected: Option<InjectedFault>) {
+        let is_invalid = |header: &Header| {
+            header.private == Some(update.id) && !update.allows(&header.origin, header.number())
+        };
+        let invalid: BTreeMap<TxId, StoredTransaction> =
+            self.transactions.extract_if(.., |_, (held, _)| is_invalid(held.header())).collect();
+        if !invalid.is_empty() {
+            self.log.empty(Fate::Vacated, |id| invalid.contains_key(id));
+        }
+        // A peer that has withdrawn from the register has not lost its right to write.
+        if !update.participation.is_withdrawn() && injected != Some(InjectedFault::NotReturned) {
+            let own = invalid.values().filter(|(envelope, _)| envelope.header().origin == self.peer);
+            self.outbox.extend(own.map(|(envelope, _)| envelope.key()));
+        }
+        self.set_aside.extend(invalid);
+    }
+
+    /// Gives new positions to the transactions that are set aside and valid again, in the order of their old
+    /// ones. Returns their ids.
+    fn restore_valid(&mut self, update: &RegisterUpdate) -> Vec<TxId> {
+        let is_valid = |header: &Header| {
+            header.private == Some(update.id) && update.allows(&header.origin, header.number())
+        };
+        let valid = self.set_aside.iter().filter(|(_, (envelope, _))| is_valid(envelope.header()));
+        let mut arrivals: Vec<LogEntry> = valid.filter_map(|(id, _)| self.log.find(id)).cloned().collect();
+        arrivals.sort_by_key(|entry| entry.position);
+        for entry in &arrivals {
+            let (envelope, body) = self.set_aside.remove(&entry.id()).expect("it was just found");
+            self.log.append(envelope.clone(), entry.received, self.is_partial);
+            self.hold(envelope, body);
+        }
+        arrivals.iter().map(LogEntry::id).collect()
+    }
+
+    /// Deletes all that the store has of a register that this peer leaves. Call it once the register's
+    /// transactions are set aside.
+    fn leave_register(&mut self, register: RegisterId) {
+        let is_of_register = |envelope: &Envelope| envelope.header().private == Some(register);
+        let set_aside = &self.set_aside;
+        self.outbox
+            .retain(|key| !set_aside.get(&key.id).is_some_and(|(envelope, _)| is_of_register(envelope)));
+        self.discard(|_, envelope| is_of_register(envelope));
+        let last = Arc::make_mut(&mut self.removed_ranges).forget_register(register);
+        self.last_unnumbered = self.last_unnumbered.max(last);
+        self.change_cursors(|cursors, store| cursors.erase_reasons(store.forbids_body));
+    }
+
     /// Saves declarations, sets aside the transactions that they make invalid, and restores those that are
     /// valid again. Returns the restored ones.
     fn save_register(&mut self, update: &RegisterUpdate, injected: Option<InjectedFault>) -> Vec<TxId> {
-        let validity = |header: &Header| {
-            (header.private == Some(update.id)).then(|| update.allows(&header.origin, header.number()))
-        };
-        let invalid = self.transactions.extract_if(.., |_, (held, _)| validity(held.header()) == Some(false));
-        for (id, (envelope, body)) in invalid {
-            let places = (1..).zip(&self.log).filter(|(_, arrived)| arrived.id == id);
-            self.hidden.extend(places.map(|(position, _)| position));
-            if envelope.header().origin == self.peer && injected != Some(InjectedFault::NotReturned) {
-                self.outbox.insert(envelope.key());
-            }
-            self.set_aside.insert(id, (envelope, body));
-        }
-        let valid = self.set_aside.values().filter(|(envelope, _)| validity(envelope.header()) == Some(true));
-        let mut valid: Vec<_> = valid.cloned().collect();
-        valid.sort_by_key(|(envelope, _)| (envelope.header().origin, envelope.header().number()));
-        let restored = valid.iter().map(|(envelope, _)| envelope.id()).collect();
-        for (envelope, body) in valid {
-            self.log.push(self.arrival(&envelope));
-            self.hold(envelope, body);
-        }
-        let saved_at = self.log.len() as u64;
+        self.set_invalid_aside(update, injected);
+        let restored = self.restore_valid(update);
+        let saved_at = self.log.head();
         let before = self.registers.remove(&update.id);
         let recoveries_before = before.as_ref().map_or(0, |saved| saved.declarations.merged().recoveries);
         let mut removals = before.map(|saved| saved.removals).unwrap_or_default();
@@ -288,14 +305,58 @@ impl Store {
             let saved = SavedRegister { declarations, update: update.clone(), saved_at, removals };
             self.registers.insert(update.id, saved);
         }
+        if update.participation == Participation::Left {
+            self.leave_register(update.id);
+        }
         restored
+    }
+
+    /// The id of the private register with this full name.
+    pub fn private_id(&self, name: &str) -> Option<RegisterId> {
+        let found = self.registers.iter().find(|(_, saved)| saved.declarations.merged().name == name);
+        found.map(|(id, _)| *id)
+    }
+
+    /// The highest valid number of each origin in a private register. Transactions that retention has removed
+    /// count too.
+    pub fn last_numbers(&self, register: RegisterId) -> Vec<(PeerId, TransactionNumber)> {
+        let mut highest: BTreeMap<PeerId, TransactionNumber> = BTreeMap::new();
+        let entries = self.log.entries().iter().filter(|entry| entry.fate != Fate::Vacated);
+        for header in entries.map(LogEntry::header).filter(|header| header.private == Some(register)) {
+            let known = highest.entry(header.origin).or_default();
+            *known = header.number().max(*known);
+        }
+        let Some(saved) = self.registers.get(&register) else { return highest.into_iter().collect() };
+        let valid = saved.update.last_valid.iter();
+        valid
+            .filter_map(|(origin, last_valid)| Some((*origin, *highest.get(origin)?.min(last_valid))))
+            .collect()
+    }
+
+    /// The time from which the store keeps transactions, for the open registers (key `None`) and for each
+    /// private register. Only transactions in the outbox may have been published earlier.
+    pub fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
+        let never = WallTime::from_unix_ms(u64::MAX);
+        let oldest_open = self.index.keys().first().map_or(never, |key| key.published);
+        let joined = self.registers.iter().filter(|(_, saved)| !saved.is_left());
+        let private = joined.map(|(id, _)| {
+            let oldest = self.kept_of_register(*id).map(|envelope| envelope.key().published).min();
+            (Some(*id), oldest.unwrap_or(never))
+        });
+        private.chain([(None, oldest_open.max(self.floor))]).collect()
+    }
+
+    /// Whether a subscriber with this filter may have missed a transaction at or after a position.
+    pub fn may_have_removed(&self, from: u64, selection: &failover::Selection) -> bool {
+        let mut removed = self.log.removed_within((from, self.log.head())).map(LogEntry::header);
+        self.log.is_foreign(from) || removed.any(|header| selection.matches(&header.origin, &header.register))
     }
 
     /// The private registers, as a starting peer gets them.
     pub fn stored_registers(&self) -> Vec<StoredRegister> {
         let stored = |(id, saved): (&RegisterId, &SavedRegister)| {
             let (declarations, bases) = saved.declarations.to_stored();
-            let has_transactions = self.of_register(*id).next().is_some();
+            let has_transactions = self.kept_of_register(*id).next().is_some();
             let has_invalid = (self.of_register(*id).map(|held| held.header()))
                 .any(|header| !saved.update.allows(&header.origin, header.number()));
             StoredRegister {
@@ -315,6 +376,12 @@ impl Store {
     pub fn of_register(&self, id: RegisterId) -> impl Iterator<Item = &Arc<Envelope>> {
         let held = self.transactions.values().map(|(envelope, _)| envelope);
         held.filter(move |envelope| envelope.header().private == Some(id))
+    }
+
+    /// The transactions of a private register that are held or set aside.
+    fn kept_of_register(&self, id: RegisterId) -> impl Iterator<Item = &Arc<Envelope>> {
+        let kept = self.transactions.values().chain(self.set_aside.values()).map(|(envelope, _)| envelope);
+        kept.filter(move |envelope| envelope.header().private == Some(id))
     }
 
     /// Replaces the stored envelope if this one was published later.
@@ -337,7 +404,7 @@ impl Store {
         let mut bytes =
             if limits.bytes_max == u64::MAX { 0 } else { self.transactions.values().map(stored_bytes).sum() };
         self.floor = limits.floor(self.floor);
-        let mut removed = Vec::new();
+        let mut removed = BTreeMap::new();
         let mut passed_over = 0;
         while let Some(key) = self.index.keys().get(passed_over).copied() {
             if !limits.removes(key.published, self.floor, bytes) {
@@ -352,35 +419,47 @@ impl Store {
             if let Some(stored) = self.transactions.remove(&key.id) {
                 bytes = bytes.saturating_sub(stored_bytes(&stored));
             }
-            removed.push(key.id);
+            removed.insert(key.id, key.published);
         }
         for (register, floor) in private {
-            let old = self.transactions.extract_if(.., |_, (envelope, _)| {
+            let outbox = self.outbox.clone();
+            let is_due = |envelope: &Envelope| {
                 let key = envelope.key();
                 envelope.header().private == Some(*register)
                     && key.published < *floor
-                    && !self.outbox.contains(&key)
-            });
-            for (id, (_, body)) in old {
+                    && !outbox.contains(&key)
+            };
+            for (id, (envelope, body)) in
+                self.transactions.extract_if(.., |_, (envelope, _)| is_due(envelope))
+            {
                 self.erasures.unpurged.extend(body.map(|body| (id, (*register, body))));
-                removed.push(id);
+                removed.insert(id, envelope.key().published);
             }
+            self.discard(|_, envelope| is_due(envelope));
         }
-        let places = (1..).zip(&self.log).filter(|(_, arrived)| removed.contains(&arrived.id));
-        self.removed.extend(places.map(|(position, _)| position));
-        (RetentionStep { floor: self.floor, removed: removed.len() as u64, more: false }, removed)
+        if !removed.is_empty() {
+            self.record_removal(&removed);
+        }
+        let step = RetentionStep { floor: self.floor, removed: removed.len() as u64, more: false };
+        (step, removed.into_keys().collect())
     }
 
-    /// Whether the transaction at a position (from 1) is still stored.
-    pub fn is_at(&self, position: u64) -> bool {
-        position <= self.log.len() as u64
-            && !self.removed.contains(&position)
-            && !self.hidden.contains(&position)
-    }
-
-    /// The last position that retention has emptied; 0: none.
-    pub fn removed_to(&self) -> u64 {
-        self.removed.last().copied().unwrap_or(0)
+    /// Empties the positions of removed transactions, and remembers their sequence numbers. `removed` has the
+    /// time of each transaction's last publication.
+    fn record_removal(&mut self, removed: &BTreeMap<TxId, WallTime>) {
+        let emptied = self.log.empty(Fate::Removed, |id| removed.contains_key(id));
+        for entry in emptied.iter().filter(|entry| entry.header().private.is_none()) {
+            let header = entry.header();
+            let last = self.last_removed_open.entry((header.origin, header.register_id())).or_default();
+            *last = removed[&entry.id()].max(*last);
+        }
+        let to_range = |entry: &LogEntry| {
+            let numbered = Numbered::new(entry.position, entry.header(), self.is_partial);
+            RemovedRange::new(numbered, &entry.header().register, removed[&entry.id()])
+        };
+        let mut ranges = emptied.iter().map(to_range).collect();
+        RemovedRange::join_all(&mut ranges);
+        Arc::make_mut(&mut self.removed_ranges).add(&ranges);
     }
 
     /// Whether a transaction is held.
@@ -403,6 +482,12 @@ impl Store {
         for (_, (envelope, _)) in self.transactions.extract_if(.., |id, _| is_lost(id)) {
             self.index.remove(&envelope.key());
         }
+        self.log.empty(Fate::Removed, is_lost);
+    }
+
+    /// Whether the store has deleted a transaction after setting it aside.
+    pub fn has_discarded(&self, id: &TxId) -> bool {
+        self.find(id).is_none() && self.log.find(id).is_some_and(|entry| entry.fate == Fate::Vacated)
     }
 
     /// The envelope of a transaction that is held or set aside.

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use sorcha_peer_core::message::Frame;
 use sorcha_peer_core::types::LinkId;
+use sorcha_peer_cursors::ledger::ExpiredRange;
 
 use self::delay::Delay;
 use self::geography::Geography;
@@ -42,6 +43,9 @@ pub struct Conditions {
     pub exact_delay: Option<Micros>,
     /// Share of frames that are shed.
     pub drop: f64,
+    /// Share of the messages between keepers of cursors that are lost. As many are repeated, and as many are
+    /// late.
+    pub stray: f64,
     /// Share of TCP segments that are lost and sent again.
     pub tcp_loss: f64,
     /// Bits per second that a peer can send; 0: unlimited.
@@ -64,6 +68,7 @@ impl Default for Conditions {
             geography: Geography::default(),
             exact_delay: None,
             drop: 0.0,
+            stray: 0.0,
             tcp_loss: 0.0,
             bandwidth_bps: 0,
             download_bps: 0,
@@ -81,6 +86,12 @@ pub enum Item {
     Up,
     /// A frame and its length on the wire.
     Frame(Box<Frame>, u32),
+    /// An encoded frame for the cursor service, which the core does not see.
+    KeeperMessage(Bytes),
+    /// Asks what the receiver's retention has removed. The core does not see it either.
+    ExpiredRequest,
+    /// The answer to that request.
+    ExpiredReport(Box<[ExpiredRange]>),
     /// Arbitrary bytes from a malicious peer.
     Garbage(Bytes),
     /// The other side is gone.
@@ -343,6 +354,9 @@ impl Network {
                 return None;
             }
             late = loss::retransmission(tcp_loss, *bytes, from.delay + back, self.seed, end.0, draw);
+        } else if let Item::KeeperMessage(frame) = &item {
+            late =
+                loss::retransmission(tcp_loss, frame.len() as u32, from.delay + back, self.seed, end.0, draw);
         }
         let travel = exact_delay.unwrap_or_else(|| Delay::of_frame(from.delay, self.seed, end.0, draw));
         from.last_arrival = from.last_arrival.max(now + travel + late);

@@ -5,7 +5,6 @@ pub mod bulk;
 pub mod cell_report;
 pub mod cells;
 pub mod discovery;
-pub mod failover;
 pub mod files;
 pub mod matrix;
 pub mod reach;

@@ -10,7 +10,9 @@ use sorcha_peer_core::types::{Address, LinkId, OpId};
 
 use super::events::{Happening, PendingDial};
 use super::state::State;
-use super::{driver, frames, power, register_faults, shortcuts, transport};
+use super::{
+    absences, cursors, driver, frames, keeper_messages, power, register_faults, shortcuts, transport,
+};
 use crate::ledger::Kind;
 use crate::network::{Item, opposite};
 use crate::peers::{Moment, Power};
@@ -20,7 +22,11 @@ use crate::trace::Mark;
 /// of their arrival.
 pub(super) fn arrive(state: &mut State, sent_at: LinkId) {
     let Some(item) = state.network.arrive(sent_at) else { return };
-    let bytes = if let Item::Frame(_, bytes) = &item { u64::from(*bytes) } else { 0 };
+    let bytes = match &item {
+        Item::Frame(_, bytes) => u64::from(*bytes),
+        Item::KeeperMessage(frame) => frame.len() as u64,
+        _ => 0,
+    };
     let receiver = state.network.other(sent_at);
     let is_local = || state.network.lans.are_neighbours(receiver, state.network.other(opposite(sent_at)));
     let line = state.machines[receiver].line.filter(|_| !is_local());
@@ -78,6 +84,13 @@ pub(super) fn receive(state: &mut State, sent_at: LinkId, item: Item) {
             }
             driver::handle(state, peer, Input::Frame { link, frame: *frame, bytes });
         }
+        Item::KeeperMessage(frame) => {
+            if keeper_messages::disturb(state, sender, peer, &frame) {
+                receive_keeper_message(state, sender, peer, frame);
+            }
+        }
+        Item::ExpiredRequest => absences::answer_request(state, peer, link),
+        Item::ExpiredReport(report) => absences::receive_report(state, peer, sender, report.into()),
         Item::Garbage(bytes) => receive_garbage(state, peer, link, bytes),
         Item::Down(reason) => {
             transport::close_end(state, link);
@@ -85,6 +98,12 @@ pub(super) fn receive(state: &mut State, sent_at: LinkId, item: Item) {
             driver::handle(state, peer, Input::LinkDown { link, reason });
         }
     }
+}
+
+/// Hands the frame of another keeper of cursors to a peer's cursor service.
+pub(super) fn receive_keeper_message(state: &mut State, sender: usize, peer: usize, frame: Bytes) {
+    let message = keeper_messages::decode(frame).expect("the sender has checked the encoding");
+    cursors::handle(state, peer, sorcha_peer_cursors::Input::Message(state.machines[sender].id, message));
 }
 
 pub(super) fn lose_relay(state: &mut State, link: LinkId) {

@@ -4,8 +4,10 @@
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::peer::Peer;
 
+use super::events::CursorEvent;
 use super::state::State;
-use super::{effects, power, storage, subscriptions};
+use super::{cursors, effects, power, storage};
+use crate::disk::Commit;
 use crate::injected_fault::InjectedFault;
 use crate::peers::Moment;
 use crate::property::Property;
@@ -69,11 +71,13 @@ pub(super) fn wake(state: &mut State, peer: usize) {
     handle(state, peer, Input::Tick);
 }
 
+/// Completes the commit of a group of writes, and tells the core and the cursor service.
 pub(super) fn commit(state: &mut State, peer: usize) {
     let machine = &mut state.machines[peer];
-    machine.disk.store.now = machine.now(state.now).wall;
-    let (new, done) = machine.disk.commit();
-    state.trace.add(state.now, Mark::Commit, peer, done.len() as u64);
+    machine.set_store_clock(state.now);
+    let Commit { new, answers, cursor_writes } = machine.disk.commit();
+    let has_grown = !answers.is_empty();
+    state.trace.add(state.now, Mark::Commit, peer, answers.len() as u64);
     for id in &new {
         state.ledger.on_durable(state.now, peer, id);
     }
@@ -83,16 +87,26 @@ pub(super) fn commit(state: &mut State, peer: usize) {
         }
         checker.on_cursor(state.now, peer, &machine.disk.store);
     }
-    if !done.is_empty() && power::crash_if_trapped(state, peer, Moment::Committed) {
+    let now = state.now;
+    state.check_cursors(|checker, machines| checker.check_commit(now, peer, machines));
+    if !answers.is_empty() && power::crash_if_trapped(state, peer, Moment::Committed) {
         return;
     }
     if state.settings.injected != Some(InjectedFault::AnswerBeforeDurable) {
-        for answer in done {
+        for answer in answers {
             handle(state, peer, answer);
         }
     }
     if state.machines[peer].runs() {
-        subscriptions::deliver(state, peer);
+        // The store shows a change a little before the service learns of it.
+        for (operation, has_effect) in cursor_writes {
+            let Some(operation) = operation else { continue };
+            let written = sorcha_peer_cursors::Input::Written(operation, Ok(has_effect));
+            cursors::schedule(state, peer, state.settings.latency.read, CursorEvent::Input(written));
+        }
+        if has_grown {
+            cursors::note_log_grew(state, peer);
+        }
         storage::begin_group(state, peer);
     }
 }

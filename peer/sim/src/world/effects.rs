@@ -41,6 +41,8 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             if let Some(checker) = &mut state.checker {
                 checker.on_signed(state.now, peer, &envelope);
             }
+            let now = state.now;
+            state.observe_cursors(|checker, _| checker.on_signed(now, &envelope));
             if !power::crash_if_trapped(state, peer, Moment::Sealed) {
                 after_signature(state, peer, Input::Signed { op, result: Ok(envelope) });
             }
@@ -71,6 +73,7 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         }
         Output::SaveErasure { op, erasure } => {
             state.check_erasures(peer, |checker, machine| checker.on_admitted(machine, &erasure));
+            state.observe_cursors(|checker, _| checker.on_erasure(&erasure));
             storage::persist(state, peer, op, Write::Erasure { op, erasure });
         }
         Output::Purge { op } => storage::begin_purge(state, peer, op),
@@ -85,9 +88,7 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             storage::persist(state, peer, op, Write::Register { op, update });
         }
         Output::ReadLastNumbers { op, register } => {
-            let stored = store.last_numbers.iter().filter(|((id, _), _)| *id == register);
-            let numbers =
-                (!trouble.reads_fail).then(|| stored.map(|((_, origin), last)| (*origin, *last)).collect());
+            let numbers = (!trouble.reads_fail).then(|| store.last_numbers(register));
             state.answer(peer, read, Input::LastNumbersRead { op, numbers });
         }
         Output::RemoveFromOutbox(keys) => storage::write_record(state, peer, Write::Delivered(keys)),
@@ -126,6 +127,8 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             if let Some(checker) = state.checker_of(peer) {
                 checker.on_expired(peer, &removed);
             }
+            let now = state.now;
+            state.observe_cursors(|checker, machines| checker.on_expired(now, &machines[peer], &removed));
             state.answer(peer, state.settings.latency.sync, Input::Expired { op, result: Some(expired) });
         }
         Output::SaveRecord { record } => storage::write_record(state, peer, Write::Remember(record)),

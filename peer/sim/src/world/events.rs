@@ -1,9 +1,15 @@
 //! The events in the simulator's queue.
 
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::path::LinkPath;
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId, TxId};
+use sorcha_peer_cursors::ledger::LedgerInput;
 
+use crate::cursor_host::ClientId;
 use crate::network::Item;
 use crate::network::egress::{Departure, Urgency};
 
@@ -18,6 +24,10 @@ pub(super) enum Happening {
     RelayLost(LinkId),
     /// A peer's deadline may be due.
     Wake { peer: usize },
+    /// A repeated or late message of one cursor service reaches another.
+    StrayMessage { from: usize, to: usize, frame: Box<Bytes> },
+    /// A pause of a simulated program may be over.
+    WakeClient(ClientId),
     /// An event at a peer. It is dropped if the peer has ended since, even if it runs again.
     InLife { peer: usize, epoch: u32, event: LifeEvent },
 }
@@ -45,8 +55,25 @@ pub(super) enum LifeEvent {
     WindowOpen(Urgency, Box<Departure>),
     /// Its uplink is free again.
     LineFree,
-    /// The subscriber's wait for missing predecessors may have timed out.
-    Overdue,
+    /// Something is due at its cursor service.
+    Cursors(Box<CursorEvent>),
+    /// A check of its ledger of missed transactions may be due.
+    AbsenceCheck,
+    /// A read or a write of that ledger has ended.
+    AbsenceInput(Box<LedgerInput>),
+}
+
+/// An event for the cursor service of a peer.
+#[derive(Debug)]
+pub(super) enum CursorEvent {
+    /// A read or a write has ended.
+    Input(sorcha_peer_cursors::Input),
+    /// Its deadline may be due.
+    Wake,
+    /// It learns of the peer's health.
+    Health,
+    /// The core says which of these private registers each of these peers may learn of.
+    Disclosure(Vec<PeerId>, BTreeSet<RegisterId>),
 }
 
 /// A dial in progress.

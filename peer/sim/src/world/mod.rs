@@ -9,19 +9,25 @@
 //!
 //! | files | do |
 //! |---|---|
+//! | `clients` | simulates the subscribers and workers that use the cursor services |
 //! | `arrivals`, `warm` | bring links up, and hand frames to peers |
 //! | `driver` | hands a core its inputs |
 //! | `effects` | executes its outputs |
-//! | `frames`, `storage`, `subscriptions`, `observations` | simulate sending, the disk and the application; record what happens |
+//! | `cursors`, `absences` | do both for the cursor service, and for the ledger of missed transactions |
+//! | `frames`, `keeper_messages`, `storage`, `observations` | simulate sending and the disk; record events |
 //! | `power` | boots and crashes peers |
 //! | `shortcuts` | simulates beacons, dials within LANs, and connections through NATs |
 //! | `transport` | puts items on connections |
 
+mod absences;
 mod arrivals;
+mod clients;
+mod cursors;
 mod driver;
 mod effects;
 mod events;
 mod frames;
+mod keeper_messages;
 mod observations;
 mod power;
 mod prying;
@@ -31,7 +37,6 @@ mod shortcuts;
 mod sockets;
 mod state;
 mod storage;
-mod subscriptions;
 mod transport;
 mod warm;
 mod warm_turn;
@@ -40,7 +45,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sorcha_peer_core::config::next_incarnation;
-use sorcha_peer_core::envelope::{Record, SignedRecord};
+use sorcha_peer_core::envelope::{Envelope, Record, SignedRecord};
 use sorcha_peer_core::erasure::Erasure;
 use sorcha_peer_core::event::{Input, Submit};
 use sorcha_peer_core::headers::Headers;
@@ -51,12 +56,15 @@ use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
 use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_core::{KnownRecords, sha256};
 
+pub use self::clients::{Clients, WorkerPhase, Workers};
 use self::events::{Happening, LifeEvent};
 pub use self::settings::Settings;
 pub use self::state::State;
 use crate::adversary::Adversary;
 use crate::check::counts;
+use crate::check::cursors::CursorChecker;
 use crate::clique::Clique;
+use crate::cursor_host::Duty;
 use crate::disk::Trouble;
 use crate::injected_fault::InjectedFault;
 use crate::ledger::Submission;
@@ -65,16 +73,22 @@ use crate::network::line::Line;
 use crate::network::partition::Partition;
 use crate::network::{Conditions, Item};
 use crate::peers::{Machine, Moment, Withholding};
-use crate::queue::Micros;
+use crate::queue::{MS, Micros, SECOND};
 use crate::random::Purpose;
 use crate::trace::Mark;
+use crate::worker_mix::WorkerMix;
 use crate::{remembered_hashes, seal};
+
+/// How long a peer waits for the hand-over of its cursors before it stops or drains.
+const HAND_OVER_MAX: Micros = 2 * SECOND;
 
 /// A simulated network, and what a scenario can do to it.
 #[derive(Debug)]
 pub struct World {
     /// Machines, network, time and statistics.
     pub state: State,
+    /// The programs that use the cursor services.
+    pub clients: Clients,
     /// The last events before each violation, in the order of [`crate::check::Checker::violations`].
     pub last_events: Vec<Vec<String>>,
 }
@@ -83,7 +97,7 @@ impl World {
     /// An empty world.
     pub fn new(settings: Settings) -> Self {
         sha256::hash_by(remembered_hashes::sha256);
-        Self { state: State::new(settings), last_events: Vec::new() }
+        Self { state: State::new(settings), clients: Clients::default(), last_events: Vec::new() }
     }
 
     /// Adds a machine with these bootstrap peers, without starting it. Returns its number.
@@ -100,11 +114,7 @@ impl World {
         machine.site = geography.label(number);
         machine.is_exposed = geography.is_exposed(number);
         machine.cluster_name = geography.has_clusters().then(|| crate::peers::cluster_name_of(number));
-        machine.traversal = self
-            .state
-            .settings
-            .has_routers
-            .then_some(TraversalConfig { finds_neighbours: true, punches: true });
+        machine.traversal = self.state.settings.has_routers.then_some(TraversalConfig { punches: true });
         number
     }
 
@@ -154,8 +164,67 @@ impl World {
         }
         shortcuts::report_local_address(&mut self.state, peer);
         driver::execute_outputs(&mut self.state, peer);
-        // The subscriber restarts too, and resumes from its cursor.
-        subscriptions::subscribe(&mut self.state, peer);
+        absences::schedule_wake(&mut self.state, peer);
+        if peer < self.state.keepers {
+            let mut others = self.state.keeper_ids();
+            others.remove(peer);
+            driver::handle(&mut self.state, peer, Input::CursorKeepers(others));
+            cursors::start_keeper(&mut self.state, peer);
+        }
+        if self.state.machines[peer].cursors.is_some() {
+            self.clients.start_subscriber(&mut self.state, peer);
+        }
+        self.clients.take_answers(&mut self.state);
+    }
+
+    /// Makes the first machines the keepers of the workers' cursors. Call it before any peer is started, in a
+    /// world with a checker.
+    pub fn set_keepers(&mut self, mix: &WorkerMix) {
+        self.state.keepers = mix.keepers;
+        self.state.checker.as_mut().expect("workers need a checker").cursors =
+            Some(CursorChecker::new(mix.clone()));
+    }
+
+    /// Lets a keeper hand its cursors over to the others, and waits a moment for that. Other peers have
+    /// nothing to hand over.
+    pub fn hand_over(&mut self, peer: usize) {
+        if peer >= self.state.keepers {
+            return;
+        }
+        cursors::set_duty(&mut self.state, peer, Duty::Closing);
+        self.clients.take_answers(&mut self.state);
+        let until = self.state.now + HAND_OVER_MAX;
+        let is_closing =
+            |machine: &Machine| machine.cursors.as_ref().is_some_and(|host| host.duty == Duty::Closing);
+        while is_closing(&self.state.machines[peer]) && self.state.now < until {
+            self.run_until(self.state.now + 10 * MS);
+        }
+    }
+
+    /// Ends a peer's drain, and lets it serve cursors again.
+    pub fn resume(&mut self, peer: usize) {
+        self.send_input(peer, Input::Resume);
+        cursors::set_duty(&mut self.state, peer, Duty::Serving);
+        self.clients.take_answers(&mut self.state);
+    }
+
+    /// Puts transactions with empty bodies on a peer's disk, without the knowledge of its core.
+    pub fn place(&mut self, peer: usize, envelopes: &[Arc<Envelope>]) {
+        let now = self.state.now;
+        let body = Arc::new(Body::new(Bytes::new()));
+        self.state.machines[peer].set_store_clock(now);
+        for envelope in envelopes {
+            self.state.observe_cursors(|checker, _| checker.on_signed(now, envelope));
+            let machine = &mut self.state.machines[peer];
+            machine.disk.store.is_partial = machine.holds.is_partial();
+            machine.disk.store.insert((envelope.clone(), Some(body.clone())));
+        }
+        if let Some(checker) = &mut self.state.checker {
+            checker.on_cursor(now, peer, &self.state.machines[peer].disk.store);
+        }
+        cursors::note_log_grew(&mut self.state, peer);
+        self.clients.note_log_grew(&mut self.state, peer);
+        self.clients.take_answers(&mut self.state);
     }
 
     /// Starts machines for the first time, each with its records, and lets them link at once: see `warm`.
@@ -170,6 +239,7 @@ impl World {
     /// reset.
     pub fn crash(&mut self, peer: usize, silent: bool) {
         power::crash(&mut self.state, peer, silent);
+        self.clients.take_answers(&mut self.state);
     }
 
     /// Lets a peer ask one of its linked peers, chosen by `draw`, for private data in every way that the
@@ -261,8 +331,9 @@ impl World {
 
     /// Sets or clears the faults of a peer's disk.
     pub fn set_disk_faults(&mut self, peer: usize, trouble: Trouble) {
-        let Trouble { full, writes_fail, reads_fail, slowness } = trouble;
-        let bits = u64::from(full) | u64::from(writes_fail) << 1 | u64::from(reads_fail) << 2 | slowness << 3;
+        let Trouble { full, writes_fail, reads_fail, is_flaky, slowness } = trouble;
+        let bits = u64::from(full) | u64::from(writes_fail) << 1 | u64::from(reads_fail) << 2;
+        let bits = bits | u64::from(is_flaky) << 3 | slowness << 4;
         self.state.trace.add(self.state.now, Mark::Weather, peer, 0x3 | bits << 8);
         self.state.machines[peer].disk.trouble = trouble;
     }
@@ -275,7 +346,7 @@ impl World {
 
     /// Crashes a peer and replaces its disk with the last backup or with an empty one.
     pub fn replace_disk(&mut self, peer: usize, by_backup: bool) {
-        power::crash(&mut self.state, peer, false);
+        self.crash(peer, false);
         self.state.trace.add(self.state.now, Mark::Weather, peer, 0xa | u64::from(by_backup) << 8);
         let old = self.state.machines[peer].disk.replace(by_backup);
         let elsewhere =
@@ -285,6 +356,7 @@ impl World {
         if let Some(checker) = &mut self.state.checker {
             checker.on_other_disk(peer, &self.state.machines[peer].disk.store, nowhere_else);
         }
+        self.state.observe_cursors(|checker, machines| checker.on_other_disk(&machines[peer]));
     }
 
     /// Cuts one peer off from all others.
@@ -450,9 +522,12 @@ impl World {
 
     /// Processes the next event. Returns false if there is none up to and including `until`.
     pub fn step(&mut self, until: Micros) -> bool {
+        // A scenario's last action may have crashed a peer at a trap.
+        self.clients.take_answers(&mut self.state);
         let Some((at, happening)) = self.state.queue.pop_until(until) else { return false };
         self.state.now = at;
         self.process(happening);
+        self.clients.take_answers(&mut self.state);
         self.note_last_events();
         true
     }
@@ -478,6 +553,10 @@ impl World {
             Happening::Downloaded(end, item) => return arrivals::receive(&mut self.state, end, *item),
             Happening::RelayLost(end) => return arrivals::lose_relay(&mut self.state, end),
             Happening::Wake { peer } => return driver::wake(&mut self.state, peer),
+            Happening::StrayMessage { from, to, frame } => {
+                return arrivals::receive_keeper_message(&mut self.state, from, to, *frame);
+            }
+            Happening::WakeClient(client) => return self.clients.wake(&mut self.state, client),
             Happening::InLife { peer, epoch, .. } if self.state.machines[peer].epoch != epoch => return,
             Happening::InLife { peer, event, .. } => (peer, event),
         };
@@ -486,7 +565,10 @@ impl World {
                 self.state.trace.add(self.state.now, Mark::Answer, peer, 0);
                 driver::handle(&mut self.state, peer, *input);
             }
-            LifeEvent::Commit => driver::commit(&mut self.state, peer),
+            LifeEvent::Commit => {
+                driver::commit(&mut self.state, peer);
+                self.clients.note_log_grew(&mut self.state, peer);
+            }
             LifeEvent::Purged { op, ids } => storage::finish_purge(&mut self.state, peer, op, &ids),
             LifeEvent::Dialled(dial) => arrivals::dialled(&mut self.state, peer, *dial),
             LifeEvent::DialledThrough { op, relay, target } => {
@@ -498,7 +580,9 @@ impl World {
                 transport::put_on_uplink(&mut self.state, peer, urgency, *departure);
             }
             LifeEvent::LineFree => transport::depart(&mut self.state, peer),
-            LifeEvent::Overdue => subscriptions::deliver(&mut self.state, peer),
+            LifeEvent::AbsenceCheck => absences::wake(&mut self.state, peer),
+            LifeEvent::AbsenceInput(input) => absences::handle(&mut self.state, peer, *input),
+            LifeEvent::Cursors(event) => cursors::process(&mut self.state, peer, *event),
         }
     }
 

@@ -1,13 +1,15 @@
 //! Starts and crashes the peer process on a simulated machine.
 
-use sorcha_peer_core::config::ProtocolConfig;
+use sorcha_peer_core::config::{DiscoverySection, ProtocolConfig};
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::{KnownRecords, Start};
 
 use super::state::State;
 use super::transport;
+use crate::absence_host::AbsenceHost;
 use crate::check::counts;
+use crate::cursor_host::{CursorHost, Failure};
 use crate::network::Item;
 use crate::network::egress::Egress;
 use crate::peers::{Moment, Power, address_of};
@@ -44,6 +46,7 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
         site: machine.site.to_owned(),
         knows_sites: !machine.is_old,
         traversal: machine.traversal,
+        discovery: DiscoverySection { lan: !machine.ignores_lan, ..state.settings.config.discovery },
         rows: machine.rows,
         holds: machine.holds.clone(),
         codings: if is_plain { Codings::NONE } else { state.settings.config.codings },
@@ -66,6 +69,10 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
     };
     machine.core = Some(Peer::new(config, machine.identity.clone(), start, now));
     machine.read_registers();
+    if state.checker.is_some() && counts(machine) {
+        machine.cursors = Some(CursorHost::new(machine.id, incarnation));
+        machine.absences = Some(AbsenceHost::new(machine.id, &machine.disk.store));
+    }
     if let Some(checker) = &mut state.checker {
         checker.erasures.on_started(machine);
     }
@@ -77,14 +84,18 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
 
 /// Kills a machine's peer. With `silent` the whole machine goes down, so other peers get no connection reset.
 pub(super) fn crash(state: &mut State, peer: usize, silent: bool) {
-    let machine = &mut state.machines[peer];
-    if !machine.runs() {
+    if !state.machines[peer].runs() {
         return;
     }
+    let now = state.now;
+    state.observe_cursors(|checker, machines| checker.on_stop(now, &machines[peer]));
+    let machine = &mut state.machines[peer];
     let is_committed = random::unit(state.settings.seed, Purpose::Landed, peer as u64, state.now, 0) < 0.5;
-    machine.disk.store.now = machine.now(state.now).wall;
+    machine.set_store_clock(state.now);
     machine.disk.crash(is_committed);
-    machine.subscriber = None;
+    let clients = machine.cursors.take().into_iter().flat_map(|host| host.clients);
+    state.answers.extend(clients.map(|(request, client)| (client, request, Err(Failure::NoAnswer))));
+    machine.absences = None;
     machine.egress = Egress::default();
     machine.core = None;
     machine.registers.clear();
@@ -97,6 +108,7 @@ pub(super) fn crash(state: &mut State, peer: usize, silent: bool) {
     if let Some(checker) = state.checker.as_mut().filter(|_| counts(&state.machines[peer])) {
         checker.on_crash(state.now, peer, &state.machines[peer].disk.store);
     }
+    state.check_cursors(|checker, machines| checker.check_commit(now, peer, machines));
     state.sockets.punching.retain(|(at, _), _| *at != peer);
     for end in state.network.open_ends(peer) {
         transport::close_end(state, end);

@@ -39,7 +39,7 @@ pub(super) fn send_beacon(state: &mut State, peer: usize) {
     let Some(address) = state.network.lans.local_address(peer) else { return };
     let sender = state.machines[peer].id;
     for listener in state.network.lans.listeners(peer) {
-        let listens = state.machines[listener].traversal.is_some_and(|config| config.finds_neighbours);
+        let listens = state.machines[listener].traversal.is_some() && !state.machines[listener].ignores_lan;
         if listens && !state.network.is_cut(peer, listener) {
             state.answer(listener, lans::DELAY, Input::BeaconHeard { peer: sender, address });
         }

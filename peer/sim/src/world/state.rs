@@ -1,15 +1,21 @@
 //! The data of a simulated world, which scenarios read and the other files of this folder change, and the
 //! scheduling of events.
 
+use std::collections::VecDeque;
+
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::peer::Peer;
+use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::RequestId;
 
 use super::events::{Happening, LifeEvent};
 use super::settings::Settings;
 use super::sockets::Sockets;
 use crate::acquaintance::Acquaintance;
+use crate::check::cursors::CursorChecker;
 use crate::check::registers::Finding;
 use crate::check::{Checker, ErasureChecker};
+use crate::cursor_host::{Answer, ClientId};
 use crate::disk::shared_bodies::SharedBodies;
 use crate::ledger::Ledger;
 use crate::network::Network;
@@ -36,6 +42,12 @@ pub struct State {
     pub(super) sockets: Sockets,
     /// The large bodies on all disks.
     pub(super) bodies: SharedBodies,
+    /// So many of the first machines are keepers: they share the cursors of applications.
+    pub(super) keepers: usize,
+    /// The answers of cursor services that their clients have not taken yet.
+    pub(super) answers: VecDeque<(ClientId, RequestId, Answer)>,
+    /// The number of the last request to any cursor service.
+    pub(super) last_request: u64,
     /// Statistics of the run.
     pub ledger: Ledger,
     /// The checker, if the settings enable it.
@@ -60,6 +72,9 @@ impl State {
             machines: Vec::new(),
             sockets: Sockets::default(),
             bodies: SharedBodies::default(),
+            keepers: 0,
+            answers: VecDeque::new(),
+            last_request: 0,
             ledger: Ledger::default(),
             acquaintance: None,
             probe: Probe::default(),
@@ -90,6 +105,45 @@ impl State {
 
     pub(super) fn answer(&mut self, peer: usize, after: Micros, input: Input) {
         self.schedule(self.now + after, peer, LifeEvent::Answer(Box::new(input)));
+    }
+
+    pub(super) fn wake_client(&mut self, at: Micros, client: ClientId) {
+        self.queue.push(at, Happening::WakeClient(client));
+    }
+
+    pub(super) fn keeper_ids(&self) -> Vec<PeerId> {
+        self.machines[..self.keepers].iter().map(|machine| machine.id).collect()
+    }
+
+    /// The checker of the workers' cursors, if the run has workers.
+    pub fn cursor_checker(&self) -> Option<&CursorChecker> {
+        self.checker.as_ref()?.cursors.as_ref()
+    }
+
+    /// Tells the checker of the workers' cursors something, if there is one.
+    pub(super) fn observe_cursors(&mut self, observe: impl FnOnce(&mut CursorChecker, &[Machine])) {
+        if let Some(checker) = self.checker.as_mut().and_then(|checker| checker.cursors.as_mut()) {
+            observe(checker, &self.machines);
+        }
+    }
+
+    /// Runs a check of the workers' cursors, if there are any. Only the first violation of each property is
+    /// recorded, because the others usually follow from it.
+    pub(crate) fn check_cursors(
+        &mut self,
+        check: impl FnOnce(&mut CursorChecker, &[Machine]) -> Option<Finding>,
+    ) {
+        let Some(checker) = &mut self.checker else { return };
+        let finding = checker.cursors.as_mut().and_then(|cursors| check(cursors, &self.machines));
+        let is_new =
+            |(property, ..): &Finding| checker.violations.iter().all(|known| known.property != *property);
+        let finding = finding.filter(is_new);
+        checker.record(self.now, finding);
+    }
+
+    /// Counts something that has happened to the workers or their cursors.
+    pub fn count(&mut self, what: &'static str) {
+        self.observe_cursors(|checker, _| checker.count(what));
     }
 
     /// The checker, if there is one and this peer is honest.

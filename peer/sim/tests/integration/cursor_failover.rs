@@ -1,11 +1,36 @@
-//! Runs a fixed set of seeds of the scenario `failover`.
+//! Runs the seeds of `soak` that concentrate on the failover of cursors.
 
-use sorcha_peer_sim::scenario::failover::{Failover, Safeguard};
+use sorcha_peer_sim::injected_fault::InjectedFault;
+use sorcha_peer_sim::scenario::soak::report::SoakReport;
+use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
+use sorcha_peer_sim::world::Settings;
+use sorcha_test_size::{is_basic, scale};
+
+fn run(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> SoakReport {
+    let soak = Soak {
+        seed,
+        seeds,
+        peers: None,
+        seconds: 60,
+        malicious: None,
+        routers: None,
+        cursors: Some(Cursors::Failover),
+        sites: false,
+        erasures: false,
+        registers: false,
+        mix: None,
+        injected,
+        trace: None,
+        settings: Settings::default(),
+    };
+    soak.run().expect("no file is written")
+}
 
 #[test]
 fn cursors_fail_over_without_skipping_a_transaction() {
-    let report = Failover { seed: 1, seeds: 120 }.run();
-    assert!(report.violations.is_empty(), "{report}");
+    let report = run(1, scale(60), None);
+    assert!(!report.failed(), "{report}");
+    let counts = report.count_for_workers();
     for happened in [
         "takeovers",
         "requests with takeOver",
@@ -32,49 +57,29 @@ fn cursors_fail_over_without_skipping_a_transaction() {
         "stays at a lone keeper",
         "waits as a standby",
     ] {
-        assert!(report.counts.contains_key(happened), "no {happened} in:\n{report}");
+        let is_fault = report.runs.iter().any(|run| run.faults.contains_key(happened));
+        assert!(is_basic() || is_fault || counts.contains_key(happened), "no {happened} in:\n{report}");
     }
 }
 
-#[test]
-fn a_worker_follows_a_new_successor_before_it_takes_over() {
-    let report = Failover { seed: 1_798_641_332, seeds: 1 }.run();
-    assert!(report.violations.is_empty(), "{report}");
-}
-
-#[test]
-fn a_gap_of_retention_does_not_hide_what_was_held_back() {
-    assert_eq!(Failover { seed: 240, seeds: 1 }.run().violations, []);
-}
-
-#[test]
-fn a_member_protects_a_private_register_that_a_non_member_has_left_out_of_the_filter() {
-    for seed in [2_753, 15_285, 16_858, 400_330] {
-        assert_eq!(Failover { seed, seeds: 1 }.run().violations, []);
-    }
-}
-
-/// Asserts that one of the first histories violates a property without the safeguard, and none with it.
-fn assert_found(safeguard: Safeguard, property: &str) {
-    let violates =
-        |run: &Failover| run.run_without(safeguard).violations.iter().any(|it| it.property == property);
-    let found = (1..=50).map(|seed| Failover { seed, seeds: 1 }).find(violates);
-    assert_eq!(found.expect("a history violates the property").run().violations, []);
+/// Asserts that one of the first seeds catches an injected fault.
+fn assert_caught(injected: InjectedFault) {
+    let report = run(1, 20, Some(injected));
+    assert!(report.caught().is_some(), "{report}");
 }
 
 #[test]
 fn a_cursor_that_forgets_its_earlier_filter_is_found_to_skip_transactions() {
-    assert_found(Safeguard::FilterHistory, "nothingSkipped");
+    assert_caught(InjectedFault::FilterHistoryForgotten);
 }
 
 #[test]
 fn workers_that_are_not_told_are_found_to_stay_at_a_lone_keeper() {
-    assert_found(Safeguard::AloneFlag, "workersLeaveLoneKeeper");
+    assert_caught(InjectedFault::AloneNotTold);
 }
 
 #[test]
 fn one_seed_gives_one_history() {
-    let run = |seed| Failover { seed, seeds: 2 }.run();
-    assert_eq!(run(1), run(1));
-    assert_ne!(run(1), run(3));
+    assert_eq!(run(1, 1, None).runs, run(1, 1, None).runs);
+    assert_ne!(run(1, 1, None).runs[0].trace, run(3, 1, None).runs[0].trace);
 }

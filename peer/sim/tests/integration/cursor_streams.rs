@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_peer_core::clock_trust::TimeBounds;
+use sorcha_peer_core::clock_trust::{STEADY_AFTER, TimeBounds};
 use sorcha_peer_core::delivery::{CursorState, StoredErasure};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{CursorReplica, Replicas, ReplicatedCursor, Selection};
@@ -221,13 +222,13 @@ fn only_a_trusted_time_ends_the_holding_back() {
     let adopted = WallTime::from_unix_ms(NOW.wall.as_unix_ms() - 25 * 3_600_000);
     let mut replica = CursorReplica::default();
     replica.history.adopt(&Selection::default(), 1, adopted);
-    for (earliest, is_steady, passes) in
-        [(NOW.wall, false, false), (adopted, true, false), (NOW.wall, true, true)]
+    for (earliest, steady_for, passes) in
+        [(NOW.wall, Duration::ZERO, false), (adopted, STEADY_AFTER, false), (NOW.wall, STEADY_AFTER, true)]
     {
         let mut peer = Peer::start(1);
         peer.store.1 = Some(Arc::new(replica.clone()));
         let (_, generation) = peer.open("a");
-        peer.handle(Input::Time(TimeBounds { earliest, latest: NOW.wall, is_steady }));
+        peer.handle(Input::Time(TimeBounds::new(earliest, NOW.wall, steady_for)));
         peer.handle(Input::Streamed { cursor: "a".into(), generation, mark: Mark::Held((1, 1)) });
         let mut outputs = std::iter::from_fn(|| peer.service.poll_output());
         assert_eq!(outputs.any(|output| matches!(output, Output::Notice(Notice::Passes(_)))), passes);

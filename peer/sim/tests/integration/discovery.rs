@@ -53,7 +53,7 @@ fn a_network_begins_with_one_address_that_has_room_for_a_part_of_it() {
     const PEERS: usize = 200;
     const LINKS_MAX: usize = 100;
     let mut settings = Settings::default();
-    settings.config.links_max = LINKS_MAX;
+    settings.config.limits.links_max = LINKS_MAX;
     let mut world = World::new(settings);
     for peer in 0..PEERS {
         world.add((peer > 0).then_some(0).into_iter().collect());

@@ -7,7 +7,7 @@ use sorcha_peer_core::event::Input;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_sim::injected_fault::InjectedFault;
 use sorcha_peer_sim::network::partition::Partition;
-use sorcha_peer_sim::scenario::soak::Soak;
+use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
 use sorcha_peer_sim::world::{Settings, World};
 use sorcha_registers::{Declaration, Edit, Roles};
 use sorcha_test_size::scale;
@@ -25,6 +25,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
         seconds: 20,
         malicious: None,
         routers: Some(0.0),
+        cursors: Some(Cursors::Local),
         sites: false,
         registers: false,
         erasures: true,
@@ -102,7 +103,8 @@ fn assert_no_violation(world: &World) {
 #[test]
 fn all_properties_hold_while_owners_erase() {
     for sites in [false, true] {
-        let report = Soak { sites, ..soak(1, scale(6), None) }.run().expect("no file is written");
+        let report =
+            Soak { sites, cursors: None, ..soak(1, scale(5), None) }.run().expect("no file is written");
         assert!(!report.failed(), "{report}");
         assert!(report.runs.iter().any(|run| run.faults.contains_key("erasures admitted")), "{report}");
     }

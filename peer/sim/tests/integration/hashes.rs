@@ -16,7 +16,7 @@ use sorcha_peer_sim::network::geography::Geography;
 use sorcha_peer_sim::scenario::bulk::{CatchUp, SlowLine};
 use sorcha_peer_sim::scenario::discovery::Discovery;
 use sorcha_peer_sim::scenario::reach::{Faults, Reach};
-use sorcha_peer_sim::scenario::soak::Soak;
+use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
 use sorcha_peer_sim::world::{Settings, World};
 
 const SECOND: u64 = 1_000_000;
@@ -34,6 +34,7 @@ fn soak_hashes(seeds: u64, registers: bool) -> String {
         seconds: 15,
         malicious: None,
         routers: Some(0.0),
+        cursors: Some(Cursors::Local),
         sites: false,
         erasures: false,
         registers,

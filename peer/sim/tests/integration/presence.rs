@@ -33,7 +33,7 @@ fn observe(world: &World, peer: usize) -> Option<(PresenceRules, Vec<PeerView>)>
     let machine = &world.state.machines[peer];
     let view = machine.core.as_ref()?.view();
     let now = machine.now(world.state.now);
-    let heartbeat = world.state.settings.config.heartbeat_interval;
+    let heartbeat = world.state.settings.config.discovery.heartbeat_interval;
     Some((PresenceRules::new(&view.status(), heartbeat, now.wall), view.peers(now)))
 }
 
@@ -52,7 +52,7 @@ fn find_away(world: &World, at: usize) -> BTreeSet<usize> {
 
 /// Waits for one heartbeat, and for the answer to the ping that follows it.
 fn wait_for_pings(world: &mut World) {
-    let heartbeat = world.state.settings.config.heartbeat_interval.as_micros() as u64;
+    let heartbeat = world.state.settings.config.discovery.heartbeat_interval.as_micros() as u64;
     world.run_until(world.state.now + heartbeat + 2 * SECOND);
 }
 

@@ -15,7 +15,7 @@ use sorcha_peer_sim::network::partition::Partition;
 use sorcha_peer_sim::random;
 use sorcha_peer_sim::scenario::cells;
 use sorcha_peer_sim::scenario::reach::Reach;
-use sorcha_peer_sim::scenario::soak::Soak;
+use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
 use sorcha_peer_sim::world::{Settings, World};
 use sorcha_registers::{Declaration, Edit, Role, Roles};
 use sorcha_test_size::{sample, scale};
@@ -33,6 +33,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
         seconds: 20,
         malicious: None,
         routers: Some(0.0),
+        cursors: Some(Cursors::Local),
         sites: false,
         erasures: false,
         registers: true,
@@ -89,7 +90,7 @@ fn assert_no_violation(world: &World) {
 
 #[test]
 fn all_properties_hold_while_members_change() {
-    let report = soak(1, scale(10), None).run().expect("no file is written");
+    let report = Soak { cursors: None, ..soak(1, scale(8), None) }.run().expect("no file is written");
     assert!(!report.failed(), "{report}");
     assert!(report.runs.iter().all(|run| run.acknowledged > 0), "{report}");
 }

@@ -7,8 +7,8 @@ use sorcha_peer_sim::network::geography::Geography;
 use sorcha_peer_sim::scenario::cells;
 use sorcha_peer_sim::scenario::reach::report::ReachReport;
 use sorcha_peer_sim::scenario::reach::{Faults, Reach};
-use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::scenario::soak::mix::Mix;
+use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
 use sorcha_peer_sim::world::Settings;
 use sorcha_test_size::scale;
 
@@ -45,6 +45,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
         seconds: 20,
         malicious: None,
         routers: Some(0.0),
+        cursors: Some(Cursors::Local),
         sites: false,
         erasures: false,
         registers: false,
@@ -138,8 +139,9 @@ fn a_peer_with_few_links_learns_that_a_peer_of_another_site_has_left() {
 
 #[test]
 fn sites_that_are_closed_lost_or_claimed_falsely_lose_nothing() {
-    let report =
-        Soak { sites: true, peers: None, ..soak(1, scale(3), None) }.run().expect("no file is written");
+    let report = Soak { sites: true, peers: None, cursors: None, ..soak(1, scale(3), None) }
+        .run()
+        .expect("no file is written");
     assert!(!report.failed(), "{report:#?}");
 }
 
@@ -203,7 +205,7 @@ fn a_large_body_reaches_every_peer_in_chunks() {
 
 #[test]
 fn all_properties_hold_under_random_faults() {
-    let report = soak(1, scale(4), None).run().expect("no file is written");
+    let report = Soak { cursors: None, ..soak(1, scale(4), None) }.run().expect("no file is written");
     let violations: Vec<_> = report.runs.iter().map(|run| (&run.reproduce, &run.violations)).collect();
     assert!(!report.failed(), "{violations:#?}");
     assert!(report.runs.iter().all(|run| run.acknowledged > 0), "{report:?}");

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::event::Input;
 use sorcha_peer_sim::property::Property;
-use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::scenario::soak::mix::Mix;
+use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
 use sorcha_peer_sim::world::{Settings, World};
 use sorcha_test_size::{sample, scale};
 
@@ -119,6 +119,7 @@ fn seeds_that_found_a_fault_hold() {
             seconds: 60,
             malicious: None,
             routers: Some(0.0),
+            cursors: Some(Cursors::Local),
             sites: false,
             erasures: false,
             registers: false,
@@ -150,6 +151,7 @@ fn restored_disks_and_clocks_that_jump_break_nothing() {
         seconds: 60,
         malicious: None,
         routers: Some(0.0),
+        cursors: Some(Cursors::Local),
         sites: false,
         erasures: false,
         registers: false,

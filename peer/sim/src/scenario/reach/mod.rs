@@ -177,7 +177,7 @@ impl Reach {
             ..self.settings.clone()
         };
         if !self.heartbeat && self.faults.churn_per_minute <= 0.0 {
-            settings.config.heartbeat_interval = HEARTBEAT_NEVER;
+            settings.config.discovery.heartbeat_interval = HEARTBEAT_NEVER;
         }
         // The longest time between two rounds of reconciliation: the core waits 0.5 to 1.5 times the
         // interval.

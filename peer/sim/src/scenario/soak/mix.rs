@@ -5,11 +5,15 @@ use std::path::PathBuf;
 
 use rand::Rng;
 use serde::{Deserialize, Serialize};
+use sorcha_peer_core::failover::KEEPERS_MAX;
 
 use crate::adversary::Malice;
 use crate::network::geography::{Geography, REGIONS_MAX};
 use crate::random;
+use crate::worker_mix::{FilterChanges, KeeperFaults, RETENTION_SECONDS_MIN, WorkerMix};
 
+/// Number of bootstrap peers; they are honest and not behind a NAT.
+pub(super) const BOOTSTRAP_PEERS: usize = 3;
 /// Range of the number of peers, if the seed chooses it.
 const PEERS: std::ops::RangeInclusive<usize> = 8..=30;
 /// The same with private registers: two or three of each organisation.
@@ -88,6 +92,9 @@ pub struct Mix {
     /// LANs and routers for the peers behind NATs. By default those peers cannot link to each other directly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub routers: Option<RouterMix>,
+    /// Workers whose cursors fail over between the first peers; by default there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub workers: Option<WorkerMix>,
 }
 
 /// LANs behind routers of all kinds.
@@ -197,6 +204,62 @@ impl Mix {
             mix.forget(seed);
         }
         mix
+    }
+
+    /// A small network whose faults are aimed at the keepers of the workers' cursors. The faults last a
+    /// quarter of `seconds`, and are much more frequent than otherwise.
+    pub fn for_failover(seed: u64, seconds: u64, workers: WorkerMix) -> Self {
+        let rng = &mut random::child(seed, "soak keeper faults", 0);
+        let has_retention = workers.failover.as_ref().is_some_and(|failover| failover.has_retention);
+        let is_long = has_retention || workers.filter_changes == FilterChanges::ForDays;
+        let calm = Self {
+            peers: workers.keepers + 1,
+            seconds: seconds.div_ceil(if is_long { 3 } else { 4 }),
+            submit_every_seconds: if has_retention { 0.25 } else { 0.125 },
+            retention_seconds: if has_retention { RETENTION_SECONDS_MIN } else { 0 },
+            ..Self::calm()
+        };
+        let mut every =
+            |mean: f64| if rng.random_bool(0.8) { mean * rng.random_range(0.5..2.0) } else { 0.0 };
+        let mix = match workers.faults() {
+            KeeperFaults::Isolation => calm,
+            // Shed frames give each keeper another order of arrival.
+            KeeperFaults::Orderly | KeeperFaults::Crashes => Self { drop_every_seconds: every(5.0), ..calm },
+            KeeperFaults::Any => Self {
+                crash_every_seconds: every(5.0),
+                moment_every_seconds: every(15.0),
+                stop_every_seconds: every(8.0),
+                partition_every_seconds: every(2.5),
+                drop_every_seconds: every(6.0),
+                full_every_seconds: every(40.0),
+                slow_every_seconds: every(15.0),
+                write_errors_every_seconds: every(30.0),
+                read_errors_every_seconds: every(30.0),
+                wipe_every_seconds: every(12.0),
+                restore_every_seconds: every(20.0),
+                drain_every_seconds: every(10.0),
+                ..calm
+            },
+        };
+        Self { workers: Some(workers), ..mix }
+    }
+
+    /// Adds workers. Call it last: the keepers of their cursors are the first peers that are not malicious.
+    #[must_use]
+    pub fn with_workers(self, seed: u64) -> Self {
+        let workers = WorkerMix::beside_other_faults(seed, self.first_malicious(), self.retention_seconds);
+        Self { workers: Some(workers), ..self }
+    }
+
+    /// The number of the first peer that joins late. So do all that follow it.
+    pub(super) fn first_late(&self) -> usize {
+        let late = (self.peers as f64 * self.late) as usize;
+        (self.peers - late).max(BOOTSTRAP_PEERS.min(self.peers))
+    }
+
+    /// The malicious peers are those from this number up to the first late one.
+    fn first_malicious(&self) -> usize {
+        self.first_late().saturating_sub(self.malicious.len())
     }
 
     /// Adds private registers. Malicious peers are left out: delivery is not promised where a register's only
@@ -326,6 +389,7 @@ impl Mix {
         if self.erasures.is_some() && self.registers.is_none() {
             return Err("erasures need private registers; add the section registers".to_owned());
         }
+        self.workers.as_ref().map_or(Ok(()), |workers| self.check_workers(workers))?;
         let erasures = self.erasures.unwrap_or_default();
         let routers = self.routers.unwrap_or_default();
         let registers = self.registers.unwrap_or_default();
@@ -373,6 +437,22 @@ impl Mix {
         Ok(())
     }
 
+    fn check_workers(&self, workers: &WorkerMix) -> Result<(), String> {
+        // A run that concentrates on failover needs one more peer, which never fails.
+        let keepers_max =
+            self.first_malicious().saturating_sub(workers.failover.iter().len()).min(KEEPERS_MAX);
+        if !(2..=keepers_max).contains(&workers.keepers) {
+            return Err(format!("workers.keepers is {}; write 2 to {keepers_max}", workers.keepers));
+        }
+        if !(0.0..=0.9).contains(&workers.stray) {
+            return Err(format!("workers.stray is {}; write a share from 0 to 0.9", workers.stray));
+        }
+        if workers.cursors.is_empty() {
+            return Err("workers.cursors is empty; add a cursor, or remove the section workers".to_owned());
+        }
+        Ok(())
+    }
+
     /// The submissions and recurring faults, except those of registers, each with its field name in files and
     /// its mean interval in seconds.
     pub fn rates(&self) -> Vec<(String, f64)> {
@@ -396,6 +476,8 @@ mod tests {
             let mix = Mix::of_seed(seed, None, 60);
             let mix = if seed % 2 == 0 { mix } else { mix.with_registers(seed).with_erasures(seed) };
             let mix = if seed % 3 == 0 { mix.with_routers(seed) } else { mix };
+            let failover = || Mix::for_failover(seed, 60, WorkerMix::for_failover(seed, None, None));
+            let mix = if seed % 5 == 0 { failover() } else { mix.with_workers(seed) };
             assert_eq!(Mix::read(&mix.write()), Ok(mix.clone()), "{}", mix.write());
         }
     }

@@ -2,10 +2,11 @@
 //!
 //! The plan of faults is derived from the seed and the [`mix`] before the run starts. Peers join late, crash
 //! at chosen moments, are stopped and drained, lose their disks and restart. Some are malicious, and at the
-//! end one may leave permanently.
+//! end one may leave permanently. Meanwhile, workers consume cursors that fail over between the first peers.
 
 mod client;
 mod erasures;
+mod failover;
 pub mod mix;
 mod newcomers;
 mod plan;
@@ -14,6 +15,9 @@ mod recovery;
 mod registers;
 pub mod report;
 mod routers;
+mod timeline;
+mod worker_plan;
+mod workers;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,7 +25,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use rand::Rng;
 use sorcha_peer_core::config::ProtocolConfig;
 
@@ -30,11 +34,13 @@ use self::report::{SoakReport, SoakRun, ViolationReport};
 use crate::check::Violation;
 use crate::injected_fault::InjectedFault;
 use crate::network::Conditions;
+use crate::network::delay::Delay;
 use crate::property::Property;
 use crate::random;
 use crate::report::memory_peak_bytes;
 use crate::scenario::files::{count, number};
 use crate::trace::Trace;
+use crate::worker_mix::{FilterChanges, KeeperFaults, WorkerMix};
 use crate::world::{Settings, World};
 
 /// One in this many peers acts as an older version that accepts only plain bodies.
@@ -46,6 +52,23 @@ const REFERENCES_AFTER: Duration = Duration::from_secs(1);
 
 /// The default share of the seeds that have LANs and routers.
 const ROUTERS_SHARE: f64 = 0.4;
+
+/// The default share of the seeds that concentrate on failover.
+const FAILOVER_SHARE: f64 = 0.5;
+
+/// The delay between the peers of a run that concentrates on failover: they are in one cluster.
+const FAILOVER_DELAY: Delay = Delay { mean_ms: 2.0, sigma: 0.4 };
+
+/// Which programs use the peers' cursors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Cursors {
+    /// Only one subscriber at each peer
+    Local,
+    /// Also workers, whose cursors fail over between the first peers
+    Workers,
+    /// Those workers in a small network, with faults that are aimed at their cursors
+    Failover,
+}
 
 /// What to run.
 #[derive(Debug, Clone, Args)]
@@ -78,6 +101,10 @@ pub struct Soak {
     /// 1; default: 0.4)
     #[arg(long, value_name = "SHARE", value_parser = number(0.0, 1.0), conflicts_with = "mix")]
     pub routers: Option<f64>,
+    /// Which programs use the cursors. By default there are workers, and half of the seeds concentrate on
+    /// their failover unless another flag describes the network
+    #[arg(long, value_name = "KIND", value_enum, conflicts_with = "mix")]
+    pub cursors: Option<Cursors>,
     /// How long faults are injected, virtual seconds (1 to 86400)
     #[arg(long, value_name = "S", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub seconds: u64,
@@ -117,6 +144,39 @@ impl Soak {
         if let Some((_, mix)) = &self.mix {
             return mix.clone();
         }
+        match self.choose_cursors(seed) {
+            Cursors::Local => self.general_mix(seed),
+            Cursors::Workers => self.general_mix(seed).with_workers(seed),
+            Cursors::Failover => {
+                // An injected fault gets the situation in which it shows.
+                let is_injected = |fault| self.injected == Some(fault);
+                let faults = is_injected(InjectedFault::AloneNotTold).then_some(KeeperFaults::Isolation);
+                let changes =
+                    is_injected(InjectedFault::FilterHistoryForgotten).then_some(FilterChanges::Briefly);
+                Mix::for_failover(seed, self.seconds, WorkerMix::for_failover(seed, faults, changes))
+            }
+        }
+    }
+
+    /// Whether a flag describes the network, which a run that concentrates on failover would ignore.
+    pub fn describes_network(&self) -> bool {
+        let has_number = self.peers.is_some() || self.malicious.is_some() || self.routers.is_some();
+        has_number || self.registers || self.erasures || self.sites || self.mix.is_some()
+    }
+
+    fn choose_cursors(&self, seed: u64) -> Cursors {
+        let is_failover = || random::child(seed, "soak has failover", 0).random_bool(FAILOVER_SHARE);
+        match (self.cursors, self.injected) {
+            (Some(cursors), _) => cursors,
+            (None, Some(injected)) if injected.shows_with_failover() => Cursors::Failover,
+            (None, Some(_)) => Cursors::Local,
+            (None, None) if !self.describes_network() && is_failover() => Cursors::Failover,
+            (None, None) => Cursors::Workers,
+        }
+    }
+
+    /// The mix of a seed with the general faults, and without workers.
+    fn general_mix(&self, seed: u64) -> Mix {
         let has_erasures = self.erasures || self.injected.is_some_and(InjectedFault::shows_with_erasures);
         let has_registers =
             self.registers || has_erasures || self.injected.is_some_and(InjectedFault::shows_with_registers);
@@ -143,16 +203,23 @@ impl Soak {
 
     fn run_one(&self, seed: u64) -> std::io::Result<SoakRun> {
         let mix = self.mix_of(seed);
-        let plan = plan::plan(seed, &mix);
+        let mut plan = plan::plan(seed, &mix);
+        if let Some(workers) = &mix.workers {
+            worker_plan::add_acts(&mut plan, &mix, workers);
+        }
+        let mut plan = plan.acts;
+        plan.sort_by_key(|act| act.at);
+        let is_failover = mix.workers.as_ref().is_some_and(|workers| workers.failover.is_some());
         let bandwidth_bps = mix.bandwidth_mbps * 1_000_000;
         let references_after = Some(REFERENCES_AFTER);
-        let retention_age = (mix.retention_seconds > 0).then(|| Duration::from_secs(mix.retention_seconds));
-        let mut config = ProtocolConfig { references_after, retention_age, ..self.settings.config.clone() };
+        let mut config = ProtocolConfig { references_after, ..self.settings.config.clone() };
+        config.retention.age =
+            (mix.retention_seconds > 0).then(|| Duration::from_secs(mix.retention_seconds));
         // Let peers exchange chunks with each other (swarm) even for the small bodies of this scenario.
         config.swarm_chunks_min = Some(0);
         config.trust_domains.extend(registers::DOMAINS.map(str::to_owned));
         if self.injected == Some(InjectedFault::UndeclaredPublished) {
-            config.open_labels.extend(registers::PRIVATE.map(|register| register.name.to_owned()));
+            config.registers.open.extend(registers::PRIVATE.map(|register| register.name.to_owned()));
         }
         let settings = Settings {
             config,
@@ -164,6 +231,8 @@ impl Soak {
             has_routers: mix.routers.is_some(),
             conditions: Conditions {
                 bandwidth_bps,
+                delay: if is_failover { FAILOVER_DELAY } else { self.settings.conditions.delay },
+                stray: mix.workers.as_ref().map_or(0.0, |workers| workers.stray),
                 geography: mix.sites.unwrap_or_default().geography,
                 ..self.settings.conditions
             },
@@ -201,6 +270,7 @@ impl Soak {
         faults.insert("malicious peers", mix.malicious.len() as u64);
         faults.insert("recovered registers", recovery::count_recovered(&world.state.machines));
         faults.insert("erasures admitted", checker.erasures.valid().len() as u64);
+        faults.insert("warnings of missed transactions", world.state.ledger.missed_warnings);
         faults.retain(|_, count| *count > 0);
         let mut last_events = world.last_events.into_iter();
         let report = |violation: &Violation| ViolationReport {
@@ -214,6 +284,7 @@ impl Soak {
             submitted: world.state.ledger.submissions.len(),
             acknowledged: checker.holdings.acknowledged.len(),
             faults,
+            workers: checker.cursors.map(|cursors| cursors.counts).unwrap_or_default(),
             local_links: world.state.ledger.local_links,
             punched_links: world.state.ledger.punched_links,
             converged_after_s: (converged - healed) as f64 / 1e6,
@@ -239,6 +310,9 @@ impl Soak {
         words.extend(self.erasures.then(|| "--erasures".to_owned()));
         words.extend(self.sites.then(|| "--sites".to_owned()));
         words.extend(self.routers.filter(|_| self.mix.is_none()).map(|share| format!("--routers {share}")));
+        let cursors =
+            self.cursors.filter(|_| self.mix.is_none()).and_then(|cursors| cursors.to_possible_value());
+        words.extend(cursors.map(|cursors| format!("--cursors {}", cursors.get_name())));
         words.extend(self.malicious.map(|share| format!("--malicious {share}")));
         words.extend(self.injected.map(|injected| format!("--plant {}", injected.name())));
         words.join(" ")

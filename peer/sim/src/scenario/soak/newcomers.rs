@@ -28,11 +28,10 @@ use crate::network::Conditions;
 use crate::network::geography::Geography;
 use crate::peers::{Machine, WALL_START_MS};
 use crate::property::Property;
-use crate::queue::Micros;
+use crate::queue::{Micros, SECOND};
 use crate::world::{Settings, World};
 use crate::{random, seal};
 
-const SECOND: Micros = 1_000_000;
 /// Interval between two checks, and between two live transactions.
 const STEP: Micros = SECOND / 5;
 /// Live transactions are submitted for so long in each stage.

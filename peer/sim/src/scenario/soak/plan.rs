@@ -10,7 +10,7 @@ use sorcha_peer_core::event::Input;
 use sorcha_peer_core::types::Address;
 
 use super::client::{Client, Draft};
-use super::mix::Mix;
+use super::mix::{BOOTSTRAP_PEERS, Mix};
 use super::{erasures, registers};
 use crate::disk::Trouble;
 use crate::network::Conditions;
@@ -21,8 +21,6 @@ use crate::queue::Micros;
 use crate::random;
 use crate::world::World;
 
-/// Number of bootstrap peers; they are honest and not behind a NAT.
-pub(super) const BOOTSTRAP_PEERS: usize = 3;
 /// A bootstrap address at which no peer is.
 pub(super) const NOWHERE: &str = "10.255.255.255:7450";
 /// A supervisor kills a peer this long after telling it to stop.
@@ -49,8 +47,7 @@ pub(super) struct Act {
 
 /// The peers that join late: those with the highest numbers.
 pub(super) fn late(mix: &Mix) -> std::ops::Range<usize> {
-    let late = (mix.peers as f64 * mix.late) as usize;
-    (mix.peers - late).max(BOOTSTRAP_PEERS.min(mix.peers))..mix.peers
+    mix.first_late()..mix.peers
 }
 
 /// The peers behind NATs: those that follow the bootstrap peers.
@@ -58,10 +55,22 @@ pub(super) fn hidden(mix: &Mix) -> std::ops::Range<usize> {
     BOOTSTRAP_PEERS..(BOOTSTRAP_PEERS + (mix.peers as f64 * mix.nat) as usize).min(late(mix).start)
 }
 
-/// All actions, sorted by time.
-pub(super) fn plan(seed: u64, mix: &Mix) -> Vec<Act> {
-    let mut plan = Plan { seed, peers: mix.peers, length: mix.seconds * 1_000_000, acts: Vec::new() };
-    plan.submissions(mix);
+/// Stops a peer as a supervisor does. A keeper of cursors first hands them over.
+pub(super) fn stop(world: &mut World, peer: usize) {
+    world.hand_over(peer);
+    world.shut_down(peer, false);
+    world.run_until(world.state.now + STOP_AFTER);
+    world.crash(peer, false);
+}
+
+/// The submissions and the faults of a mix, except those that concern only its workers.
+pub(super) fn plan(seed: u64, mix: &Mix) -> Plan {
+    let failover = mix.workers.as_ref().filter(|workers| workers.failover.is_some());
+    let peers = failover.map_or(mix.peers, |workers| workers.keepers);
+    let mut plan = Plan { seed, peers, length: mix.seconds * 1_000_000, acts: Vec::new() };
+    if failover.is_none() {
+        plan.submissions(mix);
+    }
     let mut joins = random::child(seed, "soak join", 0);
     for peer in late(mix) {
         let at = joins.random_range(0..plan.length);
@@ -76,24 +85,32 @@ pub(super) fn plan(seed: u64, mix: &Mix) -> Vec<Act> {
     plan.erasures(mix);
     plan.routers(mix);
     plan.lines(mix);
-    plan.acts.sort_by_key(|act| act.at);
-    plan.acts
+    plan
 }
 
-struct Plan {
-    seed: u64,
-    peers: usize,
-    length: Micros,
-    acts: Vec<Act>,
+/// The actions of a run, in any order.
+pub(super) struct Plan {
+    pub(super) seed: u64,
+    /// Faults hit so many of the first peers.
+    pub(super) peers: usize,
+    /// Faults begin before this time.
+    pub(super) length: Micros,
+    pub(super) acts: Vec<Act>,
 }
 
 impl Plan {
-    fn act(&mut self, at: Micros, fault: Fault, apply: impl Fn(&mut World, &mut Client) + 'static) {
+    /// Adds an action.
+    pub(super) fn act(
+        &mut self,
+        at: Micros,
+        fault: Fault,
+        apply: impl Fn(&mut World, &mut Client) + 'static,
+    ) {
         self.acts.push(Act { at, fault, apply: Box::new(apply) });
     }
 
     /// Schedules a restart of a peer, if it is not running at that time.
-    fn start_again(&mut self, at: Micros, peer: usize) {
+    pub(super) fn start_again(&mut self, at: Micros, peer: usize) {
         self.act(at, None, move |world, client| client.start_again(world, peer));
     }
 
@@ -105,7 +122,14 @@ impl Plan {
         });
     }
 
-    fn set_disk(&mut self, at: Micros, fault: Fault, peer: usize, change: impl Fn(&mut Trouble) + 'static) {
+    /// Schedules a change to the faults of a disk.
+    pub(super) fn set_disk(
+        &mut self,
+        at: Micros,
+        fault: Fault,
+        peer: usize,
+        change: impl Fn(&mut Trouble) + 'static,
+    ) {
         self.act(at, fault, move |world, _| {
             let mut trouble = world.state.machines[peer].disk.trouble;
             change(&mut trouble);
@@ -114,7 +138,7 @@ impl Plan {
     }
 
     /// Calls `add` at random times with this mean interval, each time for a random peer.
-    fn each(
+    pub(super) fn each(
         &mut self,
         kind: &str,
         every_seconds: f64,
@@ -231,11 +255,7 @@ impl Plan {
             plan.start_again(at + rng.random_range(500_000..10_000_000), peer);
         });
         self.each("soak stop", mix.stop_every_seconds, |plan, rng, at, peer| {
-            plan.act(at, Some("stops"), move |world, _| {
-                world.shut_down(peer, false);
-                world.run_until(world.state.now + STOP_AFTER);
-                world.crash(peer, false);
-            });
+            plan.act(at, Some("stops"), move |world, _| stop(world, peer));
             plan.start_again(at + rng.random_range(1_000_000..10_000_000), peer);
         });
     }
@@ -387,10 +407,11 @@ impl Plan {
         });
         self.each("soak drain", mix.drain_every_seconds, |plan, rng, at, peer| {
             plan.act(at, Some("drains"), move |world, _| {
+                world.hand_over(peer);
                 world.send_input(peer, Input::Drain { leaving: Vec::new(), leave: false });
             });
             let end = at + rng.random_range(1_000_000..10_000_000);
-            plan.act(end, None, move |world, _| world.send_input(peer, Input::Resume));
+            plan.act(end, None, move |world, _| world.resume(peer));
         });
         self.each("soak bootstrap", mix.bootstrap_every_seconds, |plan, rng, at, peer| {
             let draw: u64 = rng.random();

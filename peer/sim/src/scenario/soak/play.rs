@@ -1,17 +1,19 @@
 //! Executes one `soak` run: applies the scheduled faults, ends them all ("healing"), and waits until the
-//! peers' stores are equal ("convergence"). Depending on the run's `Mix`, it then removes a member from a
-//! private register, and lets a peer drain and leave.
+//! peers' stores are equal ("convergence"). Depending on the run's `Mix`, it then lets the workers finish,
+//! removes a member from a private register, and lets a peer drain and leave.
 
 use rand::Rng;
 use rand::seq::IndexedRandom;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::view::SyncPhase;
 
 use super::client::{Client, Draft};
-use super::mix::Mix;
-use super::plan::{Act, BOOTSTRAP_PEERS, NOWHERE, STOP_AFTER, hidden, late};
-use super::{erasures, recovery, registers, routers};
+use super::mix::{BOOTSTRAP_PEERS, Mix};
+use super::plan::{Act, NOWHERE, STOP_AFTER, hidden, late};
+use super::timeline::{CHECK_INTERVAL, Timeline};
+use super::{erasures, failover, recovery, registers, routers, workers};
 use crate::adversary::Adversary;
 use crate::check::registers::describe;
 use crate::check::{EFFECT_MAX, counts, floor};
@@ -22,14 +24,11 @@ use crate::peers::{Machine, address_of};
 use crate::property::Property;
 use crate::queue::Micros;
 use crate::random;
-use crate::subscriber::Subscriber;
-use crate::world::World;
+use crate::world::{WorkerPhase, World};
 
 /// All stores must be equal, and all outboxes empty, this long after the last fault or the last new
 /// transaction: 18 mean intervals of reconciliation with random peers.
 const CONVERGENCE_MAX: Micros = 180_000_000;
-/// Interval between checks of convergence and bounds.
-const CHECK_INTERVAL: Micros = 500_000;
 /// Maximum clock offset after healing, ms: any two clocks then stay within the core's five minutes.
 const HEALED_CLOCK_OFFSET_MS_MAX: i64 = 120_000;
 /// The core holds back a transaction that is dated further than this into the future, ms.
@@ -46,18 +45,12 @@ const REST: Micros = 120_000_000;
 
 /// Runs the whole plan. Returns the time of healing and the time of convergence.
 pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Micros, Micros) {
-    let client = &mut Client::default();
+    let mut timeline = Timeline::new(plan);
     begin(world, mix, seed);
-    let mut next_check = CHECK_INTERVAL;
-    for act in plan {
-        while next_check < act.at {
-            world.run_until(next_check);
-            world.watch();
-            next_check += CHECK_INTERVAL;
-        }
-        world.run_until(act.at);
-        (act.apply)(world, client);
+    if let Some(workers) = &mix.workers {
+        failover::play_faults(world, &mut timeline, workers);
     }
+    let client = &mut timeline.finish(world);
     heal(world, client);
     let healed = world.state.now;
     let mut has_converged = await_convergence(world);
@@ -71,6 +64,9 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
         report_unsettled(world);
     }
     let converged = world.state.now;
+    if let Some(mix) = &mix.workers {
+        workers::finish(world, mix);
+    }
     if mix.erasures.is_some_and(|shares| shares.old > 0.0) {
         rest(world);
     }
@@ -80,13 +76,20 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
     if mix.leave {
         leave(world, client, seed);
     }
-    // An unanswered effect is detected within this time.
+    await_sync(world);
+    // An unanswered effect is detected within this time, and a peer notices what it has missed for good.
     world.run_until(world.state.now + EFFECT_MAX);
+    let state = &mut world.state;
+    // Malicious peers can keep others fetching, and a peer looks for losses only while it fetches nothing.
+    if let (Some(checker), Some(retention)) = (&mut state.checker, state.settings.config.retention.age)
+        && mix.malicious.is_empty()
+    {
+        checker.expect_losses_reported(state.now, &state.machines, retention);
+    }
     // A malicious peer that was the only holder of a transaction may have released it just now.
     let until = converge(world) + CONVERGENCE_MAX;
     // Transactions that wait at a subscriber for missing predecessors are delivered eventually.
-    let waits = |machine: &Machine| machine.subscriber.as_ref().is_some_and(Subscriber::waits);
-    while world.state.now < until && world.state.machines.iter().any(waits) {
+    while world.state.now < until && world.clients.is_subscriber_waiting(&world.state) {
         converge(world);
     }
     world.finish();
@@ -94,8 +97,17 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
 }
 
 fn begin(world: &mut World, mix: &Mix, seed: u64) {
+    let failover = mix.workers.as_ref().and_then(|workers| workers.failover.as_ref());
+    // Where all peers but the last may be away, each must know the address of that one.
+    let bootstrap_peers = if failover.is_some() { mix.peers } else { BOOTSTRAP_PEERS.min(mix.peers) };
     for number in 0..mix.peers {
-        world.add((0..BOOTSTRAP_PEERS.min(mix.peers)).filter(|other| *other != number).collect());
+        world.add((0..bootstrap_peers).filter(|other| *other != number).collect());
+    }
+    if let Some(workers) = &mix.workers {
+        world.set_keepers(workers);
+    }
+    if let Some(failover) = failover {
+        failover::cast(world, failover);
     }
     if let Some(shares) = mix.registers {
         registers::cast(world, shares, BOOTSTRAP_PEERS, seed);
@@ -127,16 +139,25 @@ fn begin(world: &mut World, mix: &Mix, seed: u64) {
 
 /// Ends all faults. Malicious peers stay malicious.
 fn heal(world: &mut World, client: &mut Client) {
-    world.set_conditions(Conditions { drop: 0.0, tcp_loss: 0.0, ..world.state.network.conditions });
+    world.set_conditions(Conditions {
+        drop: 0.0,
+        stray: 0.0,
+        tcp_loss: 0.0,
+        ..world.state.network.conditions
+    });
     world.set_partition(Partition::none());
+    if let Some(workers) = &mut world.clients.workers {
+        workers.set_phase(WorkerPhase::Healed);
+    }
     for number in 0..world.state.machines.len() {
         world.set_disk_faults(number, Trouble::default());
+        world.resume_disk(number);
         let ahead = world.state.machines[number].wall_ahead_ms;
         if ahead.abs() > HEALED_CLOCK_OFFSET_MS_MAX {
             world.set_wall_ahead(number, ahead.signum() * HEALED_CLOCK_OFFSET_MS_MAX);
         }
         world.state.machines[number].trap = None;
-        world.send_input(number, Input::Resume);
+        world.resume(number);
         if may_lack_entry(world, number) {
             let addresses = (0..BOOTSTRAP_PEERS).map(address_of).collect();
             world.send_input(number, Input::Bootstrap { addresses });
@@ -218,6 +239,33 @@ fn await_convergence(world: &mut World) -> bool {
 fn step(world: &mut World) {
     world.run_until(world.state.now + CHECK_INTERVAL);
     world.watch();
+}
+
+/// Runs until each peer has said once that it is in sync, or reports one that does not by the deadline.
+fn await_sync(world: &mut World) {
+    let machines = &world.state.machines;
+    let is_lied_to = machines.iter().any(|machine| machine.adversary.is_some());
+    let running = machines.iter().filter(|machine| counts(machine) && machine.runs());
+    let mut behind: Vec<usize> = running.map(|machine| machine.number).collect();
+    let until = world.state.now + CONVERGENCE_MAX;
+    loop {
+        let phase = |peer: usize| {
+            world.state.machines[peer]
+                .core
+                .as_ref()
+                .map_or(SyncPhase::Alone, |core| core.view().sync_state().phase)
+        };
+        // A malicious peer may announce transactions that never come.
+        behind.retain(|peer| {
+            !(phase(*peer) == SyncPhase::Synced || is_lied_to && phase(*peer) == SyncPhase::Fetching)
+        });
+        let Some(&peer) = behind.first() else { return };
+        if world.state.now >= until {
+            let detail = format!("peer {peer} is still {:?}", phase(peer));
+            return world.state.violated(Property::SyncCompletes, &[peer], detail);
+        }
+        step(world);
+    }
 }
 
 /// Lets the converged network run, while the checker counts requests for erased transactions.

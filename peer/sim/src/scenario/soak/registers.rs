@@ -13,18 +13,22 @@ use super::mix::RegisterMix;
 use crate::injected_fault::InjectedFault;
 use crate::peers::Machine;
 use crate::random;
+use crate::register_set::PRIVATE_NAME;
 use crate::world::World;
 
 /// The trust domains of the organisations; machines belong to them in turn.
 pub(super) const DOMAINS: [&str; 3] = ["a.test", "b.test", "c.test"];
 /// The labels of the open registers.
-const OPEN: [&str; 3] = ["sim", "news", "prices"];
+pub(super) const OPEN: [&str; 3] = ["sim", "news", "prices"];
 /// The private registers.
 pub(super) const PRIVATE: [Register; 3] = [
     Register { name: "a.test/ab", organisations: &[0, 1], founder: Some(0) },
     Register { name: "b.test/bc", organisations: &[1, 2], founder: Some(1) },
-    Register { name: "a.test/abc", organisations: &[0, 1, 2], founder: None },
+    OF_OPERATOR,
 ];
+/// The private register that all organisations share, and that workers can name.
+pub(super) const OF_OPERATOR: Register =
+    Register { name: PRIVATE_NAME, organisations: &[0, 1, 2], founder: None };
 
 /// A private register of the scenario.
 #[derive(Debug, Clone, Copy)]
@@ -210,9 +214,10 @@ impl Register {
     /// Hands the next declaration to a peer, unless the edit is not allowed.
     pub(super) fn sign(self, world: &mut World, at: usize, known: &Declaration, mut edit: Edit) {
         let machine = &world.state.machines[at];
-        let id = known.id();
+        let last_numbers = machine.disk.store.last_numbers(known.id());
         let last_of = |writer: &Machine| {
-            Some((writer.identity.uri.clone(), *machine.disk.store.last_numbers.get(&(id, writer.id))?))
+            let (_, last) = last_numbers.iter().find(|(origin, _)| *origin == writer.id)?;
+            Some((writer.identity.uri.clone(), *last))
         };
         edit.last_numbers = world.state.machines.iter().filter_map(last_of).collect();
         if let Ok(next) =

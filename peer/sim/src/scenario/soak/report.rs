@@ -37,6 +37,8 @@ pub struct SoakRun {
     pub acknowledged: usize,
     /// Injected faults, by kind.
     pub faults: BTreeMap<&'static str, u64>,
+    /// How often each thing has happened to the workers and their cursors.
+    pub workers: BTreeMap<&'static str, u64>,
     /// Links that were opened within LANs.
     pub local_links: u64,
     /// Links that were opened through NATs.
@@ -75,6 +77,11 @@ impl SoakReport {
     /// Whether a property was violated.
     pub fn failed(&self) -> bool {
         self.runs.iter().any(|run| !run.violations.is_empty())
+    }
+
+    /// How often each thing has happened to the workers and their cursors, in all runs together.
+    pub fn count_for_workers(&self) -> BTreeMap<&'static str, u64> {
+        total(self.runs.iter().map(|run| &run.workers))
     }
 
     /// The first violated property among those expected to catch the injected fault, and the seed of that
@@ -123,6 +130,9 @@ impl fmt::Display for SoakReport {
         )?;
         for (kind, count) in total(self.runs.iter().map(|run| &run.faults)) {
             writeln!(f, "  {kind:<28}{count:>9}")?;
+        }
+        for (what, count) in self.count_for_workers() {
+            writeln!(f, "  workers: {what:<52}{count:>9}")?;
         }
         write_evidence(f, &total(self.runs.iter().map(|run| &run.evidence)))?;
         if let Some(name) = self.injected.map(InjectedFault::name) {

@@ -248,7 +248,7 @@ fn a_relay_gives_the_whole_before_it_is_durable_there_and_rows_are_served() {
 fn a_renewed_certificate_travels_whole_until_its_record_is_known() {
     let mut network = Network::with(3, |_, config| {
         config.references_after = Some(AFTER);
-        config.refresh_interval = 20 * SECOND;
+        config.discovery.refresh_interval = 20 * SECOND;
     });
     know_one_another(&mut network);
     network.machines[0].certificate = Bytes::from_static(b"renewed");

@@ -15,7 +15,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Linked peers; `ages` gives the retention age of those that have one.
 fn keeping(count: usize, ages: &[(usize, Duration)]) -> Network {
     let mut network = Network::with(count, |at, config| {
-        config.retention_age = ages.iter().find(|(peer, _)| *peer == at).map(|(_, age)| *age);
+        config.retention.age = ages.iter().find(|(peer, _)| *peer == at).map(|(_, age)| *age);
     });
     let all = |network: &Network| network.linked().iter().all(|linked| *linked == count - 1);
     network.run_until(3 * SECOND, "all are linked to all", all);
@@ -144,13 +144,13 @@ fn a_transaction_refused_by_a_peer_whose_clock_was_ahead_is_published_again_with
 #[test]
 fn the_only_copy_of_a_transaction_never_expires() {
     let mut network = keeping(3, &[(1, 10 * MINUTE), (2, 10 * MINUTE)]);
-    network.config(0).retention_age = Some(10 * MINUTE);
+    network.config(0).retention.age = Some(10 * MINUTE);
     network.kill(0);
     network.start(0);
     network.run_for(MINUTE);
     for other in [1, 2] {
         network.probe.cut.insert((0, other));
-        network.config(other).retention_age = None;
+        network.config(other).retention.age = None;
         network.kill(other);
         network.start(other);
     }
@@ -173,7 +173,7 @@ fn the_only_copy_of_a_transaction_never_expires() {
 #[test]
 fn bytes_are_bounded_oldest_first_and_a_clock_set_back_makes_nothing_too_old() {
     let mut network = Network::with(2, |at, config| {
-        config.retention_bytes = (at == 0).then_some(100);
+        config.retention.bytes = (at == 0).then_some(100);
     });
     network.run_until(3 * SECOND, "they are linked", |network| network.linked() == [1, 1]);
     for token in 0..50 {
@@ -249,7 +249,7 @@ fn a_peer_whose_clock_was_weeks_ahead_works_as_soon_as_the_clock_is_set() {
         assert_eq!(held(&network), [0, 1]);
         network.machines[0].wall_ahead_ms = 0;
         if let Some(age) = restart {
-            network.config(0).retention_age = age;
+            network.config(0).retention.age = age;
             network.kill(0);
             network.start(0);
         }
@@ -339,7 +339,7 @@ fn a_transaction_that_a_slow_clock_made_too_old_reaches_all_peers_once_the_clock
 #[test]
 fn republishing_after_the_clock_is_set_does_not_wait_for_a_periodic_round() {
     let mut network = Network::with(3, |_, config| {
-        config.retention_age = Some(10 * MINUTE);
+        config.retention.age = Some(10 * MINUTE);
         config.sync_interval = 600 * MINUTE;
     });
     network.run_for(11 * MINUTE);

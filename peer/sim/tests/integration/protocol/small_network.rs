@@ -79,7 +79,7 @@ fn a_degraded_peer_is_online_soon_after_its_missing_link_is_up() {
 
 #[test]
 fn a_peer_stays_degraded_while_its_dials_to_a_silent_peer_time_out() {
-    let mut network = Network::with(5, |_, config| config.forget_after = 3_600 * SECOND);
+    let mut network = Network::with(5, |_, config| config.discovery.forget_after = 3_600 * SECOND);
     network.run_for(15 * SECOND);
     network.switch_off(4);
     network.run_until(120 * SECOND, "its links have timed out", |network| network.linked()[..4] == [3; 4]);

@@ -111,8 +111,8 @@ fn an_older_version_is_never_asked_and_keeps_the_relay() {
 #[test]
 fn a_till_with_both_settings_off_tries_nothing_and_says_why() {
     let mut chain = Chain::new(settings(1, 20.0), &[Router::default(); 2], 2);
-    chain.world.state.machines[1].traversal =
-        Some(TraversalConfig { finds_neighbours: false, punches: false });
+    chain.world.state.machines[1].traversal = Some(TraversalConfig { punches: false });
+    chain.world.state.machines[1].ignores_lan = true;
     chain.start_all();
     chain.run_for(2 * MINUTE);
     let ledger = &chain.world.state.ledger;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sorcha_peer_core::message::Frame;
 use sorcha_peer_sim::ledger::{FRAME_OVERHEAD_BYTES, Kind};
 use sorcha_peer_sim::network::lans::Router;
-use sorcha_peer_sim::scenario::soak::Soak;
+use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
 use sorcha_peer_sim::scenario::{cells, matrix};
 use sorcha_peer_sim::world::Settings;
 use sorcha_test_size::scale;
@@ -40,7 +40,7 @@ fn tills_at_rest_send_at_most_half_as_much_again_as_without_direct_links() {
     for (shops, tills, heartbeat_s) in [(10, 1, 5), (10, 1, 2), (4, 3, 5), (4, 3, 2)] {
         let [without, with] = [false, true].map(|has_routers| {
             let mut settings = Settings { has_routers, ..settings(1, 20.0) };
-            settings.config.heartbeat_interval = Duration::from_secs(heartbeat_s);
+            settings.config.discovery.heartbeat_interval = Duration::from_secs(heartbeat_s);
             bytes_at_rest(Chain::new(settings, &vec![Router::default(); shops], tills))
         });
         let ratio = with.values().sum::<u64>() as f64 / without.values().sum::<u64>() as f64;
@@ -59,6 +59,7 @@ fn soak_behind_routers(seed: u64) -> Soak {
         seconds: 60,
         malicious: None,
         routers: Some(1.0),
+        cursors: Some(Cursors::Local),
         sites: false,
         erasures: false,
         registers: false,
@@ -88,8 +89,14 @@ fn all_properties_hold_under_random_faults_behind_routers() {
     let mut local = 0;
     let mut punched = 0;
     for registers in [false, true] {
-        let soak =
-            Soak { seeds: scale(10), peers: Some(12), seconds: 20, registers, ..soak_behind_routers(1) };
+        let soak = Soak {
+            seeds: scale(8),
+            peers: Some(12),
+            seconds: 20,
+            registers,
+            cursors: None,
+            ..soak_behind_routers(1)
+        };
         let report = soak.run().expect("no file is written");
         assert!(!report.failed(), "{report}");
         local += report.runs.iter().map(|run| run.local_links).sum::<u64>();

@@ -1,7 +1,7 @@
 //! The checker's record of one cursor name: what its subscribers have asked for, and what has become of each
 //! transaction.
 //!
-//! Transactions are named by their index, which is their order of publication. A cursor's *life* lasts until
+//! Transactions are named by their index, which is their order of signing. A cursor's *life* lasts until
 //! it is deleted or moved. Within one life it has several identities if keepers have created it
 //! independently.
 
@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sorcha_peer_core::failover::{Claim, CursorIdentity};
 
-use super::disk::{DiskId, Tenure};
-use super::filters::RegisterSet;
-use super::origins::Transaction;
+use super::tenure::{DiskId, Tenure};
 use crate::queue::Micros;
+use crate::register_set::RegisterSet;
 
 /// A keeper's first confirmation that a transaction is acknowledged.
 #[derive(Debug, Clone, Copy)]
@@ -74,8 +73,8 @@ pub(super) struct Account {
     /// outlast a life.
     pub(super) dropped: BTreeSet<usize>,
     pub(super) retried: BTreeSet<usize>,
-    /// The transactions whose erasure a subscriber has got.
-    pub(super) erasures: BTreeSet<usize>,
+    /// The erasures that a subscriber has got, by their marks.
+    pub(super) erasures: BTreeSet<u64>,
 }
 
 impl Account {
@@ -84,7 +83,7 @@ impl Account {
     }
 
     fn filters_of(&self, life: u64) -> impl Iterator<Item = (RegisterSet, &Demand)> {
-        let of_life = self.filters.iter().filter(move |(((identity, _), _), _)| identity.life == life);
+        let of_life = self.filters.iter().filter(move |((tenure, _), _)| tenure.identity.life == life);
         of_life.map(|((_, registers), demand)| (*registers, demand))
     }
 
@@ -94,33 +93,36 @@ impl Account {
         if let Some(demand) = self.filters.get_mut(&(tenure, registers)) {
             demand.from.get_or_insert(next);
         }
-        for gap in
-            self.filter_gaps.iter_mut().filter(|gap| gap.life == tenure.0.life && gap.registers == registers)
+        for gap in self
+            .filter_gaps
+            .iter_mut()
+            .filter(|gap| gap.life == tenure.identity.life && gap.registers == registers)
         {
             gap.end.get_or_insert(next);
         }
     }
 
-    /// Whether the cursor has had a filter that does not select this transaction.
-    pub(super) fn was_excluded(&self, life: u64, transaction: &Transaction) -> bool {
-        self.filters_of(life).any(|(registers, _)| !registers.contains(&transaction.header().register))
+    /// Whether the cursor has had a filter that does not select this register.
+    pub(super) fn was_excluded(&self, life: u64, register: &str) -> bool {
+        self.filters_of(life).any(|(registers, _)| !registers.contains(register))
     }
 
-    /// Whether the cursor owes its subscribers nothing more for a transaction. `is_usable`: a disk still
-    /// exists, and may know of the transaction's register.
+    /// Whether the cursor owes its subscribers nothing more for a transaction. `is_usable` says whether a
+    /// disk still exists, and may know of the transaction's register.
     pub(super) fn is_closed(
         &self,
         identity: CursorIdentity,
-        transaction: &Transaction,
+        index: usize,
+        register: &str,
         is_usable: impl Fn(&DiskId) -> bool + Copy,
     ) -> bool {
         let record = &self.identities[&identity];
-        let index = transaction.index;
-        let register = &transaction.header().register;
-        let rivals =
-            || self.identities.iter().filter(|(other, _)| other.life == identity.life).map(|(_, it)| it);
-        let is_after_start =
-            || rivals().any(|it| it.start.includes(index, is_usable) && !it.settled.contains(&index));
+        let rivals = || {
+            self.identities.iter().filter(|(other, _)| other.life == identity.life).map(|(_, rival)| rival)
+        };
+        let is_after_start = || {
+            rivals().any(|rival| rival.start.includes(index, is_usable) && !rival.settled.contains(&index))
+        };
         let is_wanted = || {
             self.filters_of(identity.life)
                 .any(|(registers, demand)| registers.contains(register) && demand.includes(index, is_usable))

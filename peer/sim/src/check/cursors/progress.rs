@@ -1,0 +1,234 @@
+//! Checks what a keeper has stored of a cursor. If all other keepers vanished now, the cursor must skip no
+//! transaction: whatever it has passed was processed, parked, reported as a gap, or not asked for.
+//!
+//! A *keeper* is a peer that stores the cursor. The cursor has positions in that keeper's log, and a
+//! *replica* with sequence numbers, which the keepers exchange. A transaction is named by its index in the
+//! catalog.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sorcha_peer_core::delivery::{CursorState, Run};
+use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorIdentity, CursorReplica, ParkedState};
+use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
+use sorcha_peer_cursors::{START_TIMES_ORIGIN, fails_over};
+
+use super::account::Account;
+use super::catalog::Catalog;
+use super::tenure::{DiskId, Tenure};
+use crate::disk::{Fate, LogEntry, Store, StoredCursor};
+use crate::peers::Machine;
+use crate::queue::Micros;
+use crate::register_set::RegisterSet;
+use crate::worker_mix::WorkerMix;
+
+/// What a disk has of one cursor.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Snapshot {
+    cursor: Option<StoredCursor>,
+    replica: Option<Arc<CursorReplica>>,
+}
+
+impl Snapshot {
+    pub(super) fn of(store: &Store, name: &str) -> Self {
+        Self { cursor: store.cursors.get(name).cloned(), replica: store.cursors.replica(name) }
+    }
+
+    /// Whether the store still has the same replica.
+    pub(super) fn has_same_replica(&self, store: &Store, name: &str) -> bool {
+        self.replica.as_ref().map(Arc::as_ptr) == store.cursors.replicas().get(name).map(Arc::as_ptr)
+    }
+
+    /// Whether the store has changed nothing of the cursor since.
+    pub(super) fn is_current(&self, store: &Store, name: &str) -> bool {
+        self.has_same_replica(store, name) && self.cursor.as_ref() == store.cursors.get(name)
+    }
+}
+
+/// One cursor at one keeper, and the checker's record of it.
+pub(super) struct ProgressCheck<'a> {
+    pub(super) mix: &'a WorkerMix,
+    pub(super) catalog: &'a Catalog,
+    pub(super) account: &'a mut Account,
+    pub(super) keeper: &'a Machine,
+    pub(super) name: &'a str,
+}
+
+impl ProgressCheck<'_> {
+    /// A client creates or moves the cursor at this keeper. The cursor does not want what retention has
+    /// removed there. Nor does it want what the keeper never had, if that is older than all that it keeps,
+    /// and either older than a removed transaction or long overdue.
+    pub(super) fn note_start(&mut self, identity: CursorIdentity, now: WallTime) {
+        let store = &self.keeper.disk.store;
+        let overdue = WallTime::from_unix_ms(now.as_unix_ms() - PUBLISHED_AHEAD_MS_MAX);
+        let removed = store.log.removed_within((1, store.log.head()));
+        let expired = removed.map(|entry| entry.envelope.key().published).fold(overdue, WallTime::max);
+        let fates: BTreeMap<_, _> =
+            store.log.entries().iter().map(|entry| (entry.id(), entry.fate)).collect();
+        let kept_from = store.kept_from();
+        let is_early = |index: &usize| {
+            let header = self.catalog.header(*index);
+            let is_below_all = kept_from.get(&header.private).is_none_or(|from| header.published < *from);
+            match fates.get(&self.catalog.id(*index)) {
+                Some(fate) => *fate == Fate::Removed,
+                None => header.published <= expired && is_below_all,
+            }
+        };
+        self.account.record(identity).before_earliest.extend((0..self.catalog.next_index()).filter(is_early));
+    }
+
+    /// Compares the keeper's disk with its state `before` the last commit. Returns what the cursor has passed
+    /// wrongly. `machines` tell which disks still exist.
+    pub(super) fn check_commit(
+        &mut self,
+        at: Micros,
+        before: &Snapshot,
+        machines: &[Machine],
+    ) -> Option<String> {
+        let store = &self.keeper.disk.store;
+        let tenure = Tenure::in_store(store, self.name)?;
+        let cursor = store.cursors.get(self.name)?;
+        let old_cursor = before.cursor.as_ref().filter(|old| old.created_at == cursor.created_at);
+        if old_cursor.is_none() {
+            self.note_creation(tenure.identity, cursor);
+        }
+        self.account.record(tenure.identity).claims.entry(tenure.claim).or_insert(at);
+        self.note_filter(tenure, old_cursor.is_none(), machines);
+        let replica = store.cursors.replica(self.name).unwrap_or_default();
+        let old_state = old_cursor.map(|old| old.state.clone()).unwrap_or_default();
+        let skipped = self.find_skipped_position(tenure.identity, &replica, &cursor.state, &old_state);
+        if skipped.is_some() || before.has_same_replica(store, self.name) {
+            return skipped;
+        }
+        let old = before.replica.as_ref().filter(|old| old.identity == replica.identity);
+        let identity = tenure.identity;
+        self.find_skipped_number(identity, &replica, &replica.acknowledged, old.map(|old| &old.acknowledged))
+            .or_else(|| {
+                self.find_skipped_number(identity, &replica, &replica.missed, old.map(|old| &old.missed))
+            })
+            .or_else(|| self.find_skipped_parked(&replica))
+    }
+
+    /// The cursor is new on this disk. Records what lies before its start.
+    fn note_creation(&mut self, identity: CursorIdentity, cursor: &StoredCursor) {
+        let store = &self.keeper.disk.store;
+        let is_latest = self.mix.cursors.iter().any(|cursor| cursor.name == self.name && cursor.from_latest);
+        let may_leave_out = is_latest || self.mix.has_moves && identity.life > 0;
+        let replica = store.cursors.replica(self.name);
+        let started_ms = replica.map_or(u64::MAX, |replica| replica.identity.started_unix_ms);
+        let first = if may_leave_out && started_ms > 0 { self.catalog.next_index() } else { 0 };
+        let record = self.account.record(identity);
+        record.start.from.get_or_insert(first);
+        record.start.disks.insert(DiskId::of(self.keeper));
+        let passed = (1, cursor.state.position);
+        if !fails_over(self.name) {
+            record.before_earliest.extend(self.catalog.indices(store.log.removed_within(passed)));
+        }
+        if may_leave_out {
+            // On a new disk, the time of publication counts instead of the arrival. What has arrived before
+            // an early transaction is early too, even if the clock was set back in between.
+            let is_early =
+                |entry: &LogEntry| entry.received.min(entry.header().published).as_unix_ms() <= started_ms;
+            let entries = store.log.within(passed);
+            let count = entries.iter().rposition(is_early).map_or(0, |last| last + 1);
+            record.left_out.extend(self.catalog.indices(&entries[..count]));
+        }
+    }
+
+    /// Records that this disk knows the filter of a tenure. `is_new` says that the cursor was just created
+    /// here.
+    fn note_filter(&mut self, tenure: Tenure, is_new: bool, machines: &[Machine]) {
+        let cursors = &self.keeper.disk.store.cursors;
+        let has_filter = !fails_over(self.name)
+            || cursors.replica(self.name).is_some_and(|replica| replica.filter.is_some());
+        let filter = cursors.get(self.name).and_then(|cursor| cursor.filter.as_ref());
+        let Some(filter) = filter.filter(|_| has_filter) else { return };
+        let demand = self.account.filters.entry((tenure, RegisterSet::decode(filter))).or_default();
+        // A keeper with a new disk can repeat a claim, which does not revive the demand that was lost with
+        // the old disks.
+        if !demand.disks.iter().any(|disk| disk.exists(machines)) {
+            demand.disks.clear();
+            // The filter with which a cursor is created has none before it.
+            demand.from = is_new.then_some(0);
+        }
+        demand.disks.insert(DiskId::of(self.keeper));
+    }
+
+    /// Whether a keeper with this replica may pass a transaction now. If only a filter allows that, the end
+    /// of the run decides.
+    fn admit_passing(&mut self, identity: CursorIdentity, replica: &CursorReplica, index: usize) -> bool {
+        let record = &self.account.identities[&identity];
+        let done = [
+            &record.settled,
+            &record.left_out,
+            &record.before_earliest,
+            &self.account.dropped,
+            &self.catalog.erased,
+        ];
+        let parked = replica.parked.get(&self.catalog.id(index));
+        if done.iter().any(|set| set.contains(&index))
+            || parked.is_some_and(|entry| entry.state != ParkedState::Gone)
+        {
+            return true;
+        }
+        let is_excluded = self.account.was_excluded(identity.life, &self.catalog.header(index).register);
+        self.account.record(identity).filtered.extend(is_excluded.then_some(index));
+        is_excluded
+    }
+
+    fn find_skipped_position(
+        &mut self,
+        identity: CursorIdentity,
+        replica: &CursorReplica,
+        state: &CursorState,
+        old: &CursorState,
+    ) -> Option<String> {
+        let log = &self.keeper.disk.store.log;
+        let runs = [(1, state.position)].into_iter().chain(state.ahead.iter().copied());
+        let changed = runs.filter(|run| old.ahead.binary_search(run).is_err());
+        let passed = changed.flat_map(|run| old.lacks(run)).flat_map(|run| log.within(run));
+        let indices = self.catalog.indices(passed.filter(|entry| entry.fate != Fate::Vacated));
+        let skipped = indices.into_iter().find(|index| !self.admit_passing(identity, replica, *index))?;
+        Some(format!("the position of transaction {skipped}"))
+    }
+
+    fn find_skipped_number(
+        &mut self,
+        identity: CursorIdentity,
+        replica: &CursorReplica,
+        new: &AcknowledgedNumbers,
+        old: Option<&AcknowledgedNumbers>,
+    ) -> Option<String> {
+        let mut old_streams = old.into_iter().flat_map(AcknowledgedNumbers::iter).peekable();
+        for (stream, ranges) in new.iter().filter(|(stream, _)| stream.origin != START_TIMES_ORIGIN) {
+            while old_streams.next_if(|(other, _)| *other < stream).is_some() {}
+            let checked: &[Run] =
+                old_streams.next_if(|(other, _)| *other == stream).map_or(&[], |(_, runs)| runs);
+            let is_new = |number: &u64| {
+                let next_run = checked.get(checked.partition_point(|(_, to)| to < number));
+                next_run.is_none_or(|(from, _)| from > number)
+            };
+            let changed = ranges.iter().filter(|range| checked.binary_search(range).is_err());
+            for number in changed.flat_map(|(from, to)| *from..=*to).filter(is_new) {
+                let index = self.catalog.find_number(*stream, number);
+                if !index.is_some_and(|index| self.admit_passing(identity, replica, index)) {
+                    return Some(format!("number {number} of {stream:?} (transaction {index:?})"));
+                }
+            }
+        }
+        None
+    }
+
+    /// Finds a transaction that has left the parked list although it was neither processed nor dropped.
+    fn find_skipped_parked(&self, replica: &CursorReplica) -> Option<String> {
+        let is_done = |index: &usize| {
+            let settled = self.account.identities.values().map(|record| &record.settled);
+            settled.chain([&self.account.dropped, &self.catalog.erased]).any(|set| set.contains(index))
+        };
+        let unlisted = replica.parked.iter().filter(|(_, entry)| entry.state == ParkedState::Gone);
+        let skipped =
+            unlisted.filter_map(|(id, _)| self.catalog.index_of(id)).find(|index| !is_done(index))?;
+        Some(format!("parked transaction {skipped}"))
+    }
+}

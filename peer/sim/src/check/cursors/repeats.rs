@@ -1,0 +1,73 @@
+//! Decides whether a *keeper*, a peer that stores a cursor, may deliver a transaction again whose
+//! acknowledgement a keeper has confirmed. docs/internals/failover.md lists the cases in which it may.
+
+use std::collections::BTreeMap;
+
+use sorcha_peer_core::failover::Claim;
+
+use super::account::{Confirmation, IdentityRecord};
+use super::tenure::DiskId;
+use crate::queue::{MS, Micros, SECOND};
+use crate::worker_mix::{FilterChanges, KeeperFaults, WorkerMix};
+
+/// A crash may repeat what was acknowledged so long before it.
+const CRASH_REPEATS: Micros = SECOND;
+/// Two claims so close in time were made before either keeper could learn of the other: two writes and a
+/// message.
+const CLAIMS_CROSS: Micros = 20 * MS;
+/// A worker may find no server between two crashes that both lie within this time.
+const CRASHES_IN_A_ROW: Micros = 12 * SECOND;
+
+/// The events of a run that excuse a repeated delivery.
+#[derive(Debug, Default)]
+pub struct RepeatExcuses {
+    /// When keepers have crashed.
+    pub(super) crashes: Vec<Micros>,
+    /// When workers have sent `takeOver=true` after two crashes in a row.
+    forced_takeovers: Vec<Micros>,
+    /// When retention has removed each transaction from each disk.
+    pub(super) removals: BTreeMap<(DiskId, usize), Micros>,
+}
+
+impl RepeatExcuses {
+    /// A worker sends `takeOver=true`.
+    pub fn note_take_over(&mut self, at: Micros) {
+        if matches!(self.crashes[..], [.., first, _] if at < first + CRASHES_IN_A_ROW) {
+            self.forced_takeovers.push(at);
+        }
+    }
+
+    /// Why the confirmed transaction with this index may be delivered again under `claim`; `None` if it may
+    /// not.
+    pub(super) fn find_excuse(
+        &self,
+        mix: &WorkerMix,
+        record: &IdentityRecord,
+        index: usize,
+        claim: Option<Claim>,
+    ) -> Option<&'static str> {
+        let Confirmation { at, disk, claim: earlier } = record.acknowledged[&index];
+        let is_other_claim = earlier != claim;
+        if matches!(mix.faults(), KeeperFaults::Any | KeeperFaults::Isolation)
+            || mix.backlog().exceeds_bounds()
+        {
+            Some("repeats with partitions or beyond the bounds")
+        } else if self.crashes.iter().any(|crash| (at..=at + CRASH_REPEATS).contains(crash)) {
+            Some("repeats of the second before a crash")
+        } else if self.removals.get(&(disk, index)).is_some_and(|removal| *removal <= at + CRASH_REPEATS) {
+            Some("repeats of what retention removed before the export")
+        } else if mix.is_outsider(disk.keeper)
+            && is_other_claim
+            && record.claims[&claim] <= at + CRASH_REPEATS
+            && mix.filter_changes != FilterChanges::Never
+        {
+            Some("repeats after a member took over for a new filter")
+        } else if self.forced_takeovers.iter().any(|forced| forced.abs_diff(at) <= CRASH_REPEATS) {
+            Some("repeats after a worker took over")
+        } else if is_other_claim && record.claims[&earlier].abs_diff(record.claims[&claim]) < CLAIMS_CROSS {
+            Some("repeats after claims that crossed")
+        } else {
+            None
+        }
+    }
+}
