@@ -54,12 +54,14 @@ pub struct ProtocolConfig {
     pub durable: bool,
     /// Compressions for bodies, announced to other peers and used with those that announce the same.
     pub codings: Codings,
-    /// A sent transaction refers to its origin's certificate instead of carrying it, once both the link and
-    /// the origin's record with that certificate have existed here for this long. `None`: never, and this
-    /// peer announces that it does not read references, like older versions.
+    /// To save bandwidth, a sent transaction carries only a digest of its origin's certificate. The receiver
+    /// finds the certificate in the origin's record (its signed description of itself). This peer sends
+    /// digests once it has had both the link and that record for this long. `None`: never, and this peer
+    /// announces that it does not read such references, like older versions.
     pub references_after: Option<Duration>,
-    /// The receivers of a body exchange its chunks if its origin would otherwise send at least this many.
-    /// `None`: never, and this peer announces that it does not read offers of chunks, like older versions.
+    /// If this peer would have to send at least this many chunks of one body (chunks times receivers), the
+    /// receivers exchange the chunks among themselves instead. `None`: never, and this peer announces that it
+    /// does not read offers of chunks, like older versions.
     pub swarm_chunks_min: Option<usize>,
     /// Which registers accept submissions, and who declares private ones.
     pub registers: RegistersSection,
@@ -69,11 +71,11 @@ pub struct ProtocolConfig {
     /// The trust domains that the peer trusts or has trusted, besides its own. A register named
     /// `<trust domain>/<name>` is private.
     pub trust_domains: Vec<String>,
-    /// Labels under which an earlier version of this peer published. They stay open until a private register
-    /// of that name is declared.
+    /// Labels (names of open registers) under which an earlier version of this peer published. They stay open
+    /// until a private register of that name is declared.
     pub kept_labels: BTreeSet<String>,
-    /// Labels of the form of a private name under which this peer published in earlier runs. It need not
-    /// reach the network to accept them.
+    /// Labels that look like a private register's name, and under which this peer published in earlier runs.
+    /// The peer accepts submissions to them without first reaching the network.
     pub used_labels: BTreeSet<String>,
     /// How this peer links to others if neither can be dialled. `None`: it announces no support for that,
     /// like older versions.

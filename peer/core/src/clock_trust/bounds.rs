@@ -1,4 +1,5 @@
-//! The time of one input: bounds on the true time, and the trusted time that a deletion needs.
+//! What the peer knows of the time while it handles one input (a message, timer or request): bounds on the
+//! true time, and the trusted time that a deletion needs.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ pub struct TimeBounds {
     pub latest: WallTime,
     /// What the local clock shows.
     pub(crate) wall: WallTime,
-    /// How far `earliest` advances when a recent jump forward is believed.
+    /// The size of a recent jump forward that `earliest` leaves out. `trusted_for` adds it back once the
+    /// clock has been steady for long enough.
     pub(super) doubted_jump_ms: u64,
     /// How long the clock has run since its last jump, or since the start of the peer.
     pub(super) steady_for: Duration,

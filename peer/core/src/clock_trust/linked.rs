@@ -2,6 +2,10 @@
 //!
 //! A *lead* is how far the local clock is ahead of another clock, in milliseconds. It is negative if the
 //! local clock is behind.
+//!
+//! The peer periodically compares its clock with the times in the linked peers' replies to pings. That
+//! comparison is the *vote*: if most linked peers find the local clock wrong, `ClockTrust` keeps their time,
+//! even after the links are lost. `LinkedClocks` compares the same readings on demand, and keeps nothing.
 
 use super::bounds::TimeBounds;
 use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
@@ -35,9 +39,9 @@ pub(crate) enum DateVerdict {
 
 /// The leads over the currently linked peers at one moment.
 ///
-/// They contradict a jump of the local clock at once, while the periodic vote has to wait for new pongs. They
-/// do not take part in that vote, because waking from sleep looks like a jump too, and the vote outlasts the
-/// links.
+/// If the local clock jumps, these leads show it at once, while the next vote needs new replies to pings. But
+/// waking from sleep looks like a jump too, and the readings from before the sleep are then out of date. So
+/// these leads serve only the current decision, and never enter the lasting result of the vote.
 #[derive(Debug)]
 pub(crate) struct LinkedClocks {
     leads_ms: Vec<i64>,
@@ -62,7 +66,9 @@ impl LinkedClocks {
         clocks
     }
 
-    /// Returns `time` with the latest time that these clocks give, in place of that of the last vote.
+    /// Recomputes `time.latest`, the upper bound on the true time, from the current links instead of the last
+    /// vote. It becomes the linked peers' median time if at least two have sent their time and the median is
+    /// later than the local clock. Otherwise it becomes the local clock.
     pub(crate) fn refresh_latest(mut self, time: TimeBounds) -> TimeBounds {
         let can_outvote = self.leads_ms.len() >= OUTVOTING_PEERS_MIN;
         let lead_ms = median_lead_ms(&mut self.leads_ms).filter(|_| can_outvote).unwrap_or(0);

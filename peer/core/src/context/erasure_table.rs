@@ -113,6 +113,8 @@ impl ErasureTable {
     }
 
     pub(crate) fn size(&self, registers: &RegisterTable) -> Size {
+        // `DOMAIN_MAX` applies once to each trust domain, and once more to each register that is counted
+        // apart from its domain.
         let limits: usize =
             self.by_domain.keys().map(|domain| 1 + registers.counted_apart(domain).count()).sum();
         let len = self.by_domain.values().map(|count| count.erasures).sum();

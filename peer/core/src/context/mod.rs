@@ -4,6 +4,10 @@
 //!
 //! An *effect* is an output, such as a store write, that the driver (the code that does the I/O) carries out
 //! and answers with a later input. `Operations` tracks a subsystem's unanswered effects by token.
+//!
+//! *Evidence* is a sign that a remote peer misbehaves. *Reconciliation* is the periodic comparison of two
+//! peers' stores, in *rounds*. A retention *floor* is the publication time before which transactions are no
+//! longer accepted.
 
 pub(crate) mod copy_checks;
 pub(crate) mod erasure_table;
@@ -129,11 +133,12 @@ pub(crate) enum Signal {
     UnknownCertificate { link: LinkId, from: PeerId },
     /// A transaction from `from` has an untrusted signer and is to be quarantined.
     Untrusted { push: Push, from: PeerId, reason: String },
-    /// Requests rounds of reconciliation. They confirm a changed outbox with fewer queries, bring restored
-    /// transactions to other peers, and fetch transactions for which the disk has room again.
+    /// Requests rounds of reconciliation. A round shows with few queries which of this peer's own
+    /// transactions other peers hold. It also brings restored transactions to other peers, and fetches
+    /// transactions for which the disk has room again.
     Compare,
-    /// Pushes to `peer` were dropped because its line had no room, so reconciliation has to bring their
-    /// transactions.
+    /// Pushes to `peer` were dropped because its connection and its queue were full, so reconciliation has to
+    /// bring their transactions.
     PushesDropped { peer: PeerId },
     /// An erasure was admitted.
     Erased(Arc<SignedErasure>),
@@ -246,7 +251,8 @@ impl Context {
     pub(crate) fn set_time(&mut self, now: Now) -> bool {
         self.now = now;
         if self.store.floor.follow_clock(now, self.config.retention.age) {
-            // More transactions are accepted now, so reconciliation must not skip its next rounds.
+            // The floor lay in the future and was lowered. More transactions are accepted now, so
+            // reconciliation must not skip its next rounds.
             self.store.open_changes += 1;
             self.wake_in(Timer::Retention, RUN_INTERVAL);
         }
@@ -296,6 +302,7 @@ impl Context {
             && body_bytes >= USABLE_ROOM_BYTES_MIN
             && matches!(self.store.fault, Some(StoreFault::Full(_)))
         {
+            // Clears the fault, as a successful write would.
             self.note_written(&Ok(()));
             self.signal(Signal::Compare);
         }

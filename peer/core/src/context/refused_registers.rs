@@ -75,7 +75,8 @@ impl RefusedRegisters {
         is_fault.then(|| refusal.reason.clone())
     }
 
-    /// All refusals that need attention, and then the first suspended registers.
+    /// All refusals that need attention, followed by up to `REGISTERS_MAX` suspended registers: those that
+    /// this peer has stopped serving because it had no room for an erasure.
     pub(crate) fn views(&self, table: &RegisterTable, now: Time) -> Vec<RefusedRegister> {
         let view = |name: &String| {
             Some(RefusedRegister { name: name.clone(), reason: self.reason(name, table, now)? })

@@ -11,18 +11,25 @@ use crate::types::Time;
 /// each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
+    /// Opens the links that this peer needs.
     Dial,
+    /// Checks the heartbeats of the links, and compares the linked peers' clocks with the local one.
     Liveness,
     /// Forwards a batch of membership changes.
     MembershipGossip,
     /// Compares the records of the network's peers with a linked peer.
     Exchange,
+    /// Sends the acknowledgements that are due.
     Acks,
+    /// Retries unacknowledged pushes, and continues bulk transfers.
     Resend,
+    /// Sends the ids of newly stored transactions to other peers.
     Announce,
+    /// Requests transactions that are known to be missing.
     Fetch,
     /// Requests chunks of large bodies.
     Bodies,
+    /// Tells other peers which chunks of large bodies this peer has.
     Offers,
     /// Releases transactions that were held back because they are dated in the future.
     HeldBack,
@@ -34,13 +41,16 @@ pub(crate) enum Timer {
     Outbox,
     /// Removes delivered transactions from the outbox in the store.
     OutboxWrite,
+    /// Continues to hand over stored transactions before this peer leaves.
     Drain,
     /// Asks other peers whether they hold given transactions.
     Holders,
+    /// Checks transactions again whose signer was not trusted.
     Quarantine,
     /// Forgets peers that have been unreachable for too long.
     Forget,
     Retention,
+    /// Ends the bans that have expired.
     Bans,
     Registers,
     /// Reports newly durable transactions to the peers that asked about them while they were arriving.

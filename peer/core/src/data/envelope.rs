@@ -39,7 +39,7 @@ pub struct Header {
     /// When the origin accepted it. It was published at the same time, unless no peer was reachable.
     pub published: WallTime,
     pub body_bytes: u64,
-    /// Root of the tree over the body's chunks.
+    /// Root of the Merkle tree over the body's chunks, against which each chunk is verified.
     pub body_root: Hash,
     /// Set if its submission may be retried at other peers.
     pub shared_key: Option<SharedKey>,
@@ -142,7 +142,8 @@ impl Envelope {
         self.signed.again
     }
 
-    /// ECDSA P-256 over [`signed_message`], ASN.1 DER, or over several transactions at once.
+    /// The origin's signature: either ECDSA P-256 over [`signed_message`] in ASN.1 DER, or a batch signature
+    /// that covers several transactions.
     pub fn signature(&self) -> &Bytes {
         &self.signed.signature
     }
@@ -311,7 +312,7 @@ pub struct Record {
     pub uri: String,
     /// Number of the peer's start: later starts have higher ones.
     pub incarnation: u64,
-    /// Higher replaces lower.
+    /// Orders the records of one incarnation: a record with a higher number replaces one with a lower number.
     pub sequence: u64,
     /// Where it can be dialled, best first; empty if it cannot be dialled.
     pub addresses: Vec<Address>,

@@ -2,6 +2,9 @@
 //!
 //! An *erasure* is an owner's signed order to remove the bodies of transactions of a private register. Its
 //! *mark* is a short hash of it.
+//!
+//! Members find the erasures that they lack by comparing sums of marks, which is cheap while nothing differs.
+//! They also exchange *confirmations*, which say which erasures each member has carried out.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -12,9 +15,9 @@ use crate::data::register::RegisterId;
 use crate::sha256::sha256;
 use crate::types::{PeerId, TxId};
 
-/// Sums in a [`ErasureSummary`].
+/// Most sums in one [`ErasureSummary`].
 pub const ERASURE_SUMS_MAX: usize = 256;
-/// Marks in one frame: 32 KiB.
+/// Most marks in one frame: 32 KiB.
 pub const MARKS_PER_FRAME_MAX: usize = 4096;
 
 /// The transactions that an erasure names.
@@ -22,21 +25,25 @@ pub fn erased_ids(signed: &SignedErasure) -> impl Iterator<Item = TxId> {
     signed.erasure.ids.iter().copied().map(TxId::from_bytes)
 }
 
-/// A member's statement that its disk has no body of `count` erasures, whose marks add up to `sum`. The
-/// greater one replaces the other.
+/// A member's statement that it has carried out `count` erasures: its disk has none of the bodies that they
+/// name. The sum of their marks tells which erasures these are.
+///
+/// Of two confirmations from one member, the one with the higher `version` replaces the other. The derived
+/// order compares `version` first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Confirmation {
-    /// Counts the member's statements.
+    /// Rises with each new confirmation of this member.
     pub version: u64,
     /// The number of erasures.
     pub count: u64,
-    /// Modulo 2^64.
+    /// The sum of the marks of these erasures, modulo 2^64.
     pub sum: u64,
 }
 
 impl Confirmation {
-    /// What a member states that has left the register. Version 0.2.0 passes it on, and counts no erasure as
-    /// confirmed.
+    /// The confirmation of a member that has left the register. The `version` here is a placeholder: the
+    /// member sets its next version before it sends the confirmation. A peer that runs release 0.2.0 does not
+    /// know this special `count`: it passes the confirmation on, and counts no erasure as confirmed.
     pub(crate) const LEFT: Self = Self { version: 0, count: u64::MAX, sum: 0 };
 
     /// Whether the member has left the register, and its disk has no body of it at all.
@@ -44,7 +51,7 @@ impl Confirmation {
         self.count == Self::LEFT.count
     }
 
-    /// Its term in [`ErasureSummary::confirmations`].
+    /// A hash of this confirmation and its member, which goes into [`ErasureSummary::confirmations`].
     pub(crate) fn digest(self, peer: &PeerId) -> u64 {
         let numbers = [self.version, self.count, self.sum].map(u64::to_be_bytes);
         let digest = sha256(&[peer.as_bytes(), numbers.as_flattened()]);
@@ -69,12 +76,13 @@ pub struct StoredErasures {
     pub confirmations: Vec<Confirmations>,
 }
 
-/// What a member has of one register.
+/// Checksums of the erasures and confirmations that a member has of one register.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ErasureSummary {
     pub register: RegisterId,
-    /// The sum of the marks in each of some equal parts of all marks: a power of two up to
-    /// [`ERASURE_SUMS_MAX`].
+    /// The range of `u64` is split into `sums.len()` equal parts, and each entry is the sum of the marks in
+    /// one part. With two entries, the first covers the marks below 2^63. The length is a power of two, at
+    /// most [`ERASURE_SUMS_MAX`].
     pub sums: Vec<u64>,
     /// A digest of the members' confirmations.
     pub confirmations: u64,
@@ -88,9 +96,9 @@ pub enum ErasureMessage {
     /// The answer to sums that differ.
     List {
         register: RegisterId,
-        /// The marks that the list covers.
+        /// The range of marks whose sum differed.
         range: RangeInclusive<u64>,
-        /// The sender's marks among them.
+        /// All marks that the sender has in that range.
         marks: Vec<u64>,
     },
     /// Asks for erasures.
@@ -108,7 +116,7 @@ pub enum MemberPresence {
     Online,
     /// It is not known to be online.
     Away,
-    /// Its version cannot erase.
+    /// It runs a release that does not support erasures.
     Unsupported,
 }
 
@@ -117,7 +125,8 @@ pub enum MemberPresence {
 pub struct MemberErasures {
     /// SPIFFE URI.
     pub uri: String,
-    /// It has confirmed so many of the first erasures.
+    /// How many erasures the member has confirmed, counted from the start of `ErasuresView::erasures`. For
+    /// example, 3 means the three that were issued first.
     pub confirmed: usize,
     /// Whether it can confirm more.
     pub presence: MemberPresence,

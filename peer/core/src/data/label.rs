@@ -36,7 +36,8 @@ impl Spelling {
     pub fn of(label: &str) -> Self {
         let mut text = String::new();
         let mut rest = label;
-        // A character outside ASCII takes several escapes, so the `%ac` in `%acme` is none.
+        // Undo percent-encoding. A character outside ASCII takes several escapes, so a lone `%ac`, as in
+        // `%acme`, is not an escape.
         let has_several = label.matches('%').nth(1).is_some();
         while let Some(first) = rest.chars().next() {
             let escaped =
@@ -49,8 +50,9 @@ impl Spelling {
         Self { text, letters }
     }
 
-    /// Whether the label is one slip away from the full name of a private register. The bare name, without
-    /// any domain, is not.
+    /// Whether the label is probably a mistake for the full name of a private register. For
+    /// `acme.example/orders`, that includes `acme.example/ordrs` and `orders/acme.example`, but not the bare
+    /// name `orders`.
     pub fn is_near(&self, full_name: &str) -> bool {
         let Some((domain, name)) = full_name.split_once('/') else { return false };
         let own = self.letters.as_bytes();
@@ -61,8 +63,9 @@ impl Spelling {
         !is_bare && (is_swapped || is_mistyped || self.has_other_parts(domain, name))
     }
 
-    /// Whether the label is the full name with something around it, or the name after a domain with more,
-    /// fewer or another last part.
+    /// Whether the label has the right name and nearly the right domain. For `acme.example/orders`, that is
+    /// the full name inside a longer text, a longer or shorter domain (`acme/orders`), or a domain with
+    /// another last part (`acme.org/orders`).
     fn has_other_parts(&self, domain: &str, name: &str) -> bool {
         let Some((before, after)) = self.text.rsplit_once('/') else { return false };
         if !words(name).all(|word| self.letters.contains(word)) {

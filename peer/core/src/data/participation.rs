@@ -3,19 +3,19 @@
 //! The register's owners decide which peers may be members. Taking part is each member's own decision, which
 //! the owners cannot override (docs/internals/registers.md).
 
-/// How this peer takes part in one private register. Stores keep the numbers.
+/// How this peer takes part in one private register. Stores save the numeric values, so they must not change.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Participation {
-    /// As the declarations say.
+    /// The usual state: the register's declarations (the owners' signed lists of members) decide.
     #[default]
     Declared = 0,
     /// The administrator has had the register's transactions discarded.
     Left = 1,
-    /// This peer had no room for an erasure. The store has set all transactions aside, because any of them
-    /// may be erased.
+    /// This peer had no room to record an erasure (an owner's order to remove bodies). It cannot tell which
+    /// bodies it may still serve, so the store has set all transactions of the register aside.
     Suspended = 2,
-    /// The administrator has ended a suspension. The register's erasures now count apart from those of its
-    /// trust domain.
+    /// The administrator has ended a suspension. The register now has its own limit of erasures, instead of
+    /// sharing the limit of its trust domain (organisation).
     Resumed = 3,
 }
 

@@ -66,7 +66,7 @@ impl Payload {
         Self { plain, packed: Some((coding, packed)) }
     }
 
-    /// What ids, trees and applications see.
+    /// The uncompressed bytes. Applications get these, and the body's Merkle tree is computed over them.
     pub fn plain(&self) -> &Bytes {
         &self.plain
     }
@@ -96,8 +96,11 @@ impl Payload {
         self.plain.len() + self.packed.as_ref().map_or(0, |(_, bytes)| bytes.len())
     }
 
-    /// Replaces the buffer of the plain bytes. The caller guarantees that they are the same bytes again
-    /// before the payload is used.
+    /// Replaces the buffer of the plain bytes, so that a download keeps a large body in memory only once.
+    ///
+    /// The download copies each chunk into one buffer for the whole body, and meanwhile leaves the chunk's
+    /// payload with empty plain bytes. The caller must put the original bytes back before the payload is
+    /// used.
     #[must_use]
     pub(crate) fn kept_in(self, plain: Bytes) -> Self {
         Self { plain, ..self }

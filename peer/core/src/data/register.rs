@@ -2,6 +2,9 @@
 //!
 //! A *register* is a named series of transactions. Any peer may hold an *open* register. Only members get a
 //! *private* register, and its signed *declarations* say which peers are members and writers.
+//!
+//! A store *sets aside* a transaction that the declarations do not allow: it keeps the transaction, but
+//! neither serves nor delivers it. *Reconciliation* is the periodic comparison of two peers' stores.
 
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
@@ -66,7 +69,7 @@ pub enum Scope {
     Open,
     /// The open registers that both peers hold, if one of them is partial; by register, then by publication.
     Chosen,
-    /// The private registers that both peers are members of, in the same order.
+    /// The private registers that both peers are members of; by register, then by publication.
     Private,
 }
 
@@ -163,7 +166,7 @@ impl StoredAs {
 pub struct StoredRegister {
     /// Its declarations, verified, in the order in which they were saved.
     pub declarations: Vec<Arc<SignedDeclaration>>,
-    /// Why each of them is kept. Empty if version 0.1.0 saved them.
+    /// For each declaration, the reason why this peer keeps it. Empty if release 0.1.0 saved them.
     pub bases: Vec<Basis>,
     /// See [`RegisterUpdate::reports`].
     pub reports: Bytes,
@@ -171,8 +174,8 @@ pub struct StoredRegister {
     pub has_transactions: bool,
     /// Whether this peer takes part in it.
     pub participation: Participation,
-    /// Whether it holds one that these declarations do not allow: the run ended before the declaration that
-    /// allowed it was saved.
+    /// Whether the store holds a transaction that these declarations do not allow. That happens if the peer
+    /// stopped before it had saved the declaration that allowed the transaction.
     pub has_invalid: bool,
     /// See [`RegisterUpdate::ignored_expiry`].
     pub ignored_expiry: WallTime,
@@ -225,7 +228,7 @@ pub(crate) fn numbers_by_origin(
     last_valid
 }
 
-/// `last_valid`: see [`RegisterUpdate::last_valid`].
+/// Whether `origin` is listed in `last_valid` with at least this number; see [`RegisterUpdate::last_valid`].
 pub(crate) fn is_valid(
     last_valid: &[(PeerId, TransactionNumber)],
     origin: &PeerId,

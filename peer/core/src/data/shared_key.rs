@@ -1,12 +1,14 @@
 //! An idempotency key that is carried in the header of its transaction. If an application fails over and
 //! retries a submission at another peer, that peer can recognise the retry by this key.
+//!
+//! The *serving peers* are the peers at which the application may submit and retry.
 
 use std::sync::Arc;
 
 use crate::sha256::sha256;
 use crate::types::WallTime;
 
-/// In a peer's name, stands for the number of a peer in its pool.
+/// A placeholder for any number in a peer's name: `pool-{ordinal}` matches `pool-0` and `pool-12`.
 pub(crate) const ORDINAL: &str = "{ordinal}";
 /// Times that differ by less count as equal. Guess: far below the shortest duplicate window, which is 30 s.
 const TIME_TOLERANCE_MS: u64 = 1_000;
@@ -18,7 +20,7 @@ const TIME_MAX: WallTime = WallTime::from_unix_ms(253_402_300_799_999);
 pub struct SharedKey {
     /// Only the serving peers can compute it.
     pub hash: [u8; 16],
-    /// Their names, separated by commas.
+    /// The names of the serving peers, separated by commas.
     pub peers: Arc<str>,
     /// When the application sent the submission, by its own clock. A transaction and its retry are published
     /// by two peers, whose clocks may differ, so only this time tells a retry from a later reuse of the key.
@@ -54,8 +56,8 @@ impl SharedKey {
     /// A value that is equal for a transaction and for its retry at another of [`Self::peers`]. `None` if the
     /// origin is not one of them.
     ///
-    /// Any peer can compute it. One that copies the hash into its own header must name other peers, and so
-    /// gets another value.
+    /// Any peer can compute the value. A stranger cannot pass its transaction off as a retry: if it copies
+    /// the hash into its own header, it must add its own name to `peers`, which changes the value.
     pub fn duplicate_mark(&self, origin_uri: &str, register: &str) -> Option<[u8; 16]> {
         let (network, name) = origin_uri.rsplit_once('/')?;
         self.peers.split(',').find(|pattern| matches_name(pattern, name))?;

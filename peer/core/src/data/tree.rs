@@ -77,7 +77,7 @@ pub fn root(leaves: &[Hash]) -> Hash {
         [] => panic!("a chunk tree has at least one leaf"),
         [only] => *only,
         _ => {
-            // At the largest power of two below their number.
+            // Split at the largest power of two below the number of leaves.
             let (left, right) = leaves.split_at(leaves.len().next_power_of_two() / 2);
             node(&root(left), &root(right))
         }

@@ -184,6 +184,7 @@ impl Feed {
         if head > self.read_to {
             return FeedStep::Read(self.read_to);
         }
+        // `true`: the whole log has been read, so waits may now end by their deadlines.
         let items = self.order.take_overdue(self.read_to, true, now);
         if items.is_empty() { FeedStep::Wait(self.order.deadline()) } else { FeedStep::Deliver(items) }
     }
@@ -234,6 +235,7 @@ impl Feed {
             self.order.accept(header, position, is_from_first, until, following)
         };
         items.extend(released);
+        // `false`: a predecessor may still lie further on in the log, so no wait ends by its deadline.
         items.extend(self.order.take_overdue(position, false, now.time));
         items
     }

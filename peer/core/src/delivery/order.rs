@@ -388,6 +388,7 @@ impl StreamOrder {
         let Some((stream, number)) = locate(header, is_by_register) else {
             return vec![FeedItem::Transaction { position, late: false }];
         };
+        // The feed calls `note_reconciled` first if this transaction came by reconciliation.
         let is_reconciled = self.reconciled_to == position;
         let is_in_backlog = until <= self.reconciles_until + CATCHING_UP_WAIT_MAX;
         let upcoming = self.upcoming.remove(&stream);
@@ -414,6 +415,8 @@ impl StreamOrder {
         }
         let (incarnation, sequence) = number;
         let begins_incarnation = incarnation > queue.incarnation && sequence == 1;
+        // The origin has restarted, and its first new transaction came directly while reconciliation was
+        // still bringing the older ones. More of those may follow, so the new transaction waits.
         let has_overtaken = begins_incarnation && queue.is_catching_up && is_in_backlog && !is_reconciled;
 
         let waiting = Waiting { position, skipped_to: None, counted_from: position, until, has_overtaken };

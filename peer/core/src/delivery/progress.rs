@@ -91,6 +91,7 @@ impl Progress {
 
     /// Records a delivery.
     pub fn add_delivered(&mut self, position: u64) -> Result<(), TooManyUnacknowledged> {
+        // A delivery is tracked exactly like a reported gap: both await an acknowledgement.
         self.add_gap((position, position))?;
         self.last_delivered = position;
         Ok(())

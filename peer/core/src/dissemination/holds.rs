@@ -18,7 +18,8 @@ use crate::message::Message;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, TxId};
 
-/// The answers about transactions that were still arriving when a remote peer asked about them.
+/// Delayed answers. If a remote peer asks about a transaction that is still arriving, it is answered once
+/// that transaction is durable.
 #[derive(Debug, Default)]
 pub(crate) struct Confirmations {
     /// Transactions that have just become durable, each with its private register, by the link that asked

@@ -144,6 +144,7 @@ impl Dissemination {
         let (tables, sender, _) = &mut self.split();
         let went_to_all = sender.publish(Arc::clone(envelope), body, is_awaited, tables, net);
         self.announcer.announce_own(envelope, net);
+        // Every link is about to carry a packet, which the waiting announcements can share.
         if went_to_all {
             self.announcer.send_early_if_many(net.ctx);
         }
@@ -156,6 +157,7 @@ impl Dissemination {
             self.seen.forget(id);
         }
         ctx.store.held = ctx.store.held.saturating_sub(ids.len() as u64);
+        // The store has changed, so reconciliation must not skip its next rounds.
         ctx.store.open_changes += 1;
     }
 
@@ -197,6 +199,7 @@ impl Dissemination {
 
     /// Handles a newly established link, which may lead to a holder of a body that is being fetched.
     pub(crate) fn link_ready(&mut self, ctx: &mut Context) {
+        // Pushes may be missed while links change, so this peer announces to more peers for a while.
         self.misses.disturb(ctx.now.time);
         if self.bodies.len() > 0 {
             ctx.wake_at(Timer::Bodies, ctx.now.time);
@@ -353,6 +356,8 @@ impl Dissemination {
         match tables.operations.end(op) {
             Some(DisseminationOperation::LookUp(id)) => verification::looked_up(id, held, tables, net),
             Some(DisseminationOperation::LookUpErased(id)) => {
+                // A remote peer keeps requesting this erased body. Record the register, so that
+                // reconciliation can hide the transaction.
                 if let [StoredAs::Private(register)] = held {
                     net.ctx.erasures.undeliverable.insert(id, *register);
                 }
@@ -408,6 +413,7 @@ impl Dissemination {
             }
             Some(DisseminationOperation::LoadForRow { routing, holders }) => {
                 if let Some(Loaded::Envelope { envelope, body }) = found {
+                    // The zeros are placeholders for the row count and the hop count, which `routing` sets.
                     let mut push = Push::plain(envelope, body, 0, 0);
                     routing.apply_to(&mut push);
                     sender.pass_on(push, &holders, tables, net);

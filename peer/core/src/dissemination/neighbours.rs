@@ -24,7 +24,7 @@ const ROUND_MIN: Duration = Duration::from_millis(5);
 pub(crate) struct Neighbour {
     pub(crate) peer: PeerId,
     pub(crate) link: LinkId,
-    /// The row count that the remote peer last reported.
+    /// The number of rows in the remote peer's grid, as it last reported it.
     pub(crate) rows: u32,
     /// The remote peer has sent something recently and is not graylisted for misbehaviour.
     pub(crate) live: bool,

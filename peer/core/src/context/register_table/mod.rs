@@ -197,8 +197,9 @@ impl RegisterTable {
     pub(crate) fn note_stored(&mut self, private: Option<RegisterId>) {
         if let Some(register) = private.and_then(|id| self.get_mut(&id)) {
             register.has_transactions = true;
-            // With two members, the other one has sent the transaction, or the outbox keeps it until that one
-            // has it.
+            // A third member may have missed this transaction, so the register is no longer quiet. With two
+            // members that cannot happen: either the other member has sent the transaction, or this peer's
+            // outbox keeps it until the other member has it.
             if register.members.len() > 2 {
                 register.quiet_intervals = 0;
             }
@@ -286,6 +287,8 @@ impl RegisterTable {
             Admission::Refused(reason) => return Err(AdmitError::Refused(reason)),
             Admission::Kept => {}
         }
+        // Rebuild the entry from the merged declarations, and carry over the state that does not come from
+        // them.
         let old = self.remove(&id).expect("it was found above");
         let new = self.insert(&declarations, me);
         new.set_removals(&old.removals().carried_over(declarations.merged()), declarations.merged());
@@ -324,6 +327,8 @@ impl RegisterTable {
         let mut admitted = Admitted::default();
         if let Some(other) = self.by_name.get(declaration.name.as_str()).copied() {
             let known = self.get_mut(&other).expect("every name has its register");
+            // A register that the Kubernetes operator declares is never replaced. Another register that is in
+            // use is replaced only by the operator's, or with the administrator's consent.
             let is_outranked = known.is_of_operator;
             // A removed member keeps its transactions, which replacing the register would set aside.
             let is_in_use = known.is_member || known.has_transactions;

@@ -149,6 +149,7 @@ impl Register {
     }
 
     pub(crate) fn is_writer(&self, peer: &PeerId) -> bool {
+        // Only a current writer has no limit on its valid transactions.
         is_valid(&self.last_valid, peer, TransactionNumber::MAX)
     }
 

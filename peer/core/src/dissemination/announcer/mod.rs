@@ -74,6 +74,7 @@ impl Announcer {
             self.announce_private(incoming, short, net);
             return self.set_timer(net.ctx);
         }
+        // Each site has a grid of its own, so the other sites need separate announcements.
         if net.ctx.sites.is_split() {
             sites::announce(incoming, short, &mut self.queue, misses, net);
         }
@@ -95,7 +96,8 @@ impl Announcer {
         self.set_timer(net.ctx);
     }
 
-    /// Announces a transaction that this peer has just pushed to other sites, in case their heads fail.
+    /// Announces a transaction that this peer has just pushed to other sites. In each site a second peer gets
+    /// the announcement, in case the head that got the push fails.
     pub(crate) fn announce_own(&mut self, envelope: &Envelope, net: &mut Network<'_>) {
         if net.ctx.sites.is_split() {
             let salt = self.salts.get(&net.ctx.config.network, net.ctx.now.wall);

@@ -7,6 +7,9 @@
 //! The *origin* is the peer that published the transaction. A peer is *exposed* if other sites can dial it. A
 //! head's *substitute* is the peer that ranks second as head of its site. A *spare* announcement is needed
 //! only if both of them fail.
+//!
+//! The head of a site changes with each transaction: `grid::rank` orders the peers by the transaction's id.
+//! The *sparse* queue holds announcements that are not acknowledged.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -71,6 +74,7 @@ pub(super) fn announce(
 ) {
     let envelope = &incoming.push.envelope;
     let now = net.ctx.now.time;
+    // `onward` lists the sites that the sender asked this peer to push to.
     if !incoming.push.onward.is_empty() {
         announce_to_substitutes(
             envelope,

@@ -40,6 +40,7 @@ fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
 pub(super) fn arrived_by_grid(incoming: &Incoming, net: &Network<'_>) -> bool {
     let push = &incoming.push;
     let grid = &net.directory.routing_grid;
+    // The sender used a grid of several rows, and this peer is either a head or got the push within its row.
     incoming.pushed && push.rows > 1 && (push.head || grid.row(&incoming.from) == grid.row(&net.ctx.me))
 }
 

@@ -163,6 +163,7 @@ impl Fetcher {
             self.unresolved.due(now, answer_time(links));
         ctx.wake_at(Timer::Fetch, next);
         for (link, ids) in requests {
+            // `whole` asks for the full certificate. The salt is unused without short ids.
             let fetch = Message::Fetch { ids, salt: 0, short_ids: Vec::new(), whole: true };
             links.send(link, SendPriority::Control, fetch, ctx);
         }

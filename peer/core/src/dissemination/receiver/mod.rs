@@ -63,7 +63,9 @@ impl Receiver {
         net: &mut Network<'_>,
     ) {
         let Some(session) = net.links.get_mut(link) else { return };
-        // A push with at most one hop was not relayed, so it carries its sender's own row count.
+        // Remember how many rows the sender's grid has: this peer compares that with its own grid to notice
+        // that it knows too few peers. A push with at most one hop was not relayed, so `rows` is the sender's
+        // own number.
         if push.hops <= 1 && push.rows > session.rows {
             session.rows = push.rows;
         }
@@ -73,7 +75,8 @@ impl Receiver {
         }
         if push.envelope.header().private.is_some() {
             // In a private register this peer relays only for a member in another site (group of nearby
-            // peers), and only within its own site.
+            // peers), and only within its own site. So it ignores `onward`, the further sites that the sender
+            // asks it to push to.
             push.head = push.head && net.directory.is_foreign(&from, net.ctx);
             push.onward = Box::default();
         }
@@ -83,8 +86,9 @@ impl Receiver {
         let SyncKey { published, id } = push.envelope.key();
         let now = net.ctx.now.time;
         if !net.ctx.accepts(push.envelope.header(), published) {
-            // The transaction is older than retention allows (the floor), so it is dropped. The sender is not
-            // at fault.
+            // The transaction was published before the floor, the earliest time that retention accepts, so it
+            // is dropped. The sender is not at fault. A frame with a body gets no acknowledgement, which
+            // would claim that the transaction is stored.
             if ack.is_none() {
                 net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);
             }
@@ -111,17 +115,22 @@ impl Receiver {
         };
         let is_held = known == TransactionStatus::Held;
         let is_refused = known == TransactionStatus::Refused;
+        // A refused transaction is never acknowledged. One that is still to be stored is acknowledged now
+        // only if its frame has no body.
         if is_held || ack.is_none() && !is_refused {
             net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);
         }
         if is_held || is_refused {
             net.ctx.event(Event::Duplicate { from });
             if !push.was_requested() {
+                // If this peer has fetched the transaction, the push was only late, and must not count in the
+                // estimate of lost pushes.
                 tables.misses.pushed(&id);
             }
             if push.is_relayed() && is_held && tables.seen.mark_relayed(&id) {
-                // The transaction arrived earlier by another path, but this peer must still relay it to its
-                // row. The stored envelope is relayed, because this copy is not verified.
+                // The sender asks this peer to relay the transaction (`is_relayed`). It arrived earlier by
+                // another path, and has not been relayed yet. The stored envelope is relayed, because this
+                // copy is not verified.
                 let holders = vec![from, push.envelope.header().origin];
                 let mut routing = Routing::of(&push);
                 routing.hops = routing.hops.saturating_add(1);
@@ -131,12 +140,18 @@ impl Receiver {
             }
             return;
         }
+        // A push may name its certificate by a digest. `Err` has the push if that digest is unknown here.
         let resolved = tables.digests.resolve(push, net.directory);
         if known == TransactionStatus::Pending {
+            // Another copy is being verified, downloaded or written. This sender is one more source of its
+            // chunks.
             tables.bodies.add_holder(&id, from);
             if tables.bodies.len() > 0 {
                 net.ctx.wake_at(Timer::Bodies, now);
             }
+            // Both calls merge this copy into the pending entry, and return whether its frame will be
+            // acknowledged once the transaction is durable. `add_duplicate` also keeps a differing envelope,
+            // in case the first copy is forged; that needs the certificate.
             let is_acknowledged = match resolved {
                 Ok(push) => tables.intake.add_duplicate(&push, from, ack),
                 Err(push) => tables.intake.record_duplicate(&id, &push, from, ack),
@@ -144,6 +159,7 @@ impl Receiver {
             if is_acknowledged {
                 net.ctx.event(Event::Duplicate { from });
             }
+            // This copy may be the first that asks this peer to relay.
             return sender.relay(&id, tables, net);
         }
         match resolved {
@@ -151,6 +167,7 @@ impl Receiver {
                 let earlier_ack = self.fetcher.restore_route(&id, &mut push);
                 let mut incoming = Incoming::new(push, from, ack);
                 incoming.acks.extend(earlier_ack);
+                // If reconciliation has found the transaction missing, the store need not be asked.
                 let maybe_held = known == TransactionStatus::MaybeHeld && !is_wanted(&id);
                 self.admit(incoming, maybe_held, tables, net.links, net.ctx);
             }
@@ -250,6 +267,7 @@ impl Receiver {
         }
         net.ctx.store.held += 1;
         net.ctx.registers.note_stored(header.private);
+        // Reports an origin that has given two transactions the same sequence number.
         if let Some(first) = self.origins.record(header, id) {
             let origin = header.origin;
             let incarnation = header.incarnation;
@@ -295,6 +313,7 @@ impl Receiver {
         let push = Push::plain(push.envelope, push.body, push.rows, 0);
         let mut incoming = Incoming::new(push, from, None);
         incoming.refetch = refetch;
+        // `true`: the transaction may have been stored meanwhile, so it is looked up first.
         self.admit(incoming, true, tables, links, ctx);
     }
 

@@ -41,6 +41,7 @@ pub(super) fn join_swarm(id: &TxId, tables: &mut Tables<'_>, links: &Links, ctx:
         |session: &Session| session.peer.id != header.origin && exchanges_chunks(session, header, ctx);
     if !tables.bodies.has_swarm(id) && ctx.config.swarm_chunks_min.is_some() && links.active().any(may_offer)
     {
+        // The random number makes peers choose differently among equally rare chunks.
         tables.bodies.join_swarm(id, ctx.rng.random(), ctx.now.time);
         ctx.wake_in(Timer::Offers, offer_interval(links));
     }

@@ -70,8 +70,8 @@ impl UnresolvedPushes {
         due?;
         let route = Route { routing: Routing::of(push), ack };
         let known = self.routes.entry(id).or_insert_with(|| route.clone());
-        // Of several copies, keep the route that makes this peer a head. Any route replaces that of a
-        // requested copy (`hops` 0).
+        // Of several copies, keep the route that makes this peer a head, which must relay the transaction to
+        // a group of peers. Any route replaces that of a requested copy (`hops` 0).
         if route.routing.is_head && !known.routing.is_head || known.routing.hops == 0 {
             *known = Route { ack: known.ack.or(ack), ..route };
         }

@@ -27,7 +27,8 @@ use crate::types::TxId;
 /// Guess.
 pub(crate) const REFUSED_FOR: Duration = Duration::from_secs(10 * 60);
 
-/// Handles the store's answer whether it has an admitted transaction already.
+/// Handles the store's answer whether it has an admitted transaction already. If it has, the copy is
+/// acknowledged and dropped without a signature check.
 pub(crate) fn looked_up(id: TxId, held: &[StoredAs], tables: &mut Tables<'_>, net: &mut Network<'_>) {
     let is_stored = held.first().is_some_and(|held| *held != StoredAs::Absent);
     let Some(incoming) = tables.intake.get_mut(&id) else { return };
@@ -151,6 +152,7 @@ pub(crate) fn persist_header(id: TxId, tables: &mut Tables<'_>, ctx: &mut Contex
 
 /// Handles the verified header of a chunked body: relays the header at once, and the chunks as they arrive.
 fn accept_header(id: TxId, sender: &mut Sender, tables: &mut Tables<'_>, net: &mut Network<'_>) {
+    // The chunks that arrived during the signature check. They are handled once the download has started.
     let early = tables.intake.take_early(&id);
     let Some(incoming) = tables.intake.get_mut(&id) else { return };
     incoming.verified = VerifiedPart::Header;

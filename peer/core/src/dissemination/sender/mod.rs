@@ -78,6 +78,7 @@ impl Sender {
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) -> bool {
+        // One row and hop 1. `push_to` replaces the number of rows with that of each target.
         let push = Push::plain(envelope, body, 1, 1);
         let id = push.envelope.id();
         let header = push.envelope.header();
@@ -128,8 +129,10 @@ impl Sender {
         {
             return;
         }
-        // In a grid of one row, only the origin's own push should arrive before the head's. With several
-        // rows, the peers of other rows cover for a late head.
+        // In a grid of one row, a shortcut should beat the head only with the origin's own push (hop 1). Any
+        // other copy that comes first shows that the head is late. With several rows, the peers of other rows
+        // cover for a late head. A peer that is cut off has no link to a dialable peer, and so none to a
+        // head.
         let is_head_late = push.hops != 1 && net.directory.routing_grid.len() <= 1;
         if is_head_late || net.links.is_cut_off() {
             let links = shortcut_links(push.envelope.header(), holders, net.links, net.ctx);
@@ -315,6 +318,7 @@ fn member_targets(envelope: &Envelope, net: &Network<'_>) -> Vec<Target> {
         let to = Neighbour::of(session, net.ctx);
         Neighbour { reachable: to.reachable && session.transport != TransportKind::Relayed, ..to }
     };
+    // `1.0`: one head in each site.
     let mut targets =
         site_heads::to_sites(&envelope.id(), 1.0, &foreign.iter().map(to_neighbour).collect::<Vec<_>>());
     targets.extend(local.iter().map(|session| Target::plain(session.link, 1)));
@@ -334,6 +338,7 @@ fn head_targets(push: &Push, holders: &[PeerId], heads: f64, net: &Network<'_>) 
         return members.map(|session| Target::plain(session.link, 1)).collect();
     }
     let mut candidates = neighbours(header, net.links, net.ctx);
+    // A push from another site has one row. This peer then spreads it in its own grid as an origin would.
     if push.rows <= 1 && holders.iter().any(|peer| net.directory.is_foreign(peer, net.ctx)) {
         candidates.retain(|to| !holders.contains(&to.peer));
         return grid_targets(&id, heads, &candidates, net);
@@ -395,6 +400,7 @@ fn send_push(
                 && !leads_to_other_site(link, net);
     }
     let header = push.envelope.header();
+    // A push is retried only without a grid, in a private register, or on its way to another site.
     let may_retry = net.directory.routing_grid.rows <= 1
         || header.private.is_some()
         || !push.onward.is_empty()

@@ -138,19 +138,23 @@ impl Server {
     /// windows allow.
     pub(crate) fn send_bulk(&mut self, link: LinkId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         let now = net.ctx.now.time;
+        // The remote peer requests a backlog in pages, and a message marks the start of each.
         while let Some(session) = net.links.get_mut(link)
             && let Some(page) =
                 session.bulk.take_page_start(|id| net.ctx.registers.may_disclose(Some(*id), &session.peer.id))
         {
             net.links.send(link, SendPriority::Bulk, Message::Backlog(BacklogMessage::Page(page)), net.ctx);
         }
+        // Urgent items go first, and are exempt from the window that all links share.
         while let Some(item) = net.links.next_live_bulk(link, now) {
             self.load(link, item, tables, net);
         }
+        // For all other items the links take turns, so the loop may serve other links too.
         net.links.enqueue_bulk(link);
         while let Some((link, item)) = net.links.next_bulk(now) {
             self.load(link, item, tables, net);
         }
+        // Some items are released by time and not by an acknowledgement.
         let tries_at = net.links.get(link).and_then(|session| session.bulk.tries_at(&session.line, now));
         net.ctx.wake_at(Timer::Resend, tries_at.filter(|at| *at > now));
     }
@@ -269,6 +273,8 @@ fn send_item(
     // its body.
     let found = found.and_then(|found| match found {
         Loaded::Envelope { envelope, .. } if net.ctx.erasures.covers(&envelope) => {
+            // If the remote peer cannot store the header alone, mark the transaction as undeliverable.
+            // Reconciliation then hides it, or the remote peer would request it again and again.
             let register = envelope.header().register_id();
             if !session.capabilities.reads_erasures
                 || session.registers.refuses_header(register, &id, net.ctx.now.time)

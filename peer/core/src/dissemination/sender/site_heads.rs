@@ -19,6 +19,7 @@ pub(super) fn to_sites(tx: &TxId, heads: f64, foreign: &[Neighbour]) -> Vec<Targ
     ranked.sort_by_cached_key(|to| (to.site, !to.live, !to.reachable, grid::rank(tx, &to.peer)));
     let of_site = ranked.chunk_by(|one, other| one.site == other.site);
     let best = of_site.flat_map(|site| site.iter().take(grid::heads(tx, site[0].site.0, heads)));
+    // A head in another site gets `rows` 1, and spreads the transaction in its whole site.
     best.map(|to| Target::head(to.link, 1)).collect()
 }
 

@@ -127,7 +127,7 @@ impl Bodies {
     }
 
     /// Lets a transfer take its chunks from a swarm (other receivers that offer theirs), unless the transfer
-    /// waits for memory.
+    /// waits for memory. `salt` makes peers choose differently among equally rare chunks.
     pub(crate) fn join_swarm(&mut self, id: &TxId, salt: u32, now: Time) {
         if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) {
             transfer.join_swarm(salt, now);
@@ -285,7 +285,7 @@ impl Bodies {
     }
 
     /// The origins of the incomplete bodies that have some chunks and have made progress within
-    /// `BACKLOG_PAUSE_MAX`.
+    /// `BACKLOG_PAUSE_MAX`. Subscriptions keep waiting for the transactions of these origins.
     pub(crate) fn arriving_origins(&self, now: Time) -> impl Iterator<Item = PeerId> {
         let is_arriving = move |transfer: &&Transfer| {
             transfer.has_chunks() && now.since(transfer.progress) < BACKLOG_PAUSE_MAX

@@ -261,6 +261,7 @@ impl Intake {
             incoming.push.rows = push.rows;
             incoming.push.hops = push.hops;
         }
+        // Likewise, a later copy may name other sites that this peer is to push to.
         if incoming.push.onward.is_empty() {
             incoming.push.onward.clone_from(&push.onward);
         }

@@ -48,11 +48,17 @@ pub(crate) enum DisseminationOperation {
 
 /// The tables, lent to a part of the subsystem for one input.
 pub(crate) struct Tables<'a> {
+    /// The status of recent transactions: arriving, stored or refused.
     pub(crate) seen: &'a mut RecentTransactions,
+    /// The transactions that are arriving and not durable yet.
     pub(crate) intake: &'a mut Intake,
+    /// The downloads of large bodies.
     pub(crate) bodies: &'a mut Bodies,
+    /// The estimate of how many pushes are lost.
     pub(crate) misses: &'a mut LossEstimate,
+    /// The cached digests of certificates.
     pub(crate) digests: &'a mut CertificateDigests,
+    /// The unanswered requests to the driver, the code that does the I/O.
     pub(crate) operations: &'a mut Operations<DisseminationOperation>,
 }
 
