@@ -54,8 +54,8 @@ impl std::ops::Add<Duration> for Time {
 pub struct WallTime(u64);
 
 impl WallTime {
-    /// A clock that shows less has not been set since the machine was switched on: 2025-12-01, before the
-    /// first release.
+    /// 2025-12-01, a date before the first release. A clock that shows an earlier time has not been set since
+    /// the machine was switched on.
     pub const CLOCK_SET_MIN: Self = Self(1_764_547_200_000);
 
     /// `ms` milliseconds after the Unix epoch.
@@ -158,7 +158,8 @@ id_of_32_bytes! {
     TxId
 }
 id_of_32_bytes! {
-    /// A SHA-256 value: a chunk-tree root, a node of its proof.
+    /// A SHA-256 value, such as the root of the Merkle tree over a body's chunks, or a node in a proof of
+    /// that tree.
     Hash
 }
 
@@ -197,7 +198,8 @@ impl TxId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LinkId(pub u64);
 
-/// Identifies a pending effect; its answer carries the same token.
+/// Identifies an operation that the core has asked the driver (the code that does the I/O) to perform. The
+/// result carries the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpId(pub u64);
 
@@ -239,8 +241,8 @@ impl fmt::Display for Address {
 pub mod bounds {
     pub use sorcha_settings::HOLDERS_MAX;
 
-    /// From this many peers on they form a grid, and a peer links to some of the others; below, to all
-    /// (docs/internals/dissemination.md).
+    /// A network of at least this many peers forms a *grid* of rows, in which a peer links to only some of
+    /// the others. In a smaller network, a peer links to all (docs/internals/dissemination.md).
     pub const GRID_PEERS_MIN: usize = 24;
     /// Bytes of a body that travel within one push; larger ones are announced and fetched
     /// (docs/internals/dissemination.md).
@@ -251,14 +253,15 @@ pub mod bounds {
     pub const FRAME_BYTES_MAX: usize = 64 * 1024;
     /// Bytes of a body at most, whatever the configuration says.
     pub const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
-    /// Bytes of a register label; longer ones are refused at submission and are evidence from a peer.
+    /// Bytes of a register label; longer ones are refused at submission and count as a protocol violation if
+    /// a peer sends them.
     pub const REGISTER_BYTES_MAX: usize = 128;
     /// Members that a peer knows; beyond it a newcomer evicts a member of the largest group, or is not
     /// recorded.
     pub const KNOWN_MEMBERS_MAX: usize = 16_384;
     /// Active bans; beyond it evidence bans are evicted, and if there are none, new bans are refused.
     pub const BANS_MAX: usize = 4096;
-    /// Addresses of one record; the rest is cut.
+    /// Addresses in one *record*, a peer's signed description of itself; further ones are dropped.
     pub const RECORD_ADDRESSES_MAX: usize = 8;
     /// Records in one `Records` frame.
     pub const RECORDS_PER_FRAME_MAX: usize = 32;
@@ -322,7 +325,7 @@ pub mod bounds {
     pub const ROWS_MAX: u32 = 1024;
     /// Bytes of an idempotency key.
     pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 64;
-    /// Hashes of one inclusion proof: a tree over `BODY_BYTES_MAX` is 14 high.
+    /// Hashes of one inclusion proof: the Merkle tree over `BODY_BYTES_MAX` is 14 high.
     pub const PROOF_HASHES_MAX: usize = 32;
     /// How far ahead of the local clock a publication time may be before the transaction is held back, ms.
     pub const PUBLISHED_AHEAD_MS_MAX: u64 = 5 * 60 * 1000;

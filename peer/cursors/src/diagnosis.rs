@@ -48,6 +48,8 @@ pub(crate) struct Diagnosis<'a> {
 impl Diagnosis<'_> {
     /// Returns a message if failing transactions block the cursor because they cannot be parked.
     pub(crate) fn explain_stuck(&self) -> Option<String> {
+        // With `park_after == 0` the policy never parks. Otherwise the cursor is stuck if a transaction has
+        // used up its attempts, and an outage or a full dead-letter list prevents parking it.
         let is_stuck = if self.queue.policy.park_after == 0 {
             self.queue.failing().any(|job| job.failures >= STUCK_FAILURES)
         } else {

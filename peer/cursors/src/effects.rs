@@ -3,6 +3,9 @@
 //!
 //! The service does no I/O. It asks its caller for each read and write (an *effect*) under an operation id.
 //! When the caller reports the result under that id, the purpose says which part of the service continues.
+//!
+//! A *cursor* is a subscriber's stored progress. A cursor that *fails over* is stored by several peers, its
+//! *keepers*. A *parked* transaction is one on the cursor's dead-letter list.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

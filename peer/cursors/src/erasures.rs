@@ -52,6 +52,7 @@ impl ErasureFeed {
                 break;
             }
             self.read += read.len();
+            // `true` says that the register is private, as that of every erasure is.
             self.waiting.extend(read.into_iter().filter(|stored| {
                 stored.received >= self.since
                     && filter.registers.matches(&stored.signed.erasure.name, true, stored.received)

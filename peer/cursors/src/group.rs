@@ -25,8 +25,9 @@ use crate::session::Session;
 use crate::storage::{LogData, LogRead, is_erased};
 use crate::work_queue::{BatchResults, Job, JobKind, WorkQueue};
 
-/// The limit on events that are read and not acknowledged. In the worst case each of them splits the
-/// acknowledged positions into another run, and the stored cursor has room for 4,096 runs.
+/// The limit on events that are read and not acknowledged. A cursor stores the acknowledged positions in the
+/// log as *runs* (ranges). In the worst case each such event splits off another run, and the stored cursor
+/// has room for 4,096 runs.
 const WINDOW: usize = 4_000;
 /// The limit on unacknowledged events when those that have used up their attempts are counted too. Guess:
 /// consumers retry this many, one by one, within minutes.
@@ -173,6 +174,7 @@ impl ConsumerGroup {
     ) {
         self.parking.refresh(cx, &self.session, &mut self.queue);
         let done = match then {
+            // The batch belongs to an earlier subscription or to another peer, so its lease has ended.
             _ if batch.subscription != self.subscription => None,
             AfterResults::Extend(lease) => {
                 self.queue.extend(batch.number, results, reason, lease, cx.now.time)
@@ -204,6 +206,7 @@ impl ConsumerGroup {
                 }
                 QueuedEvent::Other(event) => match *event {
                     Event::Gap(run, GapCause::Removed) => self.session.acknowledge_each(&[run]),
+                    // This gap has no positions. The cursor only records that the subscriber knows of it.
                     Event::Gap(_, GapCause::OtherFilter) => self.session.acknowledge_filter_gap(),
                     _ => {}
                 },
@@ -322,6 +325,7 @@ impl ConsumerGroup {
             if let Some(mark) = mark {
                 self.session.record(cx, mark).expect("a session has room for more runs than UNFINISHED_MAX");
             }
+            // Runs that are held back for an earlier filter count against `room`.
             if self.session.held_runs() != held_before {
                 wanted = self.read_ahead.min(self.room());
             }
@@ -335,6 +339,7 @@ impl ConsumerGroup {
         let unfinished = self.queue.unfinished();
         let exhausted = self.queue.exhausted();
         let splits = exhausted.min(self.session.acknowledged().ahead.len());
+        // Each run that is held back for an earlier filter of the cursor splits the positions too.
         let used = unfinished - exhausted + splits + self.session.held_runs();
         WINDOW.saturating_sub(used).min(UNFINISHED_MAX.saturating_sub(unfinished))
     }

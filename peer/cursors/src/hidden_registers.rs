@@ -70,8 +70,8 @@ pub(crate) fn adopt_selection(
 }
 
 /// Merges two histories like [`FilterHistory::merge`]. If two keepers began them independently, each keeper
-/// may have skipped the other's hidden registers. The `passed` stamps therefore come from a merge of the
-/// widened histories.
+/// may have skipped the other's hidden registers. A filter's `passed` is the time at which it last began to
+/// skip the transactions of other filters. These times therefore come from a merge of the widened histories.
 pub(crate) fn merge_histories(history: &mut FilterHistory, other: &FilterHistory) {
     let mut widened = widen_incomplete(history);
     widened.merge(&widen_incomplete(other));

@@ -51,6 +51,7 @@ impl Inbox {
         from: PeerId,
         mut message: ExchangeMessage,
     ) {
+        // `in_use` lists the cursors that have consumers at the sender.
         keeper.set_in_use(from, std::mem::take(&mut message.in_use));
         let Some(exchange) = &mut keeper.exchange else { return };
         let is_accepted = exchange.accepts(&from, &message) && self.pending.len() < MESSAGES_MAX;
@@ -60,7 +61,8 @@ impl Inbox {
             begin_update(cx, self.last_message, &name.as_str().into(), update.clone());
             remaining += 1;
         }
-        // The message counts as a heartbeat at once, however slow this peer's disk is.
+        // The message counts as a heartbeat at once, however slow this peer's disk is. The third argument
+        // confirms the message now, which is right only if it has nothing to store.
         exchange.receive(&from, &message, is_accepted && remaining == 0, cx.now.time);
         if remaining > 0 {
             self.pending
@@ -88,14 +90,18 @@ impl Inbox {
 /// first needs a read that finds the cursor's start position.
 fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update: CursorReplica) {
     let known = cx.store.replicated_cursor(name).map(|cursor| cursor.replica);
+    // An equal identity means the same cursor, and not another one that was created under its name.
     if let Some(known) = known.as_ref().filter(|known| known.identity == update.identity) {
         if !update.history.uses.is_empty() && update.history.creator != known.history.creator {
             merge_histories(&mut update.history, &known.history);
         }
+        // Mark as passed what retention has removed here before the cursor's start, so that it is no gap.
         leave_out_removed(cx.store, Some(known), &mut update);
+        // The cursor exists, so the start position 0 is not used.
         return write_update(cx, message, name, update, 0);
     }
     let mut start = Start::Earliest;
+    // `life` increases with each deletion and each new creation of the name.
     if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life) {
         // Two keepers have created the cursor independently. One replaces the other, but both subscribers'
         // filters still count.

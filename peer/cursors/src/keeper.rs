@@ -24,7 +24,8 @@ pub(crate) struct Keeper {
     /// The number that identifies this start of the peer.
     pub(crate) incarnation: u64,
     keepers: Vec<PeerId>,
-    /// `None` until the keepers are known, and at a serving peer that is not one of them.
+    /// The state of the messages between this peer and the other keepers. `None` until the keepers are known,
+    /// and at a serving peer that is not one of them.
     pub(crate) exchange: Option<CursorExchange>,
     pub(crate) hand_over: HandOver,
     pub(crate) health: Option<PeerHealth>,
@@ -133,6 +134,7 @@ impl Keeper {
 
     /// Fails unless this peer is the one to serve the cursor now.
     pub(crate) fn check_serves(&mut self, cx: &Context<'_>, name: &str) -> Result<(), CursorError> {
+        // Any keeper may serve, and the client does not ask to take the cursor over (`false`).
         self.check_serves_subscriber(cx, name, &Members::All, false)
     }
 
@@ -182,6 +184,7 @@ impl Keeper {
         claim: Option<Claim>,
         now: Time,
     ) -> Route {
+        // Asks whether this one keeper can serve, without regard to a claim (`None`) or a takeover (`false`).
         let route_to =
             |keeper: PeerId| exchange.route_among(name, None, false, |other| *other == keeper, now);
         let serving: Vec<PeerId> =

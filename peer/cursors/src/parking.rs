@@ -58,6 +58,8 @@ impl Parking {
             queue.remove(|job| job.item.id().is_some_and(|id| dropped.contains(&id)));
         }
         let listed = || replica.parked.present().map(|(id, _)| *id);
+        // The stored list lacks the entries that are still being written, so counting it now would overstate
+        // the room.
         if !session.has_unsaved_changes() {
             queue.parking_room =
                 PARKED_MAX.saturating_sub(listed().filter(|id| state_of(id) == ParkedState::Parked).count());
@@ -88,6 +90,8 @@ impl Parking {
             let is_wanted =
                 session.parked_entry(&replica, &id).is_some_and(|entry| entry.state == ParkedState::Retrying);
             if is_wanted && session.filter.matches(&stored) && self.queued.insert(id) {
+                // The cursor has passed this transaction, so it is delivered out of order (`late`). The
+                // number of the attempt is set when its batch is sent.
                 let event = Event::Transaction { stored, late: true, attempt: 0 };
                 let job = Job::new(QueuedEvent::new(&event, &session.filter), JobKind::Unparked);
                 queue.retry(job, cx.now.time);

@@ -220,6 +220,7 @@ impl Reader {
 
     /// The next thing to do.
     pub fn poll_output(&mut self, now: Time, store: &dyn StoreView) -> ReaderOutput {
+        // `erasures` is set by the first read, so `None` means that nothing has been read yet.
         if self.erasures.is_none() {
             return self.request(PendingRead::StartWindow, LogRead::Window(self.feed.start_window()));
         }
@@ -268,6 +269,7 @@ impl Reader {
             return Some(ReaderOutput::Deliver(Event::Erasure(erasure)));
         }
         self.replica = self.cursor.as_ref().and_then(|name| store.replica(name));
+        // The feed waits longer for an origin's missing numbers while those transactions are on their way.
         self.feed.hold(|origin| store.awaits_backlog(origin), now);
         Some(match self.feed.next_step(head, now) {
             FeedStep::CaughtUp(position) => ReaderOutput::Deliver(Event::CaughtUp(position)),
@@ -328,6 +330,8 @@ impl Reader {
         let mut items = items.into_iter();
         while let Some(item) = items.next() {
             match item {
+                // This transaction's predecessor may lie before the part of the log that was read. The rest
+                // of the batch is dropped, and read again later.
                 LogItem::Transaction(stored) if self.feed.postpones(stored.envelope.header()) => break,
                 LogItem::Transaction(stored) => self.accept_transaction(now, stored, items.as_slice()),
                 LogItem::Removed { from, to } => self.accept_removed((from, to), store),
@@ -362,6 +366,8 @@ impl Reader {
     fn accept_transaction(&mut self, now: Now, stored: StoredTransaction, following: &[LogItem]) {
         if let Some(replica) = &self.replica {
             let header = stored.envelope.header();
+            // A series that is new to the feed continues after the numbers that the cursor has passed at
+            // other peers, so that the feed does not wait for those numbers.
             self.feed.continue_after(header, |series| {
                 replica
                     .acknowledged
@@ -428,8 +434,8 @@ impl Reader {
         }
     }
 
-    /// Whether a transaction is neither acknowledged nor erased. An erased transaction is skipped, because a
-    /// released client would wait for its body.
+    /// Whether a transaction is neither acknowledged nor erased. An erased transaction is skipped, because
+    /// the client libraries of earlier releases would wait for its body.
     fn needs_delivery(&self, stored: &StoredTransaction, store: &dyn StoreView) -> bool {
         let header = stored.envelope.header();
         let is_acknowledged =

@@ -29,15 +29,15 @@ fn is_wanted(range: &RemovedRange, selections: &[Selection]) -> bool {
     selections.is_empty() || selections.iter().any(|selection| range.may_match(selection))
 }
 
-/// The runs that overlap `within` and may have an owed transaction, in any order.
+/// The runs (ranges of positions) that overlap `within` and may have an owed transaction, in any order.
 fn find_owed(
     removed: &RemovedRanges,
     replica: &CursorReplica,
     selections: &[Selection],
     within: Run,
 ) -> impl Iterator<Item = Run> {
-    // The numbers of evicted ranges are forgotten. They count as owed unless all were published before the
-    // cursor's start.
+    // At its size limit, the store has evicted the oldest ranges and forgotten their numbers. They count as
+    // owed unless all were published before the cursor's start.
     let evicted = removed.evicted();
     let owes_evicted = within.0 <= evicted.position
         && read_start_times(replica).get(&None).is_none_or(|start| evicted.published >= *start);

@@ -1,6 +1,6 @@
 //! Remembers the sequence numbers of the transactions that retention has removed at one peer. The store keeps
 //! them, so that a cursor can tell whether its subscriber has got those transactions from another peer, or
-//! needs a gap.
+//! must be told that it has missed them.
 //!
 //! A *stream* is one series of sequence numbers of one publishing peer. A *position* is a transaction's place
 //! in this peer's log. To bound memory, neighbouring ranges are joined, and finally the oldest are *evicted*.
@@ -12,8 +12,8 @@ use sorcha_peer_core::failover::{Numbered, Selection, Stream};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::WallTime;
 
-/// The limit on ranges in all streams together, about 700 kB in a snapshot. A cursor's replica can have the
-/// same number of streams.
+/// The limit on ranges in all streams together, about 700 kB in a snapshot. The progress that peers exchange
+/// for a cursor is limited to the same number of streams.
 const RANGES_MAX: usize = 8_192;
 /// How many adjacent ranges of a stream are left unjoined, so that recent removals can be told from old ones.
 /// Guess.

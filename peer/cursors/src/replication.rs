@@ -160,6 +160,8 @@ impl Replication {
             }
             // A hand-over has no time for imports.
             let may_import = hand_over.accepts_progress() || *hand_over == HandOver::Done;
+            // A cursor that this peer serves needs no import: its subscription skips what other keepers have
+            // acknowledged.
             let imports = |name: &str| may_import && !sessions.has_claim(name, cx.store);
             self.translation.begin(&shared_replicas(cx.store), imports);
         }
@@ -177,6 +179,7 @@ impl Replication {
         if let Some(health) = keeper.health.filter(|_| !exchange.is_settled()) {
             // A peer with a new disk knows no other peer yet.
             let is_new = !health.is_caught_up && shared_replicas(cx.store).is_empty();
+            // Whether the start has to wait for word from another keeper.
             let expects_others = exchange.has_heard_any() || is_new || health.knows_keeper;
             exchange.advance(health.is_caught_up, expects_others, now);
         }
@@ -191,6 +194,7 @@ impl Replication {
             }
             exchange.set_leaving(steps_back);
         } else if keeper.hand_over == HandOver::Sending {
+            // A keeper that announces that it is leaving lets the other keepers take over.
             exchange.set_leaving(true);
             if exchange.has_handed_over(now) {
                 keeper.hand_over = HandOver::Done;

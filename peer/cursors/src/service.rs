@@ -81,6 +81,7 @@ impl CursorService {
         let parts = &mut self.parts;
         let cx = &mut Context { now, time_bounds: parts.time_bounds, store, effects: &mut self.effects };
         parts.dispatch(cx, input);
+        // Any input may make a message to the other keepers due, or complete a transition.
         parts.replication.advance(cx, &mut parts.keeper, &mut parts.sessions);
         parts.complete_transitions(cx);
     }
@@ -271,6 +272,7 @@ impl Parts {
                 self.keeper.check_serves_subscriber(cx, name, &subscription.members, subscription.takes_over)
             }
             Request::Release | Request::SetAside(..) | Request::Move(_) => self.keeper.check_serves(cx, name),
+            // Any keeper can answer that the cursor does not exist.
             Request::Delete if cx.store.replicated_cursor(name).is_none() => self.keeper.check_keeps(),
             Request::Acknowledge { .. }
             | Request::Settle { .. }
@@ -374,9 +376,11 @@ impl Parts {
             cx.reply(id, Ok(Reply::Done));
             return Ok(());
         };
-        // The state is read first. If the cursor is replaced in between, the replica shows that.
+        // The positions are read before the replica. If the cursor is replaced between the two reads, the
+        // replica then has another identity, and the check below fails.
         let state = cx.store.cursor_state(name)?;
         let replica = cx.store.replica(name).unwrap_or_default();
+        // Another keeper may have given the cursor a different filter since the transition wrote this one.
         let is_adopted = replica
             .history
             .current()

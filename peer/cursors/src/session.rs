@@ -31,8 +31,8 @@ use crate::reader::{Mark, Reader};
 use crate::request::Reply;
 use crate::storage::{CursorWrite, StoreView};
 
-/// The limit on runs of positions that a cursor holds back for an earlier filter. Each run splits the
-/// progress, of which a replica keeps 1,024 ranges per series of sequence numbers.
+/// The limit on runs (ranges) of positions that a cursor holds back for an earlier filter. Each run splits
+/// the progress, of which a replica keeps 1,024 ranges per series of sequence numbers.
 const HELD_RUNS_MAX: usize = 512;
 /// How long after a change of its filter a cursor holds transactions back. Guess: a mistake is noticed within
 /// a day.
@@ -167,6 +167,7 @@ impl Session {
     /// Holds back a run for an earlier filter, or skips it if the cursor has stopped holding back. Holding
     /// stops after `HOLD_MS`, or beyond `HELD_RUNS_MAX` runs.
     fn hold(&mut self, cx: &mut Context<'_>, run: Run) -> Result<(), CursorError> {
+        // The cursor holds back only if it has not begun to pass since it adopted the current filter.
         let Some(current) = self.history.current().filter(|current| current.passed < current.adopted) else {
             return self.skip(run);
         };

@@ -209,7 +209,7 @@ impl Sessions {
         self.groups.iter().any(|(name, group)| fails_over(name) && group.has_leases())
     }
 
-    /// Whether the cursor's last claim was made in this run of the peer.
+    /// Whether the cursor's last claim is that of a session at this peer, even of one that has ended.
     pub(crate) fn has_claim(&self, name: &str, store: &dyn StoreView) -> bool {
         self.get(name).is_some_and(|session| session.is_current(store))
     }

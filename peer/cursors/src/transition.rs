@@ -213,8 +213,10 @@ impl Transition {
         selection: &Selection,
     ) -> FilterHistory {
         let mut history = replica.history.clone();
+        // A number that differs between peers, and between the starts of one peer.
         let author = keeper.me.prefix() ^ keeper.incarnation.rotate_left(32);
-        // A clock that is behind must not shorten the day for which the cursor holds transactions back.
+        // A clock that is behind must not shorten the day for which the cursor holds back the transactions
+        // that only its earlier filter selects.
         let now = cx.now.wall.max(cx.time_bounds.latest);
         if history.uses.is_empty()
             && let Some((stored, _)) = cx.store.cursor_filter(&self.name)
@@ -249,6 +251,7 @@ impl Transition {
             self.writes.push_back(CursorReplica::empty(old.identity).into());
             let update = CursorReplica { history, parked: old.parked.clone(), ..self.result.clone() };
             self.writes.push_back(CursorChange { start, ..update.into() }.into());
+            // The cursor exists by then, so `Open` only stores its filter, and ignores the position.
             self.writes.extend(filter.map(|(_, filter)| CursorWrite::Open { position: 0, filter }));
         }
     }

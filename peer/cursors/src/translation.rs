@@ -268,6 +268,7 @@ impl CursorConversion {
         if runs.is_empty() {
             return None;
         }
+        // The store adds these runs to what the cursor has acknowledged, so position 0 takes nothing back.
         let positions = CursorState { position: 0, ahead: runs };
         let change = CursorChange { positions, ..CursorReplica::empty(self.identity).into() };
         cx.write(name, change.into(), WritePurpose::Translation);

@@ -5,9 +5,9 @@
 //! With a [`RetryPolicy`], a failed transaction is retried on its own while delivery of the others continues.
 //! If it keeps failing, it is *parked*: returned to the caller, which sets it aside.
 //!
-//! An outage of the consumers' database makes every transaction fail, and must not park them all. So a single
-//! failing transaction is parked, but a few are parked only once a later batch has succeeded. If many fail,
-//! none is parked.
+//! An outage of the consumers' database makes every transaction fail, and must not park them all. A single
+//! failing transaction is parked. If up to eight fail (`FAILING_MAX`), they are parked once a later batch has
+//! succeeded. If more fail, the queue assumes an outage and parks none.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -368,6 +368,7 @@ impl<T> WorkQueue<T> {
             } else {
                 let pause = backoff.saturating_mul(2_u32.saturating_pow(job.failures - 1));
                 self.retry(job, now + pause.min(BACKOFF_MAX.max(backoff)));
+                // Let new transactions have the next turn (`FRESH_TURN`).
                 self.retries_from = None;
             }
         }

@@ -98,6 +98,8 @@ fn open_and_compact(
     settings: &Settings,
     progress: &mut dyn FnMut(ImportProgress),
 ) -> Result<RepairReport, OpenError> {
+    // Half of the cache is for the folder's blocks, and half for the index of ids. `None`: no faults are
+    // injected.
     let folder = Folder::new(directory.join(STORE_FOLDER), settings.cache_bytes / 2, None);
     let old_bytes = || {
         [DATABASE_FILE, JOURNAL_FILE]
@@ -113,11 +115,13 @@ fn open_and_compact(
     }
     findings.extend(open_findings);
     let salvaged = salvage(&shared, Salvager::Repair);
+    // The transactions that were recovered from `damaged/` no longer count as lost.
     findings.lost -= salvaged.positions;
     findings.notes.extend(salvaged.notes);
     if let Err(fault) = shared.compact() {
         findings.notes.push(format!("not all unused space could be freed: {fault}"));
     }
+    // Under `sudo`, new files would belong to root, and the peer could not open them.
     inherit_owner_of_tree(shared.folder.path());
     inherit_owner_of_tree(&directory.join(DATABASE_FILE));
     let stats = shared.stats();

@@ -31,7 +31,8 @@ pub(crate) struct Contents {
 
 /// These methods change only the index. The caller changes the state to match.
 impl Contents {
-    /// Adds a transaction of the open segment to the index. `part_entries` is `Limits::part_entries`.
+    /// Adds a transaction of the open segment to the index. That index is kept in parts of at most
+    /// `part_entries` transactions.
     pub(crate) fn index(&mut self, entry: Entry, visibility: Visibility, part_entries: usize) {
         match entry.private_register() {
             Some(register) => self.private.add(register, &entry.row, visibility),

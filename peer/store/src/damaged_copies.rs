@@ -88,6 +88,8 @@ pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<
 
 /// Creates a hard link to a file of the store in `directory`. Returns whether that has succeeded.
 fn link(folder: &Folder, directory: &Path, file: &str) -> bool {
+    // A link has no data (0 bytes), but the directory needs space. On a full disk, the loan releases the
+    // store's reserve.
     let _loan = folder.room.lend(0);
     sorcha_pki::files::make_directory(directory).is_ok()
         && std::fs::hard_link(folder.path().join(file), directory.join(file)).is_ok()

@@ -63,6 +63,7 @@ pub(crate) fn create_store(folder: &Path) -> io::Result<()> {
     ignore_missing(std::fs::remove_dir_all(folder))?;
     DirBuilder::new().mode(0o700).create(folder)?;
     inherit_owner_of_tree(folder);
+    // The name of this empty file records the store's format. The tail file below holds the store's id.
     open_or_create(&folder.join(format!("{FORMAT_PREFIX}{FORMAT}")), IfExists::Truncate)?;
     let tail = Tail { store: sorcha_peer_system::random::number(), ..Tail::default() };
     write_synced(&folder.join(TAIL_FILE), &tail.encode())

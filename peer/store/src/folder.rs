@@ -227,7 +227,8 @@ impl Folder {
         self.path.join(name).metadata().is_ok_and(|file| file.nlink() > 1)
     }
 
-    /// The disk space that the folder's files take, without the placeholder file of the reserve.
+    /// The disk space that the folder's files take, without the placeholder file that reserves space for when
+    /// the disk is full.
     pub(crate) fn disk_bytes(&self) -> u64 {
         let mut bytes = 0;
         visit_tree(&self.path, &mut |path, metadata| {
@@ -247,6 +248,7 @@ impl Folder {
 
     /// Whether a file is held, and its name is gone or leads to another file.
     pub(crate) fn is_displaced(&self, name: &str) -> bool {
+        // The minimum length is 0, because only the file's identity matters here.
         self.held(name).is_some_and(|file| !has_name(&file, &self.path.join(name), 0))
     }
 

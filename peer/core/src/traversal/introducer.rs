@@ -41,6 +41,7 @@ pub(super) fn forward_step(link: LinkId, to: PeerId, step: PunchStep, net: &mut 
     let Some(sender) = net.links.get(link) else { return };
     let from = sender.peer.id;
     let address = sender.public_address();
+    // A step without a known sender address, or to the sender itself, fails like one to an unlinked peer.
     match check_destination(net.links.active_link_to(&to).filter(|_| address.is_some() && to != from)) {
         Ok(onward) => net.send(onward, TraversalMessage::Introduced { from, address, step }),
         Err(refusal) if matches!(step, PunchStep::Request(_)) => {
@@ -57,6 +58,7 @@ fn check_destination(session: Option<&Session>) -> Result<LinkId, PunchRefusal> 
     match session.filter(|session| session.is_ordinary() || session.path == LinkPath::Punched) {
         None => Err(PunchRefusal::NotLinked),
         Some(session) if !session.capabilities.traverses => Err(PunchRefusal::Unsupported),
+        // The TCP addresses of the destination's link are unknown, so there is no address to punch to.
         Some(session) if session.ends.is_none() => Err(PunchRefusal::Disabled),
         Some(session) => Ok(session.link),
     }

@@ -2,7 +2,8 @@
 //! peers that can be dialled are lost (docs/internals/traversal.md).
 //!
 //! Such a link is a *shortcut*. It goes over a LAN to a *neighbour*, or through NATs by a *punch* (TCP hole
-//! punching). A peer is *cut off* while it has no ordinary link, that is, only shortcuts and relayed links.
+//! punching). An *ordinary* link is neither a shortcut nor relayed. A peer is *cut off* while it has no
+//! ordinary link.
 //!
 //! | part | does | timer |
 //! |---|---|---|
@@ -70,7 +71,8 @@ impl Traversal {
         }
     }
 
-    /// Runs on `Timer::Punches`.
+    /// Runs on `Timer::Punches`. No punch is made to a *promising* neighbour, which is one that a link over
+    /// the LAN may still reach.
     pub(crate) fn check_punches(&mut self, net: &mut Topology<'_>) {
         self.punches.check(|peer| self.neighbours.is_promising(peer), net);
     }
@@ -97,6 +99,8 @@ impl Traversal {
             TraversalMessage::Observed { .. } if session.traversal.asked_at.is_none() => {}
             TraversalMessage::Observed { address, neighbours } => {
                 session.traversal.observed = Some(address);
+                // `Direct` means that the link is not a shortcut. Only requests on ordinary links ask for
+                // neighbours, so a list that arrives on a shortcut is ignored.
                 if session.path == LinkPath::Direct {
                     self.neighbours.receive_names(sender, &neighbours, net);
                 }
@@ -121,7 +125,10 @@ impl Traversal {
     /// Handles the end of the last link to a peer.
     pub(crate) fn last_link_ended(&mut self, session: &Session, ctx: &mut Context) {
         match session.path {
+            // A LAN link that was not closed on purpose (`unused`) is lost. The beacons, which announce this
+            // peer on the LAN, return to their shortest pause, so that the two peers soon meet again.
             LinkPath::Local if !session.closure.unused => self.neighbours.beacons.restart(),
+            // A punched link is connected again only if it was the link in use (`was_active`).
             LinkPath::Punched if session.was_active => self.punches.link_ended(session, ctx),
             _ => {}
         }
@@ -144,6 +151,7 @@ impl Traversal {
         if ctx.config.traversal.is_none() || !ctx.config.advertise.is_empty() {
             return;
         }
+        // Without a link to a peer, the view names the remote peer of any ordinary link as the way to it.
         let hub =
             links.active().find(|session| session.is_ordinary()).map(|session| name_of(&session.peer.uri));
         let untried = punches::obstacle_of_untried(links, ctx);
@@ -153,6 +161,8 @@ impl Traversal {
                     link.address.as_str().strip_prefix("via ")
                 }
                 Some(_) => continue,
+                // No detour is shown if this peer has no link at all, or the other peer is banned, revoked or
+                // removed (shut out).
                 None if links.linked() == 0 || membership.connector.is_shut_out(&peer.id) => continue,
                 None => hub,
             };

@@ -37,6 +37,7 @@ pub(super) struct Neighbour {
     /// addresses.
     pub(super) observer: Option<PeerId>,
     /// Attempts at that exchange since the last local link, or since an observer last named the neighbour.
+    /// `EXCHANGES_MAX` means that no further attempt is made.
     exchanges: u8,
     /// The attempt under way.
     pending: Option<OpId>,
@@ -82,6 +83,7 @@ impl Neighbour {
         if !self.hints.contains(&hint) {
             self.hints.push_front(hint);
             self.hints.truncate(LOCAL_ADDRESSES_MAX);
+            // Forget the attempt under way, so that the new address need not wait for it.
             if self.proven != Some(hint) {
                 self.pending = None;
                 self.last_attempt = None;

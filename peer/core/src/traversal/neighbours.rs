@@ -64,6 +64,7 @@ impl Neighbours {
         if !self.all.contains_key(&peer) {
             if self.all.len() >= NEIGHBOURS_MAX {
                 let failing = self.all.iter().filter(|(_, neighbour)| !neighbour.is_promising());
+                // A neighbour that has never had a local link is evicted first.
                 let evicted = *failing.min_by_key(|(_, neighbour)| neighbour.proven.is_some())?.0;
                 self.all.remove(&evicted);
             }
@@ -139,6 +140,7 @@ impl Neighbours {
             if session.dialled {
                 neighbour.proven = Some(address);
             }
+            // The dial has succeeded, so it does not count towards the limit on failed dials.
             self.log.refund(address.ip());
         } else if self.all.contains_key(&session.peer.id) {
             ctx.wake_at(Timer::Neighbours, ctx.now.time);
@@ -158,6 +160,7 @@ impl Neighbours {
         self.all.retain(|peer, _| {
             !net.links.active_link_to(peer).is_some_and(|session| session.is_ordinary() && session.reachable)
         });
+        // A *hidden* peer advertises no address, so it cannot be dialled from outside its LAN.
         let is_hidden = net.ctx.config.advertise.is_empty();
         if is_hidden || !self.all.is_empty() {
             net.schedule_check(Timer::Neighbours);
@@ -204,6 +207,8 @@ impl Neighbours {
     /// promising. Also those to which a link is needed anyway, and would otherwise be relayed.
     fn choose_wanted(&self, net: &Topology<'_>) -> Vec<PeerId> {
         let me = net.ctx.me;
+        // The ring begins after this peer's id. Its first entries are therefore the next neighbours, and its
+        // last entries the previous ones.
         let ring: Vec<PeerId> =
             self.all.range(me..).chain(self.all.range(..me)).map(|(peer, _)| *peer).collect();
         let works = |peer: &PeerId| {

@@ -22,6 +22,7 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
         return;
     }
     net.schedule_check(Timer::Observe);
+    // Just after its start, this peer may still learn that it can be dialled, and then needs no observer.
     if !net.is_settled() {
         return;
     }
@@ -53,6 +54,9 @@ pub(super) fn own_mapping(links: &Links) -> NatMapping {
         links.active().filter_map(|session| Some((session.ends?.local, session.traversal.observed?.port())));
     let mut observed: Vec<_> = observed.take(COMPARED_MAX).collect();
     observed.sort_unstable();
+    // The cases in order: no observer has answered; two observers see the same public port for one local
+    // port; they see different ports; the NAT has kept the local port; it has changed the port, and no second
+    // observer shows whether that port is stable.
     if observed.is_empty() {
         NatMapping::Unknown
     } else if observed.windows(2).any(|pair| pair[0] == pair[1]) {

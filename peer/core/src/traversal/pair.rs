@@ -74,7 +74,7 @@ impl Pair {
         self.since = now;
     }
 
-    /// The effect that the driver is carrying out.
+    /// The id of the connection attempt that the driver (the code that does the I/O) is making, if any.
     pub(super) fn op(&self) -> Option<OpId> {
         match self.stage {
             Stage::Connecting(op) | Stage::Reconnecting(op) => Some(op),

@@ -45,7 +45,7 @@ const PUNCHES_PER_ADDRESS_MAX: usize = 2;
 /// After this many failed successors a peer concludes that its own NAT is the cause, and tries no further
 /// ones. Guess.
 const FAILED_SUCCESSORS_MAX: usize = 8;
-/// Replaces `FAILED_SUCCESSORS_MAX` if this peer's NAT changes ports. Guess.
+/// The limit that applies instead of `FAILED_SUCCESSORS_MAX` if this peer's NAT changes ports. Guess.
 const FAILED_SUCCESSORS_MAX_CHANGING: usize = 3;
 /// The wait before both ends of a link that has ended connect again. Guess: both old sockets have closed by
 /// then.
@@ -59,7 +59,8 @@ pub(super) struct Punches {
     pairs: BTreeMap<PeerId, Pair>,
     log: AttemptLog,
     ring: Ring,
-    /// The digest of the records that `ring` was computed from.
+    /// The digest of the list of members when `ring` was computed. The ring is computed again when the digest
+    /// changes.
     ring_digest: [u8; 32],
 }
 
@@ -99,8 +100,10 @@ impl Punches {
         }
         net.schedule_check(Timer::Punches);
         let now = net.ctx.now.time;
+        // Forget a former member only once no attempt or backoff is in progress for it.
         self.pairs.retain(|peer, pair| net.is_member(peer) || !pair.may_ask(now));
         self.end_overdue(net);
+        // No linked peer has reported this peer's public address yet, so none can be an introducer.
         if own_mapping(net.links) == NatMapping::Unknown {
             return;
         }
@@ -115,6 +118,7 @@ impl Punches {
             is_complete &= !self.is_promising(peer, net);
             let pending = self.pairs.values().filter(|pair| pair.stage != Stage::Idle).count();
             if pending < PENDING_MAX && self.pairs.get(peer).is_none_or(|pair| pair.may_ask(now)) {
+                // Turn 0 asks the best introducer.
                 self.request(*peer, 0, net);
             }
         }
@@ -342,6 +346,7 @@ impl Punches {
             && let Some(pair) = self.pairs.remove(&peer)
             && pair.op().is_some()
         {
+            // The punch has succeeded, so it does not count towards the limit on failed punches.
             self.log.refund(address.ip());
             ctx.event(Event::PunchEnded { peer, is_linked: true });
         }
@@ -401,8 +406,9 @@ fn count_links(path: LinkPath, links: &Links) -> usize {
     links.active().filter(|session| session.path == path).count()
 }
 
-/// The links to the peers that may introduce this peer to `peer`, best first. Peers in the grid row of `peer`
-/// are preferred, because `peer` is linked to every peer of its row that can be dialled.
+/// The links to the peers that may introduce this peer to `peer`, best first. The *grid* divides the network
+/// into rows of peers. Peers in the row of `peer` are preferred, because `peer` is linked to every peer of
+/// its row that can be dialled.
 fn list_introducers(peer: &PeerId, net: &Topology<'_>) -> Vec<LinkId> {
     let ctx = &*net.ctx;
     let directory = &net.membership.directory;

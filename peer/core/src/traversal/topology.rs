@@ -58,7 +58,7 @@ impl Topology<'_> {
     }
 
     /// Whether a shortcut to the peer may be opened: this peer is running and has room for a link, and the
-    /// remote peer is neither shut out nor has just declined a link.
+    /// remote peer is not banned, revoked or removed, and has not just declined a link.
     pub(super) fn may_connect_to(&self, peer: &PeerId) -> bool {
         self.ctx.lifecycle.phase == Phase::Running
             && self.links.len() < self.ctx.config.limits.links_max
@@ -89,6 +89,7 @@ impl Topology<'_> {
                 && !self.membership.connector.needs_link(&session.peer.id)
         });
         for (peer, link) in unneeded.map(|session| (session.peer.id, session.link)).collect::<Vec<_>>() {
+            // Say goodbye, and stop using the link as the active link to that peer at once.
             self.links.retire(link, GoodbyeReason::Unused, self.ctx);
             self.links.release(&peer, link);
         }

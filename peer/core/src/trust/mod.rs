@@ -51,6 +51,7 @@ impl Trust {
     /// Lifts all bans of a subject except a configured one. Returns the lifted bans.
     pub(crate) fn unban(&mut self, subject: Subject, ctx: &mut Context) -> Vec<Ban> {
         if let Subject::Peer(peer) = &subject {
+            // Also forget the peer's score of protocol violations.
             ctx.reputation.forgive(peer);
         }
         self.bans.lift(subject)
@@ -65,7 +66,7 @@ impl Trust {
     /// Schedules the next check for expired bans.
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
-            // The earliest time that it may really be, so that a clock that is ahead ends no ban early.
+            // Use the lower bound of the real time, so that a wall clock that is ahead ends no ban early.
             let now = ctx.time_bounds().earliest;
             let left = Duration::from_millis(end.as_unix_ms().saturating_sub(now.as_unix_ms()));
             let interval =
@@ -107,6 +108,7 @@ pub(crate) fn score_evidence(evidence: Evidence, ctx: &mut Context) -> Option<Ba
     if peer == ctx.me {
         return None;
     }
+    // `charge` returns the length of the ban, or `None` if the score does not call for one.
     let length = ctx.reputation.charge(peer, kind, ctx.now.time)?;
     let until = ctx.now.wall.as_unix_ms().saturating_add(length.as_millis() as u64);
     Some(Ban {

@@ -4,7 +4,8 @@
 //! A *link* is a connection to another peer, and a *site* is a group of nearby peers. The *outbox* lists this
 //! peer's transactions that no other peer is known to hold. A *backlog* is the set of transactions that
 //! another peer has missed and is being sent. A *declaration* is the signed member list of a private
-//! register. A *drain* hands all transactions over to other peers before this peer leaves.
+//! register. A *drain* hands all transactions over to other peers before this peer leaves. The *grid* divides
+//! the peers into rows, through which transactions spread.
 
 pub mod presence;
 mod sync_state;
@@ -58,7 +59,7 @@ pub struct StatusView {
     pub peers_linked: usize,
     /// Sites that have a grid of their own; 1 if the network has one grid.
     pub sites: usize,
-    /// Row count of the grid; 1 if every peer is sent everything.
+    /// The number of rows in the grid; 1 if every peer is sent everything.
     pub rows: u32,
     /// This peer's row.
     pub row: u32,
@@ -347,7 +348,7 @@ pub struct PeerView {
     pub id: PeerId,
     /// SPIFFE URI.
     pub uri: String,
-    /// Its row at this peer's row count. Each other site is one further row.
+    /// Its row in the grid, given the number of rows that this peer uses. Each other site is one further row.
     pub row: u32,
     /// Number of its current start: later starts have higher ones.
     pub incarnation: u64,
@@ -364,7 +365,7 @@ pub struct PeerView {
     /// The link to it, if there is one.
     pub link: Option<LinkView>,
     /// How the peer is reached, if neither it nor this peer can be dialled and their link is relayed or
-    /// absent. `None` if the peer is shut out, or there is no link at all.
+    /// absent. `None` if the peer is banned, revoked or removed, or there is no link at all.
     pub detour: Option<Detour>,
     /// Last sign of life, if there was one in this run.
     pub last_seen: Option<WallTime>,

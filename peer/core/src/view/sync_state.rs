@@ -22,7 +22,7 @@ pub struct SyncState {
 /// How far this peer is from holding all that other peers hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncPhase {
-    /// The network has no other peer, apart from those that it has shut out.
+    /// The network has no other peer, apart from those that are banned, revoked or removed.
     Alone,
     /// The peer may lack any number of transactions.
     Behind(LagCause),

@@ -1,7 +1,9 @@
 //! Compares what retention has removed at other peers with what has arrived at this peer. A reported number
 //! is missed if this peer expected it, and has neither removed it too nor still holds it.
 //!
-//! A *stream* is one series of sequence numbers of one start of a publishing peer (an *origin*).
+//! A *stream* is one series of sequence numbers of one start of a publishing peer (an *origin*). That start
+//! is its *incarnation*. A series' *period* is the span of publication times in which an absent transaction
+//! counts as missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +23,8 @@ const RANGES_MAX: usize = 8_192;
 pub(super) struct ReportedRanges {
     /// The ranges that have come since the last check. Further ones are dropped, and reported again later.
     received: Vec<ExpiredRange>,
-    /// The ranges that this peer has not removed too. A further range replaces one of the earliest start.
+    /// The ranges that this peer has not removed too. At the limit, the ranges of the earliest incarnation
+    /// are dropped.
     unmatched: BTreeSet<ExpiredRange>,
 }
 
@@ -119,7 +122,8 @@ impl ReportedRanges {
                 .private()
                 .map(|register| store.last_valid(register, stream.origin).unwrap_or_default());
             for range in ranges {
-                // A member may have removed transactions before it learned that they are void.
+                // A member may have removed transactions before it learned that they are void, which means
+                // after their origin's last valid number in the private register.
                 let Some(range) = last_valid.map_or(Some(*range), |last| range.up_to(last)) else { continue };
                 let Some(first_unheld) = find_first_unheld(&range) else { continue };
                 let first = first_unheld.max(first_expected);

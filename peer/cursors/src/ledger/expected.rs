@@ -1,7 +1,8 @@
 //! Remembers since when this peer expects the transactions of each series of sequence numbers.
 //!
 //! Other peers remember expired transactions for long. This peer must not warn of those from before it
-//! joined, nor again after the restart that ends a warning. So the times are saved for the next run.
+//! joined, and a restart ends a warning, so the next run must not warn of the same transactions again. The
+//! times are therefore saved for the next run.
 
 use std::collections::BTreeMap;
 

@@ -2,7 +2,8 @@
 //! between them are no longer expected to close.
 //!
 //! A *stream* is one series of numbers of one start of an origin. A *position* is a transaction's place in
-//! this peer's log. A *sample* is a moment at which the peer has nothing left to fetch.
+//! this peer's log. A *sample* is a moment at which the peer has nothing left to fetch. A number is *settled*
+//! once the peer no longer waits for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +36,8 @@ struct StreamNumbers {
     seen: CursorState,
     /// Each number up to here is in `seen`, or is missed.
     settled: DatedNumber,
-    /// The numbers up to here have been awaited for `samples`.
+    /// The highest number at the last settling. `samples` counts the samples since then, for which the gaps
+    /// up to this number have lasted.
     awaited: DatedNumber,
     samples: u32,
     highest: DatedNumber,

@@ -11,7 +11,8 @@ use sorcha_peer_core::failover::Stream;
 pub struct MissedNumbers {
     /// The gaps between signed transactions.
     gaps: BTreeMap<Stream, RunSet>,
-    /// The numbers that rest on the word of other peers. They may overlap the gaps.
+    /// The numbers that other peers have reported as removed, which no signature proves. They may overlap the
+    /// gaps.
     reported: BTreeMap<Stream, RunSet>,
     count: u64,
 }

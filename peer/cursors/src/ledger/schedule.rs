@@ -1,7 +1,7 @@
 //! Decides when to ask each linked peer what its retention has removed.
 //!
-//! The remote peer's retention may run later than this peer's, so one request is not enough. A link is asked
-//! again whenever its first request has doubled in age.
+//! The remote peer's retention may run later than this peer's, so one request is not enough. The pauses grow:
+//! for example, a link is asked 5, 10, 20 and 40 s after its first request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -34,8 +34,8 @@ const GROUP_RECORDS: usize = 2048;
 const JOURNAL_GROUP_TRANSACTIONS_MAX: u64 = 8192;
 /// An upper bound on the groups that an old journal had room for.
 const LOST_GROUPS_MAX: u64 = 65_536;
-/// No key expires during an import. This is the most that `retention.idempotencyKeys` allows; the next start
-/// sets the real lifetime.
+/// The lifetime of idempotency keys during an import, so long that none expires. This is the most that
+/// `retention.idempotencyKeys` allows; the next start sets the real lifetime.
 const KEY_AGE_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
 /// Room for what follows the keys: cursors, registers, snapshots and the marker (guess).
@@ -121,6 +121,7 @@ impl<'a> Copier<'a> {
         mut on_transaction: impl FnMut(u64, bool) -> Result<(), OpenError>,
     ) -> Result<(), OpenError> {
         self.write(Change::Restore(Box::new(Summary { key_age_ms: KEY_AGE_MS, ..Summary::default() })))?;
+        // An interrupted import continues after the last transaction that the new store already has.
         let copied = self.shared.contents.lock().state.positions.kept();
         let mut count = copied.len();
         let start = ReadPoint { after: copied.max().unwrap_or(0), count };
@@ -136,6 +137,7 @@ impl<'a> Copier<'a> {
             let copy = Transaction { position, envelope, received, body: body.into(), placement, key: None };
             self.add(Record::Transaction(copy), bytes)
         })?;
+        // Record the positions whose transactions could not be read.
         self.write(Change::Lose((&old.findings.lost).into()))?;
         // The key of a lost transaction is dropped, so that a retry submits it again.
         let has_loss = old.findings.lost_count() > 0
@@ -143,6 +145,7 @@ impl<'a> Copier<'a> {
         let mut rest_bytes = estimate_rest_bytes(old);
         old.visit_keys(|key| {
             rest_bytes = rest_bytes.saturating_sub(IdempotencyKey::RECORD_BYTES).max(STATE_BYTES);
+            // The indices must leave enough disk space for what is still to be copied.
             self.shared.folder.room.keep_for_import(rest_bytes);
             let is_lost = has_loss && !self.is_stored(&key.id);
             if is_lost { Ok(()) } else { self.add(Record::IdempotencyKey(key), 0) }

@@ -255,6 +255,7 @@ fn begin(directory: &Path, old: &OldStore, settings: &Settings) -> Result<Arc<Sh
 }
 
 fn open_new(new: &Path, old: &OldStore, settings: &Settings) -> Result<(Arc<Shared>, Findings), OpenError> {
+    // Half of the cache is for the folder's blocks, and half for the index of ids.
     let folder = Folder::new(new.to_owned(), settings.cache_bytes / 2, None);
     folder.room.keep_for_import(estimate_rest_bytes(old));
     open_folder(folder, settings, None)
@@ -265,6 +266,8 @@ fn open_new(new: &Path, old: &OldStore, settings: &Settings) -> Result<(Arc<Shar
 fn resume(new: &Path, old: &OldStore, settings: &Settings) -> Option<Arc<Shared>> {
     let (shared, findings) = open_new(new, old, settings).ok()?;
     let contents = shared.contents.lock();
+    // A position is *vacated* if its transaction is set aside (hidden, because its private register does not
+    // allow it). Any other vacated position would be a gap.
     let is_whole = !findings.has_damage()
         && contents.state.positions.vacated.is_subset(&contents.state.positions.set_aside);
     drop(contents);

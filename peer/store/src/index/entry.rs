@@ -4,6 +4,9 @@
 //! A transaction's `Entry` has two halves. The `Label` is what many transactions have in common: register,
 //! origin and incarnation. The `Row` is the rest. A *position* is a transaction's number in the order of
 //! arrival.
+//!
+//! Transactions that were signed together have signatures with the same end. A segment stores that *signature
+//! end*, and each certificate, in a *shared frame* to which the transactions refer by its offset.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 //! A filter selects by origin (publishing peer) and register. The index stores these once in a *label*, to
 //! which the *row* of each transaction refers. For the index table of a sealed segment, the filter is
 //! therefore evaluated once for each label, and not for each row. A `Run` is an inclusive range of positions,
-//! and a `Part` is the index of one segment or of a stretch of it.
+//! and a `Part` is the index of one segment or of a stretch of it. The log appends to its *open* segment, and
+//! all earlier segments are *sealed*.
 //!
 //! The entries of the open segment, which are in memory, are matched one by one. That is quicker than sorting
 //! them into a table.

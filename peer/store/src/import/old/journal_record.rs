@@ -116,6 +116,7 @@ impl PersistRecord {
 /// Decodes the record of another peer, and verifies its checksum where it has one.
 pub(super) fn read_peer(row: &[u8]) -> Option<SignedRecord> {
     let record = sorcha_peer_wire::decode_record_bytes(Bytes::copy_from_slice(row)).ok();
+    // The checksum of a peer's record has the seed 0, because it does not depend on the row's key.
     record.filter(|_| checksum::verify(row, 0) != checksum::RowCheck::Damaged)
 }
 

@@ -78,11 +78,12 @@ pub(crate) struct OldStore {
     pub(crate) bytes: u64,
     pub(crate) format: u64,
     pub(crate) state: OldState,
-    /// The groups that the database lacks.
+    /// The journal's *groups* (numbered batches of operations) that the database lacks.
     pub(crate) journal: Vec<JournalGroup>,
     pub(crate) findings: Findings,
     database: SuspectDatabase,
-    /// Read at once if the tables cannot be.
+    /// The rows found in the raw pages. They are scanned on opening if the tables cannot be read, and
+    /// otherwise only when a transaction turns out to be damaged.
     pages: Option<PageScan>,
 }
 
@@ -121,7 +122,9 @@ impl OldStore {
                 (database, format, *state, None)
             }
             Tables::Damaged(detail) => {
+                // `true` also collects the idempotency keys, because their table cannot be read.
                 let pages = PageScan::read(&file, true).map_err(failed)?;
+                // Nothing shows that this file was ever a store, so it is refused as another program's.
                 if pages.is_empty()
                     && journal::read_groups(&journal, None, 0).is_empty()
                     && !has_only_zeros(&file).map_err(failed)?
@@ -139,7 +142,7 @@ impl OldStore {
         }
         let bytes = metadata.len() + journal.len() as u64;
         let journal = journal::read_groups(&journal, state.store, state.group);
-        // Without the database the journal's first group may be any.
+        // If the damaged database does not tell its last group, the journal may begin with any number.
         let first = if state.group == 0 && pages.is_some() {
             journal.first().map_or(1, |group| group.number)
         } else {
@@ -183,6 +186,7 @@ impl OldStore {
         let Some(intact) = reader.visit_intact(start, &mut visit)? else { return Ok(()) };
         let pages = match pages {
             Some(pages) => pages,
+            // `false` leaves out the idempotency keys, which `visit_keys` reads from their table.
             None => pages.insert(PageScan::read(file, false).map_err(|error| refuse_file(file, &error))?),
         };
         reader.visit_damaged(intact, pages, &mut visit)
@@ -303,7 +307,7 @@ fn has_valid_checksums(file: &Path) -> bool {
     checked.is_ok()
 }
 
-/// Whether the peer of a database was killed, or the header cannot be read.
+/// Whether the database was left open, as after a kill of its peer, or the header cannot be read.
 fn was_open(file: &Path) -> bool {
     let mut header = [0; FLAGS_OFFSET + 1];
     File::open(file).and_then(|mut file| file.read_exact(&mut header)).is_err()

@@ -102,6 +102,7 @@ fn leaf_rows(
 /// Decodes the row of a register; `None`: it is damaged.
 pub(super) fn read_register(key: &[u8], row: &[u8]) -> Option<RegisterRecord> {
     let record = RegisterRecord::decode(row).ok().filter(|record| record.id[..] == *key);
+    // The checksum of a register's row has the seed 0.
     record.filter(|_| checksum::verify(row, 0) == checksum::RowCheck::Intact)
 }
 

@@ -174,6 +174,8 @@ impl OldState {
                 });
             },
         );
+        // The list may be incomplete. A label without an origin says that retention may have removed
+        // transactions of any origin and register up to this position.
         if !is_whole || !is_labelled {
             removed_labels.push(RemovedLabel { position: *head, ..RemovedLabel::default() });
         }

@@ -124,7 +124,8 @@ impl<'a> Reader<'a> {
             self.findings.add_fault(FaultKind::Database, message);
         }
         let candidates = pages.positions().collect::<RoaringTreemap>() | &indexed | &self.state.set_aside;
-        // A private transaction that was set aside and restored has old pages at its earlier positions.
+        // A private transaction that was set aside and restored has old pages at its earlier positions. This
+        // map has the last position of each, so that a later copy is stored as a move.
         let mut private_positions: HashMap<TxId, u64> = HashMap::new();
         for position in positions::after(&candidates, after) {
             let row = self.tables.map(|tables| (tables, attempt(|| read_one(tables, position))));
@@ -163,6 +164,7 @@ impl<'a> Reader<'a> {
             } else if !is_known && envelope.key().published.as_unix_ms() < self.state.summary.floor_unix_ms {
                 continue;
             }
+            // `true`: damage has been found.
             visit(transaction, placement, true)?;
             count += 1;
         }
