@@ -107,8 +107,10 @@ impl Peer {
         peer.trust.start(bans, ctx);
         peer.membership.start(&known, peer.trust.bans.peers(), ctx);
         peer.traversal.start(&start.neighbours, ctx);
+        // `1`: one periodic round of reconciliation per sync interval.
         sync::plan_round(1, ctx);
         peer.durability.start(ctx);
+        // `false`: a peer that has just started has not caught up with the network.
         peer.membership.connector.dial(false, &mut peer.membership.directory, &mut peer.links, ctx);
         participation::start(&mut peer);
         peer
@@ -117,12 +119,17 @@ impl Peer {
     /// Changes the state once; drain `poll_output` afterwards.
     pub fn handle(&mut self, now: Now, input: Input) {
         let has_jumped = self.context.set_time(now);
+        // Transactions dated in the future are held back until their date. After a jump of the wall clock,
+        // that date may have come.
         if has_jumped && self.dissemination.intake.next_release().is_some() {
             self.context.wake_at(Timer::HeldBack, now.time);
         }
         self.dispatch_input(input);
         signals::deliver(self);
+        // Subsystems queue evidence of other peers' misbehaviour. Enough evidence against a peer bans it.
         for evidence in std::mem::take(&mut self.context.evidence) {
+            // The signer may belong to a trust domain whose private registers this peer cannot see. For a
+            // while, submissions to new names that look private are therefore refused.
             if evidence.kind == EvidenceKind::UntrustedSigner {
                 self.submissions.domain_knowledge().note_untrusted(now.time);
             }
@@ -212,6 +219,8 @@ impl Peer {
             Input::DiscardOutbox { ids } => durability.discard_outbox(&ids, ctx),
             Input::Damaged { ids } => Rounds::of(self).replace_damaged(&ids),
             Input::TrustChanged => {
+                // What was refused because of its signer may be acceptable now. Ask for it again, and forget
+                // the results of reconciliation that count it as refused.
                 registers::request_untrusted(links, ctx);
                 dissemination.trust_changed();
                 sync.sweeps.forget_all();
@@ -261,16 +270,20 @@ impl Peer {
             Input::Frame { link, frame, .. } => messages::receive_frame(self, link, frame),
             Input::BadFrame { link, error } => links.fault(link, error, ctx),
 
+            // Several subsystems request the same kinds of I/O. Here and below, a result goes to the
+            // subsystem that has begun the operation `op`.
             Input::Signed { op, result } if durability.operations.contains(op) => {
                 durability.signed_again(op, result, ctx);
             }
             Input::Signed { op, result } => {
                 if let Some(key) = submissions.signed(op, result, ctx) {
+                    // Mark the id as arriving while the transaction is being written.
                     dissemination.seen.pending(key.id, key.published);
                 }
             }
             Input::RecordSigned { op, result } => {
                 if membership.record_signed(op, result.ok(), links, ctx) {
+                    // The signed record has told the other peers that this peer leaves.
                     shutdown::disconnect(self);
                 }
             }
@@ -285,6 +298,8 @@ impl Peer {
                 }
             }
             Input::Loaded { op, found } => {
+                // An own, undelivered transaction whose certificate other peers would refuse is signed again
+                // instead of being sent.
                 let found = durability.withhold_untrusted(found, ctx);
                 dissemination.loaded(op, found, &mut membership.network(links, ctx));
             }
@@ -388,7 +403,8 @@ impl Peer {
         }
     }
 
-    /// Verifies quarantined transactions again. `refetch` applies to those whose signers stay untrusted.
+    /// Verifies the quarantined transactions again, which were set aside because their signer was not
+    /// trusted. `refetch` applies to those whose signers stay untrusted.
     fn release_quarantine(&mut self, refetch: Refetch) {
         let Self { context: ctx, links, dissemination, trust, .. } = self;
         for (push, from) in trust.release_quarantine(ctx) {

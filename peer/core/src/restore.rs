@@ -122,6 +122,7 @@ impl Restores {
             batch.waiting += 1;
             let op = self.operations.begin((token, index), ctx);
             let envelope = transaction.envelope.clone();
+            // If the body was erased, only the header is stored, even if the backup still has the body.
             ctx.output(match transaction.body.clone().filter(|_| !ctx.erasures.covers(&envelope)) {
                 Some(body) => Output::Persist { op, envelope, body, submitted: None },
                 None => Output::PersistHeader { op, envelope },
@@ -156,6 +157,7 @@ impl Restores {
         {
             let outcomes: Vec<RestoreOutcome> = batch.outcomes.into_iter().flatten().collect();
             if outcomes.contains(&RestoreOutcome::Stored) {
+                // Start rounds of reconciliation, which bring the restored transactions to other peers.
                 ctx.signal(Signal::Compare);
             }
             ctx.output(Output::RestoreReply { token, outcomes });
@@ -222,6 +224,7 @@ fn check(
 fn check_retention(header: &Header, published: WallTime, ctx: &Context) -> Result<(), RestoreRefusal> {
     let window = match header.private.and_then(|id| ctx.registers.get(&id)) {
         Some(register) => register.retention.window_for_restore(),
+        // All open registers share one window.
         None => ctx.retention_window(None),
     };
     let Some(cause) = window.expiry_cause(published, ctx.now.wall) else { return Ok(()) };

@@ -51,6 +51,8 @@ fn allow(spent_until: &mut Time, burst: u32, every: Duration, wanted: usize, now
 }
 
 fn send_request(link: LinkId, directory: &Directory, links: &mut Links, ctx: &mut Context) {
+    // If the short ids of all records do not fit into one frame, the request covers a random range of peer
+    // ids. A `limit` of 0 means no limit.
     let part = marks::choose_part(directory.network_size(), &mut ctx.rng);
     let known = Some(marks::list(&part, directory.records(Some(&part))));
     let digest = directory.digest().to_vec().into();
@@ -122,8 +124,8 @@ impl Exchange {
         self.pause = self.pause.min(EXCHANGE_PAUSE_DIFFERENT);
     }
 
-    /// Compares a remote peer's member checksum, see [`Directory::checksum`]. A difference means that gossip
-    /// missed one of the two peers or is still in flight.
+    /// Compares a remote peer's member checksum (0 if it sent none), see [`Directory::checksum`]. A
+    /// difference means that gossip missed one of the two peers or is still in flight.
     pub(crate) fn compare_checksum(&mut self, checksum: u64, directory: &Directory, ctx: &mut Context) {
         if checksum != 0 && checksum != directory.checksum() {
             self.note_difference();

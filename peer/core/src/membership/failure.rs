@@ -67,7 +67,7 @@ pub(crate) struct Contact {
 
 impl Contact {
     /// Whether the member may be gone: its link was lost or a dial failed, with no sign of life since. Such a
-    /// member is dialled even if the grid does not need it.
+    /// member is dialled even if this peer needs no link to it for spreading transactions.
     pub(crate) fn is_suspected(&self) -> bool {
         self.unreachable.is_some()
     }

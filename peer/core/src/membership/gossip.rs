@@ -119,8 +119,12 @@ impl Gossip {
                 all.retain(|link| *link != spare.link);
             }
         }
+        // The fan-outs for the records of leaving peers and for all other records. A small network uses all
+        // links.
         let mut leaving_count = all.len();
         let mut news = all.len();
+        // A network is large once its peers are divided into rows, or into sites with enough peers for rows.
+        // Its peers are then no longer all linked to each other.
         let is_large = directory.wanted_grid.rows > 1
             || ctx.sites.is_split() && directory.network_size() >= GRID_PEERS_MIN;
         if is_large && all.len() > NEWS_FAN_OUT {

@@ -50,7 +50,8 @@ impl Member {
         sites.can_dial(self.location, self.is_reachable)
     }
 
-    /// The introducer and address that determine its group in a full member table.
+    /// The introducer and address by which members are grouped. A full member table evicts a member of its
+    /// largest group.
     pub(super) fn eviction_group(&self) -> (u8, Option<&Address>) {
         (self.introducer, self.record.record.addresses.first())
     }
@@ -92,6 +93,7 @@ impl KnownRecords {
     pub(crate) fn without(&self, me: &PeerId) -> Self {
         let mut others = self.clone();
         if let Some(own) = self.get(me) {
+            // `false`: takes the own record out of the digests and counts. The shared map stays as it is.
             others.count(own, false);
             others.excluded = Some(*me);
         }
@@ -181,6 +183,7 @@ impl From<Vec<Arc<SignedRecord>>> for KnownRecords {
         records.truncate(KNOWN_MEMBERS_MAX);
         let mut known = Self::default();
         for record in records {
+            // A record that is loaded at startup has no introducer and no arrival time, so both are zero.
             known.insert(Member::new(record, 0, Time::ZERO));
         }
         known

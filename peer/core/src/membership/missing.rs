@@ -119,7 +119,8 @@ fn suspect_member(
     let known = &member.record.record;
     let can_be_dialled = member.is_dialable(&ctx.sites);
     // If the member can be dialled, a dial decides, so the report counts even if the same process has signed
-    // a newer record. If it cannot be dialled, any newer record refutes the report.
+    // a newer record. If it cannot be dialled, any newer record refutes the report. The incarnation
+    // identifies the process, and the sequence numbers its records.
     let is_applicable = if can_be_dialled {
         known.incarnation <= missing.incarnation
     } else {

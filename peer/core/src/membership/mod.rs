@@ -253,6 +253,7 @@ impl Membership {
         let uri = record.record.uri.clone();
         let now = ctx.now.time;
         let from_itself = peer == from;
+        // A record is news if it is being spread, as opposed to sent in answer to a request.
         let news = source != RecordSource::Response;
         let refresh_ms = ctx.config.discovery.refresh_interval.as_millis() as u64;
         let old = self.directory.members.get(&peer).map(|member| &member.record);
@@ -292,12 +293,14 @@ impl Membership {
                     self.connector.dial_scheduler.contacts.note_alive(&peer);
                 }
             }
+            // `false`: the member has not fallen silent.
             Change::Left => self.drop_member(record, "it said that it leaves", false, ctx),
         }
         if let Some(session) = links.active_link_to_mut(&peer) {
             session.reachable = !record.record.addresses.is_empty();
             session.location = record.record.location();
             session.apart = FailureDomains::between(&ctx.config, &record.record);
+            // The link may still use the member's old certificate. If so, the driver opens a new link.
             if has_new_certificate && session.dialled {
                 let link = session.link;
                 let certificate = record.certificate.clone();

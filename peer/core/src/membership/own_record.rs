@@ -61,6 +61,8 @@ impl OwnRecord {
     /// Requests a signature for this peer's current record.
     pub(super) fn sign(&mut self, reason: SignReason, duplicates: &mut Duplicates, ctx: &mut Context) {
         let leaving = reason == SignReason::Leaving;
+        // The incarnation numbers this start of the peer. It may have to be raised above that of another
+        // process that has used the same identity.
         let incarnation = duplicates.choose_incarnation(leaving, ctx);
         let Some(sequence) = self.begin_signing(ctx.now.wall) else { return };
         let record = Record {

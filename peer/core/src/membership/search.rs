@@ -52,9 +52,12 @@ impl Search {
         }
         let absent = directory.members.tombstones.list_dialable(&ctx.sites, now);
         let Some(shortest) = absent.iter().map(|(_, absence)| *absence).min() else { return };
+        // Each peer draws a number below its absence, and the lowest number wins. Adding `PAUSE_MAX` keeps
+        // the range from being empty, and a peer that was just forgotten from always winning.
         let chosen = absent
             .iter()
             .min_by_key(|(_, absence)| ctx.rng.random_range(0..(*absence + PAUSE_MAX).as_micros() as u64));
+        // A peer is shut out if it is banned, revoked or removed from the network.
         if let Some((signed, _)) = chosen
             && !connector.is_shut_out(&signed.peer)
             && let Some(address) = signed.record.addresses.choose(&mut ctx.rng)

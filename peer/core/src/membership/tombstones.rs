@@ -31,7 +31,8 @@ const SEARCH_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug)]
 struct Tombstone {
-    /// The peer's id, with the incarnation and sequence of its last record.
+    /// The peer's id, with the version of its last record: the incarnation, which grows with each start of
+    /// the peer, and the sequence, which grows with each record.
     last: Missing,
     /// When the peer left or was forgotten.
     at: Time,

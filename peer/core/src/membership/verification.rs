@@ -82,7 +82,8 @@ impl RecordVerifications {
     }
 }
 
-/// The order of one peer's records: a higher value is newer.
+/// The order of one peer's records: a higher value is newer. The incarnation grows with each start of the
+/// peer, and the sequence with each record that it signs.
 fn version(record: &SignedRecord) -> (u64, u64) {
     (record.record.incarnation, record.record.sequence)
 }

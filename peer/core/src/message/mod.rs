@@ -278,7 +278,7 @@ pub struct Hello {
     pub incarnation: u64,
     /// 16 random bytes that the dialling peer chooses, and that the other peer repeats.
     pub session: [u8; 16],
-    /// The sender's row count.
+    /// The number of rows in the grid, as the sender sees it.
     pub rows: u32,
     /// The sender's own record, once it is signed.
     pub record: Option<Arc<SignedRecord>>,
@@ -367,7 +367,7 @@ pub struct Push<E = Arc<Envelope>> {
     pub envelope: E,
     /// The body, if it is sent inline.
     pub body: Option<Payload>,
-    /// Row count of the sender.
+    /// The number of rows in the grid, as the sender sees it.
     pub rows: u32,
     /// Whether the receiver is a head, and relays the transaction to its row. If the push comes from another
     /// site (a group of nearby peers), the receiver spreads it in its whole site.
@@ -415,7 +415,7 @@ impl<E> Push<E> {
         self.hops == 0
     }
 
-    /// Whether the receiver passes it on.
+    /// Whether the receiver has to relay the transaction to further peers.
     pub fn is_relayed(&self) -> bool {
         self.head || !self.onward.is_empty()
     }

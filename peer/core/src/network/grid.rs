@@ -57,8 +57,9 @@ impl Grid {
         Self { rows, joined: Vec::new() }
     }
 
-    /// `others`: the number of dialable members in each of `ROWS_MAX` rows, summed here for fewer rows; empty
-    /// if there are none. `me`: this peer, if it can be dialled.
+    /// Builds a grid of `rows` rows, and merges those with too few dialable members. `others`: the number of
+    /// dialable members in each of `ROWS_MAX` rows, summed here for fewer rows; empty if there are none.
+    /// `me`: this peer, if it can be dialled.
     pub(crate) fn new(rows: u32, others: &[u16], me: Option<&PeerId>) -> Self {
         if rows <= 1 {
             return Self::of(1);
@@ -72,11 +73,13 @@ impl Grid {
         if let Some(me) = me {
             dialable[count + row(me, rows) as usize] += 1;
         }
+        // The indices of the two rows into which a row splits when the row count doubles.
         let parts = |rows: usize, row: usize| [2 * rows + row, 3 * rows + row];
         for at in (1..count).rev() {
             let rows = 1 << at.ilog2();
             dialable[at] = parts(rows, at - rows).iter().map(|part| dialable[*part]).sum();
         }
+        // Starting from one row, keep splitting while both halves have enough dialable members.
         let joined = |row: usize| {
             let mut rows = 1;
             while rows < count && parts(rows, row % rows).iter().all(|part| dialable[*part] >= DIALABLE_MIN) {
@@ -114,6 +117,7 @@ pub fn row(peer: &PeerId, rows: u32) -> u32 {
 /// links to other rows.
 pub(crate) fn links_expected(peers: usize, rows: u32) -> usize {
     let rows = rows.max(1) as usize;
+    // The factor 2 counts the links that this peer dials and those that it accepts.
     peers / rows + 2 * LINKS_PER_ROW * (rows - 1) * 3 / 4
 }
 
@@ -144,7 +148,8 @@ fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// The rows that a peer needs links into: those of its grid, and after them one for each site.
+/// The rows that a peer needs links into: those of its grid, and after them one for each site. A site is a
+/// group of nearby peers, such as one cluster, and each other site counts as a single row.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LinkRows<'a> {
     pub(crate) grid: &'a Grid,
@@ -213,7 +218,7 @@ impl<'a> Picker<'a> {
         Self { me, grid, own: grid.row(&me), in_own_row: Vec::new(), linked, best }
     }
 
-    /// A peer that may be dialled, in this one of the [`LinkRows`].
+    /// Offers a peer that may be dialled. `row` is its index in [`LinkRows`].
     pub(crate) fn candidate(&mut self, peer: &PeerId, row: u32) {
         if row == self.own {
             self.in_own_row.push(*peer);

@@ -16,9 +16,9 @@ use crate::types::{Address, PeerId};
 /// The most sites. Beyond it, and beyond twice the square root of the number of peers, an origin would have
 /// more links and pushes than in a grid.
 pub const SITES_MAX: usize = 256;
-/// So many sites are always allowed: the links of a small network.
+/// A network of any size may have this many sites, because even a small network has that many links.
 const SITES_ALLOWED_MIN: usize = 8;
-/// If more than one in so many peers is in a site whose peers cannot dial each other, one grid serves better.
+/// If more than a tenth of all peers are in sites whose peers cannot dial each other, one grid serves better.
 /// Guess.
 const UNLINKED_SHARE_MAX: usize = 10;
 
@@ -36,10 +36,10 @@ pub fn is_cluster_name(address: &Address) -> bool {
 /// Where a peer says that it is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Location {
-    /// Its label, together with its trust domain if it is in a cluster: two clusters may have one label, or
-    /// none.
+    /// A hash of the peer's `site` setting (its label). In a cluster the trust domain is included, because
+    /// two clusters may have the same label, or none.
     pub site: SiteId,
-    /// It has an address that is no cluster name, so peers of other sites can dial it.
+    /// The peer has an address that is not a cluster name, so peers of other sites can dial it.
     pub is_exposed: bool,
 }
 
@@ -103,13 +103,13 @@ pub(crate) struct Sites {
     all: Vec<Site>,
     /// The index of this peer's site.
     own: usize,
-    /// Of this peer.
+    /// Where this peer is.
     pub(crate) location: Location,
     pub(crate) seniority: Seniority,
 }
 
-/// Of the peers of this site that hold all registers: how many have run longer than this one, and the one
-/// that has run longest.
+/// Ranks the peers of this site that hold all registers. `rank` is how many of them have run longer than this
+/// peer, and `senior` is the one that has run longest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Seniority {
     pub(crate) rank: u32,
@@ -129,9 +129,11 @@ impl Sites {
         let mut all = Vec::new();
         let mut pool = Site::default();
         for site in claimed.values() {
-            // Fewer than `allowed` sites are larger than that.
+            // If there are too many sites, those with at most 1/`allowed` of all peers are small and join the
+            // pool. Fewer than `allowed` sites can be larger.
             let is_small = claimed.len() > allowed && site.members * allowed <= peers.max(allowed);
-            // In the pool, other peers would take its cluster names for addresses.
+            // A site stays separate if some of its peers can be dialled only inside their cluster. In the
+            // pool, peers outside that cluster would try to dial them.
             let must_stay = site.exposed < site.dialable && claimed.len() <= SITES_MAX;
             if site.id == pool.id || is_small && !must_stay { pool.add(site) } else { all.push(*site) }
         }
@@ -164,6 +166,8 @@ impl Sites {
     /// The index of the site that a peer belongs to, unless that is this peer's.
     pub(crate) fn foreign_index(&self, claimed: SiteId) -> Option<usize> {
         let first = self.all.first()?;
+        // A site that is not listed belongs to the pool, which sorts first. Without a pool, it counts as this
+        // peer's site.
         let unlisted = if first.id == SiteId::default() { 0 } else { self.own };
         let index = self.all.binary_search_by_key(&claimed, |site| site.id).unwrap_or(unlisted);
         (index != self.own).then_some(index)

@@ -58,6 +58,7 @@ impl<'a> BanEnforcer<'a> {
 
     /// Lifts the bans whose time is over.
     pub(super) fn expire(&mut self) {
+        // Use the earliest that the true time can be, so that a clock that is ahead does not end a ban early.
         let ended = self.trust.bans.ended(self.ctx.time_bounds().earliest);
         self.lift(ended);
         self.trust.plan_end_of_bans(self.ctx);
@@ -76,6 +77,8 @@ impl<'a> BanEnforcer<'a> {
         self.enforce();
     }
 
+    /// Applies the current list of bans: closes the links to banned peers, saves the list, and updates which
+    /// peers may be dialled.
     fn enforce(&mut self) {
         let Self { ctx, links, membership, trust } = self;
         let now = ctx.now.wall;

@@ -14,6 +14,7 @@ use crate::types::{LinkId, PeerId};
 /// The transport has opened a link.
 pub(super) fn open_link(local: &mut Peer, up: LinkUp) {
     let Peer { context: ctx, links, membership, trust, .. } = local;
+    // A visit is a link that this peer has dialled although it does not need the link to spread transactions.
     let visit = match up.opened {
         LinkOrigin::Dialled(op) => membership.connector.dial_answered(op, &up.peer, ctx),
         _ => false,
@@ -27,14 +28,18 @@ pub(super) fn open_link(local: &mut Peer, up: LinkUp) {
 pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello: Hello) {
     let Peer { context: ctx, links, membership, dissemination, sync, durability, .. } = local;
     if !handshake::receive_hello(links, &local.heartbeats, link, &hello, membership.hello(ctx), ctx) {
+        // The hello was refused, so wait before dialling that peer again.
         return membership.connector.back_off(&peer, ctx);
     }
     if links.get(link).is_some_and(|session| session.dialled) {
+        // A completed handshake raises the limit on concurrent dials.
         membership.connector.dial_scheduler.window.answered();
     }
     match links.choose_active(&ctx.me, link) {
         None => return,
         Some(LinkChoice::Loses(other)) => {
+            // The incarnation grows with each start of a peer. So the new link comes from an earlier process
+            // with the same identity, and two such processes may be running.
             if links.get(other).is_some_and(|other| other.incarnation > hello.incarnation) {
                 membership.duplicates.supersede_link(
                     link,
@@ -46,7 +51,8 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
                 );
             }
             if [link, other].iter().any(|id| links.get(*id).is_some_and(Session::is_shortcut)) {
-                // The remote peer may have a new address, and have lost the link that stays.
+                // A shortcut is a link over a LAN or through NATs. The remote peer may have a new address and
+                // have lost the link that stays, so check that link with a ping.
                 links.ping(other, ctx);
                 local.traversal.link_ready(link, links, ctx);
             }
@@ -61,9 +67,12 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     membership.connector.dial_scheduler.bootstrap.linked(&peer, hello.incarnation);
     membership.link_ready(link, hello, links, ctx);
     local.traversal.link_ready(link, links, ctx);
+    // The first link starts the wait in which other peers tell this peer of their private registers. Until
+    // that wait ends, a submission to a name that looks private is held up.
     local.submissions.domain_knowledge().note_link(ctx.now.time);
     registers::link_ready(link, &peer, links, ctx);
-    // The remote peer may have signed its transactions again while there was no link to push them over.
+    // The quarantine holds transactions whose signer is not trusted. Let them be requested again: the remote
+    // peer may have signed its transactions again while there was no link to push them over.
     for id in local.trust.quarantine.published_by(peer) {
         dissemination.seen.end_refusal(&id);
     }
@@ -86,6 +95,7 @@ pub(super) fn end_link(local: &mut Peer, link: LinkId, reason: String) {
     sync.link_ended(link, links, ctx);
     if !links.is_linked(&session.peer.id) {
         dissemination.bodies.unlinked(&session.peer.id);
+        // Transactions that the remote peer would have relayed may be missed in the next seconds.
         dissemination.misses.disturb(ctx.now.time);
         local.traversal.last_link_ended(&session, ctx);
     }
@@ -93,5 +103,6 @@ pub(super) fn end_link(local: &mut Peer, link: LinkId, reason: String) {
     if session.was_active {
         ctx.event(Event::LinkEnded { link, peer: session.peer, reason });
     }
+    // A queued round of reconciliation may have waited for a round on this link.
     ctx.wake_at(Timer::SyncRound, ctx.now.time);
 }

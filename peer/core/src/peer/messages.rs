@@ -21,6 +21,8 @@ pub(super) fn receive_frame(local: &mut Peer, link: LinkId, frame: Frame) {
     if acknowledged.bulk {
         dissemination.bulk_acknowledged(link, &mut membership.network(links, ctx));
     }
+    // By acknowledging transactions that this peer has published, the remote peer confirms that it holds
+    // them.
     durability.confirmed(&peer, &acknowledged.own, links, ctx);
     let sequence = frame.sequence;
     if let Some(message) = handshake::check_frame(links, link, frame, ctx) {
@@ -32,8 +34,8 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
     let Peer { context: ctx, links, membership, dissemination, sync, durability, registers, .. } = local;
     let supports_registers = links.get(link).is_some_and(|session| session.capabilities.knows_registers);
     if let (Message::RegisterDigest { .. }, Some(session)) = (&message, links.get_mut(link)) {
-        // The remote peer may have admitted these registers since. If not, this exchange ends in another
-        // refusal.
+        // Forget the remote peer's refusals of private registers once they have expired, because it may have
+        // admitted these registers since. If not, this exchange ends in another refusal.
         session.registers.refused.retain(|_, until| *until > ctx.now.time);
     }
     match message {
@@ -50,8 +52,12 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             membership.connector.receive_goodbye(link, reason, &detail, links, ctx);
         }
         Message::Ping { nonce, members, notice } => {
+            // `members` is a checksum of the peers that the sender knows. If it differs, the two peers soon
+            // compare their member lists.
             membership.exchange.compare_checksum(members, &membership.directory, ctx);
             local.heartbeats.receive_ping(link, notice, links, ctx);
+            // If this digest of the stored transactions equals the remote peer's own, that peer can skip a
+            // round of reconciliation.
             let transactions = sync.agreement.digest(&ctx.store);
             // An equal checksum would tell the remote peer nothing.
             let members = Some(membership.directory.checksum()).filter(|ours| *ours != members).unwrap_or(0);
@@ -66,6 +72,7 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         Message::Pong { nonce, members, clock, transactions } => {
             sync.agreement.compare(transactions, &ctx.store);
             membership.exchange.compare_checksum(members, &membership.directory, ctx);
+            // The nonce is the time at which this peer sent the ping.
             local.pings.receive_pong(link, Time::from_micros(nonce), ctx);
             local.heartbeats.receive_pong(link, nonce, clock, links, ctx);
             membership.duplicates.note_pong(link, Time::from_micros(nonce));
@@ -91,6 +98,7 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         }
 
         Message::Push(push) => {
+            // Reconciliation tracks which of its requests the remote peer has served.
             if push.was_requested() {
                 note_served(link, &push.envelope, &mut sync.schedule, dissemination, links, ctx.now.time);
             }
@@ -153,12 +161,17 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         Message::Erasures(message) => local.erasures.receive(link, peer, message, links, ctx),
         Message::RegisterList { ids, entries } => registers::answer_list(link, &ids, entries, links, ctx),
         Message::RegisterDeclarations { declarations, wanted, refused } => {
+            // Note the trust domains of these private registers, so that a submission to a name in such a
+            // domain is not published to all peers.
             local.submissions.domain_knowledge().note_offers(&declarations, ctx);
+            // `false`: the sender does not claim to be a witness; see the next message.
             registers.receive(link, declarations, false, links, ctx);
             registers::answer_requests(link, &wanted, &refused, links, ctx);
         }
         Message::WitnessedDeclarations { declarations } => {
             local.submissions.domain_knowledge().note_offers(&declarations, ctx);
+            // `true`: the sender is a witness. It says that the declarations were stored before any removal
+            // of their signer was known.
             registers.receive(link, declarations, true, links, ctx);
         }
         Message::Ack | Message::Unknown => {}

@@ -1,5 +1,10 @@
 //! Handles a request for this peer to leave, suspend or rejoin a private register. The change takes effect
 //! immediately, and is saved together with the register's signed member lists (its declarations).
+//!
+//! A peer that *leaves* deletes the register's transactions, *purges* their bodies from its disk, and then
+//! confirms that to the other members. A peer *suspends* a register if it cannot follow an *erasure*, a
+//! signed order to delete bodies. `Participation::Declared` is the normal state, in which only the
+//! declarations decide whether this peer takes part.
 
 use super::Peer;
 use crate::context::Signal;
@@ -15,8 +20,11 @@ pub(super) fn start(local: &mut Peer) {
         ctx.registers.iter().map(|(id, register)| (*id, register.has_transactions)).collect();
     for (id, has_transactions) in all {
         if ctx.registers.participation(&id) != Participation::Left {
+            // This peer may have rejoined without yet retracting its confirmation that it has left.
             erasures.purges.retract_leaving(id, ctx);
         } else if has_transactions || !ctx.erasures.confirmation_of(&id, &ctx.me).has_left() {
+            // Saving a register that was left makes the store delete its transactions, and leads to
+            // `register_saved`. `None`: no caller waits for the result.
             registers.save(id, None, ctx);
         }
     }
@@ -83,9 +91,11 @@ fn apply(local: &mut Peer, id: RegisterId, participation: Participation, token: 
     if participation.is_withdrawn() {
         withdrawal::notify_members(id, links, ctx);
     } else {
+        // The cache of known ids may still list transactions that the store deleted when this peer left.
         dissemination.seen.forget_private();
         erasures.purges.retract_leaving(id, ctx);
-        // A member that gets the declarations forgets that this peer has refused them.
+        // Send the declarations at once (`true`), with no removed members to notify. A member that gets the
+        // declarations forgets that this peer has refused them.
         registers.spread(id, true, &[], links, ctx);
     }
 }
@@ -98,6 +108,8 @@ pub(super) fn register_saved(local: &mut Peer, id: RegisterId) {
         && let Some(register) = ctx.registers.get_mut(&id)
     {
         register.has_transactions = false;
+        // The outbox lists own transactions that no other peer is known to hold. Those of this register are
+        // deleted, and can no longer be delivered.
         durability.outbox.list_again(id);
         durability.discard_outbox(&durability.outbox.ids_in(id), ctx);
         erasures.purges.request(id, ctx);

@@ -72,6 +72,8 @@ impl<'a> RegisterViews<'a> {
                 if !register.is_of_operator
                     || trust_domain_of(&register.name) != trust_domain_of(&self.ctx.uri)
                 {
+                    // Not a count: a checksum of the held registers that this peer's own operator has not
+                    // founded.
                     counts.foreign_digest ^= u128::from_be_bytes(id.0);
                 }
                 counts.incomplete += usize::from(self.quarantined.contains_key(id));
@@ -90,6 +92,7 @@ impl<'a> RegisterViews<'a> {
         let Self { links, membership, ctx, .. } = self;
         let none = RegisterErasures::default();
         let known = ctx.erasures.get(&id).unwrap_or(&none);
+        // An erasure is a signed order to delete bodies, and its mark is a short hash that identifies it.
         let marks = known.marks_in_order();
         let member = |uri: &str| {
             let peer = PeerId::of_uri(uri);
@@ -125,6 +128,7 @@ impl<'a> RegisterViews<'a> {
         };
         let is_present = |peer: PeerId| peer == ctx.me || membership.directory.uri_of(&peer).is_some();
         let has_left = |peer: &PeerId| *peer != ctx.me && ctx.erasures.confirmation_of(&id, peer).has_left();
+        // The removal of a writer is pending while the members report which of its transactions they hold.
         let mut removals = PendingRemovals::decode(declaration, &register.reports);
         // A member that has left holds nothing, so no removal waits for it.
         for member in

@@ -1,5 +1,9 @@
 //! `Rounds`: starts and ends *rounds* of reconciliation, in which two peers compare their transactions and
 //! exchange the difference, and applies their results to the other subsystems.
+//!
+//! The *outbox* lists the transactions submitted here that no other peer is known to hold. A *sweep* is a
+//! series of rounds that compares the whole store range by range. A peer's *floor* is the publication time
+//! before which it accepts nothing.
 
 use super::Peer;
 use crate::context::Context;
@@ -33,13 +37,16 @@ impl<'a> Rounds<'a> {
     pub(super) fn start_periodic(&mut self) {
         let Self { sync, dissemination, durability, links, ctx, .. } = self;
         // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this
-        // peer has caught up, or that another peer holds the transactions in the outbox.
+        // peer has caught up, or that another peer holds the transactions in the outbox. `is_deferring`: this
+        // peer expects missing transactions from its own site, and needs rounds to get them.
         let is_needed =
             !sync.catch_up.is_caught_up || durability.outbox.len() > 0 || sync.crossing.is_deferring();
         if !sync.agreement.skip_round(&ctx.store) || is_needed {
             sync.enqueue_random(links, ctx);
         }
         sync.enqueue_awaited(links, ctx);
+        // Rounds about private registers may be skipped only if nothing hints at a missing transaction: no
+        // undelivered one, no store fault, no lost pushes and no refusals.
         let may_skip = durability.outbox.len() == 0
             && ctx.store.fault.is_none()
             && !dissemination.misses.is_lossy()
@@ -59,6 +66,7 @@ impl<'a> Rounds<'a> {
 
     /// Ends rounds of reconciliation that are over, and opens the next.
     pub(super) fn advance(&mut self) {
+        // A gap is a long run of missing transactions, which is requested piece by piece.
         self.sync.fill_gap(self.dissemination, self.links, self.ctx);
         for (side, round) in self.sync.end_rounds(self.dissemination, self.links, self.ctx) {
             self.apply_result(side, &round);
@@ -66,6 +74,8 @@ impl<'a> Rounds<'a> {
             let Self { ctx, links, dissemination, sync, .. } = self;
             sync.continue_after(side, &round, has_outbox, dissemination, links, ctx);
         }
+        // While this peer catches up, its next round opens before the last transactions of the current round
+        // have arrived.
         if let Some((link, last)) = self.sync.follow_round(self.ctx) {
             self.apply_result(Side::Own, &last);
             self.sync.open_round(link, self.ctx);
@@ -77,7 +87,8 @@ impl<'a> Rounds<'a> {
     fn apply_result(&mut self, side: Side, round: &Round) {
         let Self { ctx, links, sync, durability, membership, .. } = self;
         sync::report_ended(round, ctx);
-        // The two peers differed, so these registers no longer count as quiet.
+        // The two peers differed, so these registers no longer count as quiet, and their next periodic rounds
+        // are not skipped.
         if round.is_private() && (!round.is_caught_up() || round.sent > 0) {
             for id in &round.registers {
                 if let Some(register) = ctx.registers.get_mut(id) {
@@ -87,6 +98,8 @@ impl<'a> Rounds<'a> {
         }
         // The rest applies only to the rounds that this peer has opened.
         if side == Side::Own {
+            // After a complete round, the remote peer holds all that this peer held at `began`, except
+            // `missing_remotely`. That confirms the delivery of transactions in the outbox.
             if round.is_complete() {
                 let Round { peer, began, floor, scope, .. } = *round;
                 let missing_remotely = &round.missing_remotely[..];
@@ -97,6 +110,8 @@ impl<'a> Rounds<'a> {
                     ctx,
                 );
             } else if round.ends_sweep() {
+                // Outbox transactions below the remote peer's floor need a new date before that peer accepts
+                // them.
                 durability.note_floor(&round.peer, round.scope, round.floor, links, ctx);
             }
             let is_connecting = membership.connector.dial_scheduler.is_connecting(links, ctx);
@@ -122,6 +137,7 @@ impl<'a> Rounds<'a> {
     /// Forgets transactions that were corrupted on disk, and requests them from other peers at once.
     pub(super) fn replace_damaged(&mut self, ids: &[TxId]) {
         let Self { ctx, links, dissemination, sync, durability, .. } = self;
+        // The next sweep would otherwise skip the ranges of the lost transactions as already compared.
         sync.sweeps.forget_all();
         dissemination.forget(ids, ctx);
         // If this was the only copy, it can no longer be delivered.

@@ -23,6 +23,8 @@ pub(super) fn continue_drain(local: &mut Peer) {
         return;
     }
     for hand_over in durability.hand_over(links, ctx) {
+        // This peer learns what the remote peer holds by a round of reconciliation, or by asking about single
+        // transactions (`questions`).
         if hand_over.wants_round {
             local.sync.schedule.enqueue_first(hand_over.peer, hand_over.kind);
             Rounds::of(local).advance();
@@ -42,6 +44,7 @@ pub(super) fn resume(local: &mut Peer) {
     }
     let had_left = std::mem::take(&mut ctx.lifecycle.has_left);
     membership.note_state(links, ctx);
+    // The other peers were told to forget this peer, so they need a newer record.
     if had_left && !ctx.lifecycle.is_stopping {
         ctx.lifecycle.phase = Phase::Running;
         membership.sign_record(SignReason::Update, ctx);
@@ -70,6 +73,7 @@ pub(super) fn disconnect(local: &mut Peer) {
     // Take delivered transactions out of the stored outbox now. After the next start their holders may be
     // away, or this peer may have been removed from their register.
     durability.notify_delivered(ctx);
+    // Send the waiting announcements of transactions while the links are still open.
     dissemination.send_announcements(links, ctx);
     handshake::close_all(links, ctx);
 }

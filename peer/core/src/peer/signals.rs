@@ -2,6 +2,9 @@
 //!
 //! A subsystem may call only lower ones. To notify a higher one, it queues a `Signal` in the `Context`.
 //! `Peer` delivers the queue after each input and each timer.
+//!
+//! Most signals go to `sync`, the reconciliation subsystem, which compares stored transactions with a linked
+//! peer in *rounds*. The *quarantine* holds transactions whose signer is not trusted.
 
 use super::Peer;
 use crate::context::Signal;
@@ -18,20 +21,25 @@ pub(super) fn deliver(peer: &mut Peer) {
             Signal::Arrived { id, is_kept } => {
                 sync.schedule.arrived(&id, is_kept, ctx.now.time);
                 if is_kept {
+                    // A trusted copy is stored now, so a quarantined copy is no longer needed.
                     trust.quarantine.forget(&id);
                 }
             }
             Signal::Pushed { id } => sync.schedule.pushed(&id),
             Signal::Progressed { id } => sync.schedule.progressed(&id, ctx.now.time),
+            // `peer` holds transactions that are arriving here, so it can supply the rest of their bodies.
             Signal::HeldBy { peer, ids } => dissemination.resume_transfers(peer, &ids, ctx),
             Signal::UnknownCertificate { link, from } => {
-                // Other peers have had the origin's record for a while, so this peer has missed it.
+                // A transaction refers to a certificate that comes with its publisher's record (signed
+                // self-description). Other peers have had that record for a while, so this peer has missed
+                // it.
                 membership.exchange.request_records_unprompted(link, &membership.directory, links, ctx);
                 ctx.event(Event::Unresolved { from });
             }
             Signal::Untrusted { push, from, reason } => trust.quarantine(push, from, reason, ctx),
             Signal::Erased(signed) => dissemination.erase(&signed, ctx),
             Signal::PushesDropped { peer } => {
+                // The link had no room for some transactions. Rounds with that peer deliver them instead.
                 sync.schedule.enqueue_first(peer, RegisterKind::Open);
                 sync.enqueue_private(peer, ctx);
                 ctx.wake_at(Timer::SyncRound, ctx.now.time);
@@ -44,6 +52,7 @@ pub(super) fn deliver(peer: &mut Peer) {
             Signal::RegisterChanged { id, removed } => {
                 dissemination.register_changed(id, &removed, links, ctx);
                 durability.register_changed(id, ctx);
+                // Transactions that earlier comparisons counted as refused may be valid now.
                 sync.sweeps.forget_register(id);
                 sync.catch_up.register_changed(id, links, ctx);
                 membership::register_changed(ctx);

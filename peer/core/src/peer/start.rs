@@ -1,4 +1,5 @@
-//! The state that the driver passes to `Peer::new`: mostly what it has read from the store.
+//! The state that the driver (the code that does the I/O) passes to `Peer::new`: mostly what it has read from
+//! the store.
 
 use core::net::SocketAddr;
 
@@ -15,7 +16,7 @@ pub struct Start {
     pub incarnation: u64,
     /// For the random generator: from entropy in the real peer, from the scenario in the simulator.
     pub seed: u64,
-    /// Records kept from earlier runs, already verified.
+    /// The records (signed self-descriptions) of other peers, kept from earlier runs and already verified.
     pub known: KnownRecords,
     /// The last [`Output::SaveNeighbours`](crate::Output::SaveNeighbours) of an earlier run.
     pub neighbours: Vec<(PeerId, SocketAddr)>,
@@ -30,6 +31,7 @@ pub struct Start {
     pub bans: Vec<Ban>,
     /// The private registers in the store.
     pub registers: Vec<StoredRegister>,
+    /// The stored erasures, which are signed orders to delete bodies in private registers.
     pub erasures: StoredErasures,
     /// When [`Input::AcceptExpired`](crate::Input::AcceptExpired) last came. Transactions that expired before
     /// that time, under an earlier retention, are accepted again.

@@ -16,6 +16,7 @@ fn find_phase(peer: &Peer) -> SyncPhase {
         let expects_others = membership.connector.dial_scheduler.expects_others(&membership.directory, ctx);
         return if expects_others { SyncPhase::Behind(LagCause::Unlinked) } else { SyncPhase::Alone };
     }
+    // The store is failing, or has no room for a body that this peer has to fetch.
     if ctx.store.fault.is_some() || ctx.store.unfetched_bytes.is_some() {
         return SyncPhase::Behind(LagCause::Store);
     }
@@ -23,10 +24,12 @@ fn find_phase(peer: &Peer) -> SyncPhase {
     if !sync.catch_up.is_caught_up || private.any(|(id, register)| is_catching_up(peer, id, register)) {
         return SyncPhase::Behind(LagCause::CatchingUp);
     }
+    // `bodies` holds the large bodies that are still being fetched.
     if dissemination.bodies.len() > 0 { SyncPhase::Fetching } else { SyncPhase::Synced }
 }
 
-/// See [`SyncState::is_caught_up`].
+/// Whether this peer has caught up on the open registers, or has no other peer to catch up from. See
+/// [`SyncState::is_caught_up`].
 pub(super) fn is_caught_up(peer: &Peer) -> bool {
     let Peer { context: ctx, links, membership, sync, .. } = peer;
     let dials = &membership.connector.dial_scheduler;

@@ -12,14 +12,21 @@ pub(super) fn deliver_verdict(local: &mut Peer, op: OpId, verdict: Verdict) {
     } else if registers.operations.contains(op) {
         registers.verified(op, verdict, links, ctx);
     } else if erasures.operations.contains(op) {
+        // An erasure is a signed order to delete bodies in a private register. The register is returned if
+        // this peer has no room to keep a valid erasure. The peer then stops serving the register, because it
+        // would hand out bodies that the other members have deleted.
         if let Some(register) = erasures.verified(op, verdict, ctx) {
             participation::suspend(local, register);
         }
     } else if restores.operations.contains(op) {
+        // The transaction comes from a backup. If its writer is being removed from a private register,
+        // restoring it changes the reports on which of that writer's transactions the members hold. The
+        // changed reports are saved and sent to the other members.
         for id in restores.verified(op, verdict, ctx) {
             registers.spread_reports(id, links, ctx);
         }
     } else {
+        // Any other verdict is about a transaction that was received from another peer.
         dissemination.verified(op, verdict, &mut membership.network(links, ctx));
     }
 }

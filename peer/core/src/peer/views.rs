@@ -124,10 +124,11 @@ impl Views<'_> {
     }
 
     /// Whether all members of a private register are known to be inside this peer's failure domain. A member
-    /// without a link is not, because it may return with another label.
+    /// without a link is not, because it may return in another site or zone.
     pub fn is_confined(&self, register: &str, domain: FailureDomain) -> bool {
         let Peer { context: ctx, links, membership, .. } = self.peer;
-        // The labels come with the record.
+        // A peer's site and zone come with its record (signed self-description). Without the record, `apart`
+        // says nothing.
         let is_inside = |peer: &PeerId| {
             *peer == ctx.me
                 || links.active_link_to(peer).is_some_and(|session| !session.apart.contains(domain))
@@ -147,6 +148,7 @@ impl Views<'_> {
         }
         // A shorter age that still waits here may be in force at other peers.
         let waiting_age = config.next_retention_age.map(|(_, age)| age);
+        // A limit in bytes may delete any transaction that is older than `RETAINED_AGE_MIN`.
         let by_size = config.retention.bytes.map(|_| RETAINED_AGE_MIN);
         if let Some(age) = [config.retention.age, waiting_age, by_size].into_iter().flatten().min() {
             let retention = SeriesRetention { age, held_since: WallTime::default() };
@@ -256,6 +258,8 @@ impl Views<'_> {
     /// `None` if there are too many to list.
     pub fn held_back_numbers(&self) -> Option<Vec<Numbered>> {
         let headers = self.peer.dissemination.intake.held_back_headers()?;
+        // `0`: these transactions are not stored, so they have no position. `false`: an open transaction is
+        // numbered among all open registers, not within its own.
         Some(headers.map(|header| Numbered::new(0, header, false)).collect())
     }
 

@@ -1,5 +1,8 @@
 //! Handles transactions on their way into the store: accepts or refuses each submission, and routes the
 //! result of each write to the subsystem that requested it.
+//!
+//! An *own* transaction is one that was submitted at this peer. It stays in the *outbox* until another peer
+//! is known to hold it.
 
 use super::{Peer, participation};
 use crate::data::envelope::SyncKey;
@@ -12,6 +15,9 @@ use crate::types::OpId;
 /// Accepts a submission, unless it would wait for other peers that are overloaded.
 pub(super) fn submit(local: &mut Peer, submit: Submit, privacy: Privacy) {
     let Peer { context: ctx, links, membership, durability, submissions, .. } = local;
+    // A name such as `partner.example/orders` may belong to a private register that this peer has not heard
+    // of yet, so the submission may have to wait for other peers. A peer that knows no other peer and expects
+    // none does not wait.
     submissions.domain_knowledge().is_alone =
         membership.connector.dial_scheduler.is_alone(&membership.directory, ctx);
     let queue = SubmissionQueue {
@@ -30,19 +36,26 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
         context: ctx, links, membership, dissemination, sync, durability, registers, submissions, ..
     } = local;
     if local.erasures.purges.operations.contains(op) {
-        // A store without room to rewrite a segment may still accept transactions.
+        // A purge has removed erased bodies, or those of a private register that this peer has left, from the
+        // disk. The other members of such a register are told, so that they stop waiting for this peer to
+        // delete bodies.
         for left in local.erasures.purges.finish(op, result.is_ok(), ctx) {
             withdrawal::notify_members(left, links, ctx);
         }
         return;
     }
+    // Records whether the store is faulty. A purge is not counted above, because a store without room to
+    // rewrite a segment may still accept transactions.
     ctx.note_written(&result);
     if local.erasures.operations.contains(op) {
         local.erasures.saved(op, result, ctx);
     } else if local.restores.operations.contains(op) {
         local.restores.persisted(op, result, dissemination, ctx);
     } else if durability.retention.acceptances.contains(op) {
+        // The administrator has asked this peer to accept expired transactions again.
         durability.retention.expired_accepted(op, result, ctx);
+        // A sweep (a comparison of the whole store with another peer) skips the ranges that an earlier sweep
+        // has settled. Those ranges may contain transactions that are acceptable now.
         sync.sweeps.forget_all();
     } else if registers.operations.contains(op) {
         if let Some(id) = registers.saved(op, result, links, ctx) {
@@ -52,9 +65,11 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
     } else if submissions.waiting.contains(op) {
         if let Err(fault) = result {
             if let Some(id) = submissions.not_persisted(op, fault, ctx) {
+                // The id was marked as arriving when the transaction was signed. Remove that mark.
                 dissemination.seen.release(&id);
             }
         } else if let Some((envelope, submit)) = submissions.persisted(op, ctx) {
+            // Other peers learn of an own transaction only now that it is durable.
             dissemination.own_persisted(&envelope, ctx);
             durability.accepted(&envelope, submit.holders_wanted, ctx);
             ctx.event(Event::Accepted { id: envelope.id(), body_bytes: envelope.header().body_bytes });
@@ -62,11 +77,15 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
             dissemination.publish(
                 &envelope,
                 Some(submit.body.payload().clone()),
+                // `is_awaited`: the submitter waits for other peers to store the transaction.
                 submit.holders_wanted > 0,
                 network,
             );
         }
     } else if durability.operations.contains(op) {
+        // An outbox transaction was republished: signed again with a new date, because other peers would
+        // refuse its age or its certificate. `is_pushed` is false for a large batch, which reconciliation
+        // delivers at the receivers' pace.
         let Some((envelope, body, is_pushed)) = durability.written_again(op) else { return };
         let SyncKey { published, id } = envelope.key();
         if result.is_ok() {
@@ -75,12 +94,15 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
             ctx.event(Event::PublishedAgain { id });
             if is_pushed {
                 let network = &mut membership.network(links, ctx);
+                // `false`: no submitter waits for other peers to store it.
                 dissemination.publish(&envelope, body, false, network);
             }
         }
+        // Tells the outbox the new date, or `None` if the write has failed.
         durability.renewed(id, result.is_ok().then_some(published), ctx);
     } else {
         let network = &mut membership.network(links, ctx);
+        // Any other write stores a transaction that was received from another peer.
         dissemination.persisted(op, result.is_ok(), |id| sync.schedule.awaits(id), network);
     }
 }

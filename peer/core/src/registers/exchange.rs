@@ -32,7 +32,7 @@ const ANSWER_REGISTERS_MAX: usize = 512;
 /// Bytes of declarations sent in answer to one frame, well within a link's queue.
 const ANSWER_BYTES_MAX: usize = 512 * 1024;
 
-/// What to send to one peer, in as many frames as it takes.
+/// The declarations, requests and refusals to send to one peer, in as many frames as it takes.
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     pub(super) declarations: Vec<KeptDeclaration>,

@@ -74,8 +74,9 @@ impl DeclarationSource {
         }
     }
 
-    /// Returns the provenance under which a declaration from this source is admitted, and the check that its
-    /// signer's certificate must pass. `known`: this peer's merged declaration of the register, if any.
+    /// Returns the provenance (on whose word it is accepted) under which a declaration from this source is
+    /// admitted, and the check that its signer's certificate must pass. `known`: this peer's merged
+    /// declaration of the register, if any.
     fn admission_rules(
         self,
         signed: &SignedDeclaration,
@@ -266,6 +267,8 @@ impl Registers {
         self.save(id, token, ctx);
         ctx.signal(Signal::RegisterChanged { id, removed: admitted.removed.clone() });
         let Some(register) = ctx.registers.get_mut(&id) else { return };
+        // A declaration that this peer has just signed is sent to other members only after its write has
+        // finished.
         register.is_held_back |= token.is_some() && provenance == Provenance::Own;
         let declaration = register.declaration();
         let is_member = register.is_member;
@@ -280,6 +283,7 @@ impl Registers {
         if is_held_back {
             self.held_back.entry(id).or_default().extend(admitted.removed);
         } else {
+            // A change is urgent if a local caller has made it, or if it removes a member.
             self.spread(id, token.is_some() || !admitted.removed.is_empty(), &admitted.removed, links, ctx);
         }
     }
@@ -351,6 +355,7 @@ impl Registers {
             if let Some(register) = ctx.registers.get_mut(&id) {
                 register.is_held_back = false;
             }
+            // `true`: the members get the declarations at once.
             self.spread(id, true, &removed, links, ctx);
         }
         if is_last && result.is_err() {

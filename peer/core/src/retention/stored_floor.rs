@@ -106,7 +106,8 @@ impl StoredFloor {
         let kind = match (self.suspension, trusted) {
             (None, _) => RunKind::Ordinary,
             (Some(_), None) => {
-                // The store still has the floor from the future, and must not delete by it.
+                // The store still has the floor from the future, and must not delete by it. Keeping
+                // everything since the Unix epoch deletes nothing.
                 limits.keep_from = WallTime::default();
                 RunKind::Ordinary
             }

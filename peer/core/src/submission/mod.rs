@@ -169,6 +169,7 @@ impl Submissions {
         }
         let op = self.wait(submission, ctx);
         if is_ordered {
+            // Without a key there is nothing to look up, so the result is known at once: no duplicate.
             self.ordered_lookups.insert(op, (!has_key).then_some(Ok(None)));
         }
         if has_key {
@@ -201,6 +202,7 @@ impl Submissions {
         }
         match self.permissions.check(&submit, privacy, ctx) {
             Ok(_) => {}
+            // The submission is undecided. `schedule` lets it wait, and it is checked again afterwards.
             Err(SubmitRefused::MayBePrivate { .. }) if self.domain_knowledge().wait_until(ctx).is_some() => {}
             Err(refused) => return Err(refused),
         }

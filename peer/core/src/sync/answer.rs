@@ -101,6 +101,7 @@ impl Reconciliation {
             && !(transactions.seen.has_refused() && self.sweeps.are_needed_for(round));
         let schedule = &self.schedule;
         let now = ctx.now.time;
+        // Transactions that are dated in the future are already here and wait for their date.
         let is_held_back = transactions.intake.held_back(ctx.now.wall);
         // While a gap is being filled, requests in other peers' rounds would split it into many small gaps.
         let leaves_to_gap = side == Side::Answer && schedule.fills_gap(now);
@@ -119,6 +120,7 @@ impl Reconciliation {
             round.missing_from = round.missing_from.into_iter().chain(step.missing_from).min();
             catch_up::note_missing(round, step.want.len(), first_list, session, ctx);
         }
+        // The length of a gap is not known yet, so it counts as larger than any limit.
         let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
         if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
             return self.record_and_send(link, side, Step::nothing_compared(), StepKind::Reply, links, ctx);
@@ -135,6 +137,8 @@ impl Reconciliation {
         let known = |id: &_| transactions.seen.remembered(id, now);
         let is_arriving = |id: &_| known(id) == TransactionStatus::Pending;
         missing.retain(|id| !is_held_back(id) && (known(id) == TransactionStatus::New || is_arriving(id)));
+        // The remote peer holds transactions that are arriving here, so it can supply the rest of their
+        // bodies.
         ctx.signal(Signal::HeldBy { peer, ids: missing.iter().copied().filter(is_arriving).collect() });
         self.schedule.note_missing(link, side, &missing, is_arriving);
         if let Some(from) = gap.filter(|_| may_fill_gap && !is_sample && ctx.store.fault.is_none()) {

@@ -195,6 +195,7 @@ impl CatchUp {
     pub(super) fn check_backlog(&mut self, round: &mut Round, has_refused: bool, ctx: &mut Context) {
         let key = (round.peer, round.kind());
         let is_proven = round.has_brought_many();
+        // The peer really delivers, so its wait starts afresh below, even if it had timed out.
         if round.backlog.is_some() && is_proven {
             self.awaited.remove(&key);
         }
@@ -245,6 +246,8 @@ impl CatchUp {
         if !self.lags_in(round, ctx) {
             return;
         }
+        // A round whose differences did not fit into its messages may have left missing transactions
+        // unlisted.
         let may_hide_more = round.is_truncated && !self.swept.contains(&key);
         if is_clean && round.is_sweep_step() {
             self.swept.insert(key);

@@ -74,6 +74,7 @@ impl Downloads {
             }
         }
         for download in schedule.downloads_mut() {
+            // More than a quarter as many were wasted as stored, plus an allowance for a short download.
             let is_wasteful = download.wasted > download.received / 4 + 2 * STRAGGLERS_MAX as u64;
             download.is_abandoned |= is_wasteful || ctx.store.fault.is_some();
         }
@@ -121,6 +122,7 @@ impl Downloads {
         download.is_exchanging = true;
         download.awaits_store = true;
         let ids_max = (PREFIXES_PER_ID * session.line.list_ids(SYNC_IDS_MAX)) as u32;
+        // `parts: 0` lists the first `ids_max` ids instead of splitting the range.
         let queries = vec![RangeQuery { lower, upper: SyncBound::MAX, ids_max, parts: 0, unless: None }];
         let selection = scope::selection(download.scope, &download.registers, download.floor, ctx);
         let op = self.operations.begin((link, download.number), ctx);

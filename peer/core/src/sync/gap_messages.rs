@@ -44,6 +44,8 @@ pub(super) fn request_listed(
     }
     let in_flight_max = session.asks.limit();
     let is_held_back = transactions.intake.held_back(ctx.now.wall);
+    // `false`: the store was not asked about these ids. A held-back transaction is already here, and waits
+    // for its date.
     let wants = |id: &TxId| requests::is_new(id, false, transactions, now) && !is_held_back(id);
     while let Some(want) = schedule.next_gap_request(in_flight_max, wants, now) {
         requests::request(link, scope, want, links, ctx);
@@ -72,6 +74,7 @@ pub(super) fn ask_for_lists(
         Some(RangeDetail::Parts(_)) | None => SyncBound::MIN,
     };
     if let Some((lower, upper)) = schedule.gap_of(link).and_then(|gap| gap.measured(until, number)) {
+        // An empty list says that this peer holds nothing in the range, so the remote peer lists its ids.
         let ranges = vec![SyncRange { lower, upper, content: SyncContent::Ids(Vec::new()) }];
         let step = Step { ranges, partial: true, lists: SYNC_LISTS_MAX - 1, ..Step::default() };
         send_step(link, (number, scope), step, StepKind::Opening, links, ctx);

@@ -213,6 +213,7 @@ impl Reconciliation {
             } else if round.is_truncated {
                 sources::review_truncated_round(&mut self.schedule, link, &round, links, now);
             }
+            // Differences that a download is already fetching are no reason for a sweep.
             let may_sweep = !sources::overlaps_download(&self.schedule, &round);
             let has_settled =
                 side == Side::Own && self.sweeps.round_ended(&mut round, may_sweep, transactions, ctx);
@@ -284,6 +285,7 @@ impl Reconciliation {
             && scope::is_allowed(round, ctx)
         {
             self.schedule.fetched_by_id = ids.iter().copied().collect();
+            // The full ids are sent, so the salt and the short ids of an announcement are not used.
             let fetch = Message::Fetch { ids, salt: 0, short_ids: Vec::new(), whole: false };
             links.send(link, SendPriority::Control, fetch, ctx);
         }
@@ -404,6 +406,7 @@ impl Reconciliation {
         if sync.opening && sync.ranges.is_empty() {
             // A request for the transactions of a gap has no ranges, and starts no round.
             if let Some(session) = links.get_mut(link) {
+                // Note that the remote peer is still fetching; see `has_finished_fetching`.
                 session.note_fetches(true);
             }
             return Some((sync.want, None));
@@ -498,7 +501,8 @@ impl Reconciliation {
         if let Some((link, lower)) =
             gap_messages::request_listed(&mut self.schedule, transactions, links, ctx)
         {
-            // Find the next stored transaction, which ends the gap.
+            // Find the next stored transaction, which ends the gap. With `ids_max` and `parts` 0, the store
+            // lists nothing and only reports where its first transaction lies.
             let query = RangeQuery { lower, upper: SyncBound::MAX, ids_max: 0, parts: 0, unless: None };
             self.summarize(link, Side::Own, vec![query], SyncOperation::MeasureGap(link), ctx);
         }

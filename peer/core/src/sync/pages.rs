@@ -61,6 +61,8 @@ impl PageServer {
         {
             return;
         }
+        // Note that the remote peer is still fetching. Once it stops, this peer may open a round to confirm
+        // what that peer holds.
         session.note_fetches(true);
         let floor = request.floor.max(scope::floor(scope, ctx));
         if scope == Scope::Open {
@@ -68,6 +70,8 @@ impl PageServer {
         }
         let wanted = (ROUND_TRIPS_PER_PAGE * session.bulk.count_in_flight()).max(PAGE_IDS_MIN);
         let ids_max = (wanted + request.held.len()).min(PAGE_IDS_MAX) as u32;
+        // The first query lists the ids of the page (`parts: 0`: the first `ids_max`, without splitting). The
+        // second counts the transactions after the requested range.
         let queries = vec![
             RangeQuery { lower, upper, ids_max, parts: 0, unless: None },
             super::ranges::opening_query(upper, SyncBound::MAX),

@@ -39,6 +39,7 @@ pub(crate) fn queries(remote: &[SyncRange], list_ids: usize) -> Vec<RangeQuery> 
                 SyncContent::Fingerprint(remote) => Some(*remote),
                 SyncContent::Ids(_) => None,
             };
+            // With 0 parts, the store lists the first `ids_max` ids of a large range instead of splitting it.
             let (ids_max, parts) = match listed_ids(&range.content) {
                 Some(ids) if ids.is_empty() || long_list.is_some() => (
                     long_list
@@ -134,7 +135,7 @@ pub(crate) fn answer(
                 if is_within(listed, lower, upper) =>
             {
                 // The range has grown since it was listed, so the store's view has no full id list to compare
-                // with.
+                // with. `false`: the store has therefore not shown that these ids are absent.
                 step.note_missing(ids, false, &mut wants);
             }
             (content, RangeDetail::First { ids: ours, until }) => {
@@ -149,6 +150,7 @@ pub(crate) fn answer(
                 step.list(lower, upper, ours, list_ids);
             }
             (SyncContent::Ids(ids), RangeDetail::Ids(ours)) => {
+                // `true`: the store has listed the whole range, so these ids are certainly absent.
                 step.note_missing(without(ids.clone(), &ours), true, &mut wants);
                 let extra = without(ours, &ids);
                 if !is_within(listed, lower, upper) && !extra.is_empty() {

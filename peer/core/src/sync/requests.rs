@@ -23,7 +23,8 @@ pub(super) enum StepKind {
 pub(super) fn is_new(id: &TxId, is_absent: bool, transactions: &Dissemination, now: Time) -> bool {
     match transactions.seen.remembered(id, now) {
         TransactionStatus::New => true,
-        // It is stored under another publication time, so it was republished.
+        // If the range lacks a transaction that has long been stored, the remote peer has it under another
+        // publication time: it was republished, and the new version is wanted.
         TransactionStatus::Held => is_absent && transactions.seen.is_settled(id, now),
         _ => false,
     }
@@ -31,6 +32,7 @@ pub(super) fn is_new(id: &TxId, is_absent: bool, transactions: &Dissemination, n
 
 /// Requests transactions outside of a round's exchange, by an opening message without ranges.
 pub(super) fn request(link: LinkId, scope: Scope, want: Vec<TxId>, links: &mut Links, ctx: &mut Context) {
+    // The round number is 0, because the message belongs to no round.
     send_step(
         link,
         (0, scope),

@@ -111,8 +111,8 @@ pub(crate) struct Round {
     pub(super) waiting: BTreeSet<TxId>,
     /// How many transactions the round has requested.
     pub(super) asked: usize,
-    /// Progress in a long gap (`gap.rs`) moves the time and the count. A download moves only the time, with
-    /// each arrival.
+    /// Where `ROUND_MAX` counts from. Progress in a long gap (`gap.rs`) resets both of its fields. A download
+    /// resets only the time, with each arrival.
     pub(super) limit_start: LimitStart,
     /// When the round last made progress. The idle timeout counts from here.
     pub(super) progress: Time,

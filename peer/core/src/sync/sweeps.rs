@@ -338,6 +338,8 @@ impl StepRequests {
         let (arriving, mut want): (Vec<TxId>, Vec<TxId>) = missing
             .into_iter()
             .partition(|id| transactions.seen.remembered(id, now) == TransactionStatus::Pending);
+        // `true`: the store has shown that these ids are absent. A held-back transaction is already here, and
+        // waits for its date.
         want.retain(|id| is_new(id, true, transactions, now) && schedule.may_want(id) && !is_held_back(id));
         Self { want, arriving }
     }

@@ -183,6 +183,8 @@ impl Tiles {
             // The remote peer does not send an empty list, so supply it here.
             answer.push(self.question(self.next));
         }
+        // A list is compared id by id. For any other answer, `(0, 1)` reads only the fingerprint of each
+        // range.
         let (ids_max, parts) =
             if self.is_list(answer) { (2 * LISTED_MAX as u32, PARTS_PER_TILE) } else { (0, 1) };
         let asked = &self.all[self.next..self.next + self.asked];
