@@ -36,8 +36,8 @@ pub struct FailureDomains {
 }
 
 impl FailureDomains {
-    /// The kinds of domain in which this peer and the other one are known to be apart. A peer without a label
-    /// may be anywhere, so it does not count as apart.
+    /// The kinds of domain in which this peer and the other one are known to be apart. A peer that names no
+    /// site or zone may be anywhere, so it does not count as apart.
     pub(crate) fn between(config: &ProtocolConfig, other: &Record) -> Self {
         let differ = |own: &str, other: &str| !own.is_empty() && !other.is_empty() && own != other;
         let site = differ(&config.site, &other.site);

@@ -51,8 +51,8 @@ mod trust;
 pub mod types;
 pub mod view;
 
-/// Functions that all peers of a network must compute identically, besides ids and trees. proto/vectors has
-/// test vectors for each.
+/// Functions that all peers of a network must compute identically, besides transaction ids and Merkle trees.
+/// proto/vectors has test vectors for each.
 pub mod rules {
     pub use crate::data::envelope::mark;
     pub use crate::dissemination::salt;

@@ -13,7 +13,7 @@ use crate::view::BacklogView;
 const TIME_LEFT_MIN: Duration = Duration::from_secs(2);
 
 /// A transfer counts as stalled after this time without an acknowledgement. Guess: several chunks on the
-/// slowest line.
+/// slowest line (the network path under a link).
 const STALLED_AFTER: Duration = Duration::from_secs(20);
 
 /// The progress of the backlog that is being sent on a link; `None` if there is none, or it is too short to
@@ -26,7 +26,7 @@ pub(crate) fn view_backlog(session: &Session, outbox: &Outbox, ctx: &Context) ->
     let mut ids: Vec<_> = under_way.iter().map(|(id, _)| id).collect();
     ids.dedup();
     // Both counts can be too low, so the larger is used. The link knows only the large bodies whose chunks
-    // are requested now, and the outbox only this peer's own transactions.
+    // are requested now, and the outbox lists only this peer's own undelivered transactions.
     let transactions =
         (session.bulk.backlog.remaining() + ids.len() as u64).max(outbox.count_for(&session.peer.id, ctx));
     let chunks = under_way.iter().filter(|(_, chunk)| chunk.is_some()).count();
@@ -40,6 +40,7 @@ pub(crate) fn view_backlog(session: &Session, outbox: &Outbox, ctx: &Context) ->
         transactions,
         time_left,
         is_moving: session.bulk.confirmed_at.is_some_and(|at| ctx.now.time.since(at) < STALLED_AFTER),
+        // The core does not know the rate on the wire. The code that does the I/O fills it in.
         bytes_per_second: 0,
     })
 }

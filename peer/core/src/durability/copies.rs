@@ -1,5 +1,7 @@
 //! Gathers the facts about another peer that decide whether its copies of transactions count, and asks the
-//! register's retention window, which has the rule (`RetentionWindow::counts_as_copy`).
+//! register's retention window, which has the rule (`RetentionWindow::counts_as_copy`). A copy that *counts*
+//! proves that the transaction is delivered, so that this peer need not keep it. The *retention window* is
+//! the range of publication times that this peer keeps.
 
 use std::time::Duration;
 
@@ -11,11 +13,14 @@ use crate::links::{Links, Session};
 use crate::retention::{CopyHolder, CopyValue};
 use crate::types::{PeerId, WallTime};
 
-/// Judges the copies that one other peer holds, during one input.
+/// Judges the copies that one other peer holds. It keeps the current time, so it is valid only while one
+/// input is handled.
 #[derive(Debug)]
 pub(super) struct CopyJudge {
     pub(super) holder: Holder,
+    /// The other peer stores transactions durably. That is assumed if it is no longer linked.
     is_durable: bool,
+    /// The earliest and the latest that the true time may be.
     time: TimeBounds,
 }
 
@@ -39,7 +44,8 @@ impl CopyJudge {
     }
 
     /// The value of a copy in the `private` register, or in an open register if that is `None`. `published`
-    /// is the publication time, if the transaction waits in the outbox.
+    /// is the publication time, if the transaction waits in the outbox, the list of this peer's undelivered
+    /// transactions.
     pub(super) fn judge(
         &self,
         private: Option<RegisterId>,

@@ -25,8 +25,8 @@ pub(crate) struct Drain {
     pub(crate) leave: bool,
     /// `Event::Drained` was emitted.
     pub(crate) is_reported: bool,
-    /// When the drain began, which is when the last submission accepted before it had finished. Only rounds
-    /// that began later count.
+    /// When the drain began. It begins only once all submissions that were accepted earlier are stored. Only
+    /// rounds that began later count.
     pub(super) began: Option<Time>,
     /// When the last reconciliation round for the drain was opened.
     pub(crate) opened: Option<Time>,
@@ -115,7 +115,7 @@ impl Drain {
         self.unproven.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
-    /// Marks the open registers as handed over. Called if this peer holds none.
+    /// Marks the open registers as handed over. Called if this peer is configured to hold no open register.
     pub(crate) fn skip_open(&mut self) {
         self.unproven = Some(BTreeSet::new());
     }

@@ -22,7 +22,7 @@ use crate::view::DrainView;
 /// How often a drain checks its progress; a caller is waiting for it. Guess: a few round trips.
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between two reconciliation rounds of a drain, long enough for sent transactions to become durable
-/// there. Guess.
+/// at the staying peer. Guess.
 const DRAIN_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// Bounds the number of peers that are asked about private registers at a time.
 const MEMBERS_ASKED_MAX: usize = 8;
@@ -70,6 +70,7 @@ pub(super) fn advance(drain: &mut Drain, submissions: usize, ctx: &mut Context) 
             drain.private.get_or_insert_with(|| PrivateDrain::of(held.map(|(id, _)| *id).collect()));
         // Skip registers from which this peer was removed: their members accept nothing from it.
         private.registers.retain(|id| ctx.registers.get(id).is_some_and(|register| register.is_member));
+        // A peer that is configured to hold no open register has none to hand over.
         if ctx.config.holds == OpenRegisters::chosen([]) {
             drain.skip_open();
         }
@@ -117,7 +118,8 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
     asked
 }
 
-/// The progress of a drain. `outbox`: the number of transactions in the outbox.
+/// The progress of a drain. `outbox` is the number of transactions submitted here that no other peer is known
+/// to hold.
 pub(super) fn view(drain: &Drain, outbox: u64, links: &Links, ctx: &Context) -> DrainView {
     let drained = drain.is_done() && (!drain.leave || ctx.lifecycle.phase == Phase::Disconnected);
     DrainView {

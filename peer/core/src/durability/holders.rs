@@ -79,7 +79,8 @@ struct Entry {
     /// Whether the transaction is open or private, which decides the peers that may be asked; `None` until
     /// the store has answered.
     presence: Option<StoredAs>,
-    /// The holders, at most `HOLDERS_MAX`. Each is identified by the first bytes of its id, which is a hash.
+    /// The holders, at most `HOLDERS_MAX`. Each is identified by the first 8 bytes of its id, which is enough
+    /// because the id is a hash.
     peers: Vec<u64>,
     /// The transaction has a holder outside each of these failure domains of this peer.
     outside: FailureDomains,
@@ -174,6 +175,8 @@ impl Holders {
         }
         for expected in self.expected.extract_if(.., |expected| expected.is_pushed_whole) {
             if let Some(entry) = self.known.get_mut(&expected.id) {
+                // Count the skipped query as sent, so that the next one follows only after a backoff. `true`
+                // selects the longer backoff for several waiting callers.
                 entry.ask_ahead(true, round_trip, now);
             }
         }

@@ -148,10 +148,10 @@ impl Durability {
             .filter(|_| submit.holders_wanted > 0)
     }
 
-    /// Handles a new link. If it is the first to a holder of a register, the start of that register's backlog
-    /// is pushed at once. A subscriber that gets a new transaction first would not know that it has to wait
-    /// for earlier ones. The transactions that callers wait for are pushed too, because they may have been
-    /// lost with the last link.
+    /// Handles a new link. If it is the first to a holder of a register, the earliest transaction of that
+    /// register in the outbox is pushed at once. A subscriber that gets a new transaction first would not
+    /// know that it has to wait for earlier ones. The transactions that callers wait for are pushed too,
+    /// because they may have been lost with the last link.
     pub(crate) fn link_ready(&mut self, link: LinkId, links: &Links, ctx: &mut Context) {
         self.wake_for_outbox(ctx);
         let floors = |private| {
@@ -242,7 +242,8 @@ impl Durability {
         self.count_holder(coverage, &judge, ctx);
         let session = links.active_link_to(&peer);
         if session.is_some() {
-            // This peer may be about to leave one of these registers.
+            // Before this peer leaves a private register, it checks which transactions only it holds. The
+            // round is evidence for that check.
             ctx.copy_checks.note_round(began, &counted, missing_remotely);
         }
         if let Some(drain) = &mut self.drain {
@@ -275,8 +276,8 @@ impl Durability {
             if coverage.compared_from(private, ctx) != Some(WallTime::default()) {
                 return false;
             }
-            // A round leaves out the void transactions of a removed writer, so both stores look equal without
-            // them.
+            // When a writer is removed from a private register, some of its transactions may become void. A
+            // round leaves those out, so it proves nothing about them.
             let is_writer =
                 |register| ctx.registers.get(&register).is_some_and(|known| known.is_writer(&ctx.me));
             let may_be_void =
@@ -315,6 +316,8 @@ impl Durability {
             DateVerdict::Plausible => ctx.retention_window(None).cutoff(ctx.now.wall),
             DateVerdict::Unknown => ctx.open_floor(),
         };
+        // `floor` concerns only the open registers. `republish` computes the floor of each private register
+        // itself.
         let floor = if scope == Scope::Private { self.republish_before } else { floor.max(own_floor) };
         self.republish(floor, ctx);
     }
@@ -363,8 +366,8 @@ impl Durability {
         self.wake_for_outbox(ctx);
     }
 
-    /// Handles a stored change of a private register, which may have returned transactions of this peer to
-    /// the outbox.
+    /// Handles a stored change of a private register, which may have removed this peer as a writer. The store
+    /// then returns this peer's void transactions to the outbox, so the outbox is listed again.
     pub(crate) fn register_saved(&mut self, id: RegisterId, ctx: &mut Context) {
         if self.outbox.waits_for_store(id) {
             self.outbox.list_again(id);

@@ -31,7 +31,7 @@ pub(super) enum Obstacle {
 pub(super) enum RemovalStage {
     /// The members have yet to report which of the writer's transactions they hold.
     Pending,
-    /// The transaction is void, and the store has returned it to the outbox.
+    /// The transaction is void, so the store has hidden it from readers and returned it to the outbox.
     Returned,
     /// A member may hold the transaction, but none has confirmed that.
     Unconfirmed,

@@ -125,7 +125,8 @@ pub(crate) struct Outbox {
     confirmed_before: BTreeSet<TxId>,
     /// Number of transactions that are being republished.
     republishing: usize,
-    /// The batch to republish is not full, and so is pushed. A full one is left to reconciliation.
+    /// The batch to republish is not full, so its transactions are sent at once. A full batch is left to
+    /// reconciliation.
     pub(super) is_batch_small: bool,
     /// Removed from the outbox, but not yet from the store's list.
     pub(super) delivered: Vec<SyncKey>,
@@ -324,9 +325,9 @@ impl Outbox {
         self.tracked.get(id)?.publication()
     }
 
-    /// Records that another peer reports holding a transaction. An expiring copy is not enough, since
-    /// retention would then delete the transaction at once. It is republished first, so that all peers have
-    /// time to get it.
+    /// Records that another peer reports holding a transaction. A copy is *expiring* if it is too old to
+    /// spread. That is not enough, since retention would then delete the transaction at once. It is
+    /// republished first, so that all peers have time to get it.
     pub(crate) fn confirmed(&mut self, id: &TxId, copy: CopyValue) {
         let is_delivered = |tracked: &OutboxEntry| match copy {
             CopyValue::Counts => true,

@@ -73,10 +73,11 @@ impl Durability {
                 candidates.map(|session| (session.was_sent(&id), session.link, session.apart)).collect();
             candidates.shuffle(&mut ctx.rng);
             // Prefer peers that this peer pushed it to: they have it first. Among those, prefer peers that
-            // are asked anyway.
+            // are asked about other transactions anyway.
             candidates
                 .sort_by_key(|&(was_sent, link, _)| (!was_sent, was_sent && !questions.contains_key(&link)));
-            // Ask one peer more than needed, in case one lacks the transaction.
+            // Ask one peer more than needed, in case one lacks the transaction. For the same reason, ask two
+            // peers outside each failure domain (site or zone) where a caller wants a copy.
             let outside = self.holders.awaited_outside(&id).iter().flat_map(|domain| {
                 candidates.iter().filter(move |(.., apart)| apart.contains(domain)).take(2)
             });
@@ -107,6 +108,8 @@ impl Durability {
         let due = self.outbox.due(ctx.now.time);
         let mut questions: BTreeMap<PeerId, Vec<TxId>> = BTreeMap::new();
         let mut is_any_link_busy = false;
+        // A peer that holds only some open registers would deny the transactions of the others. So it is
+        // asked about open registers only if no linked peer holds all of this peer's.
         let has_full_holder =
             links.active().any(|session| is_worth_asking(session, None, ctx) && holds_all_open(session, ctx));
         for (private, ids) in due.iter().filter(|(_, ids)| !ids.is_empty()) {
@@ -126,6 +129,7 @@ impl Durability {
                 let asked = questions.entry(session.peer.id).or_default();
                 // Ask about few ids if the last answer denied all of them. A peer with a full disk denies
                 // everything for hours, and the connection may be metered.
+                // `is_worth_packing` is true for a distant or congested connection that is not fast.
                 let is_in_vain = self.outbox.was_all_denied && session.line.is_worth_packing();
                 let ids_max =
                     session.line.list_ids(if is_in_vain { LIST_IDS_MIN } else { IDS_PER_FRAME_MAX });

@@ -91,7 +91,7 @@ impl Durability {
 
     /// Handles the store's answer to writing a republished transaction; the caller must then call
     /// [`Durability::renewed`]. Returns the transaction and whether to push it: large batches are left to
-    /// reconciliation, which sends at the receivers' pace.
+    /// reconciliation (the comparison of two peers' stores), which sends at the receivers' pace.
     pub(crate) fn written_again(&mut self, op: OpId) -> Option<(Arc<Envelope>, Option<Payload>, bool)> {
         match self.operations.end(op)? {
             DurabilityOperation::Write(envelope, body) => Some((envelope, body, self.outbox.is_batch_small)),
@@ -107,6 +107,7 @@ impl Durability {
         // After a failure, republishing resumes with the next reconciliation round.
         if was_last && published.is_some() {
             self.republish(self.republish_before, ctx);
+            // Reconciliation spreads the republished transactions that were not pushed (sent unrequested).
             self.compare_soon(ctx);
         }
     }

@@ -22,7 +22,7 @@ const NEVER: Time = Time::from_micros(u64::MAX);
 /// The requests of retention that the store has not answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct Retention {
-    /// The pending runs.
+    /// The pending runs. A *run* is one request to the store to delete transactions.
     pub(crate) operations: Operations<RunKind>,
     /// The pending requests to accept expired transactions again, each with the caller's token and the time
     /// of the request.
@@ -34,7 +34,8 @@ impl Retention {
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
         let time = ctx.time_bounds();
         apply_next_age(time, ctx);
-        // A deleted transaction must not be acknowledged afterwards, so pending acknowledgements go now.
+        // A deleted transaction must not be acknowledged afterwards, so all pending acknowledgements go now.
+        // `NEVER` makes all of them due.
         links.send_acks(NEVER, ctx);
         let (limits, kind) =
             ctx.store.floor.begin_run(ctx.config.retention.age, ctx.config.retention.bytes, time);
@@ -73,15 +74,19 @@ impl Retention {
         let Some((token, at)) = self.acceptances.end(op) else { return };
         if result.is_ok() {
             ctx.store.floor.clear();
+            // This invalidates the cached digest of the store, by which linked peers skip comparing their
+            // stores. The next comparison can then bring the expired transactions back.
             ctx.store.open_changes += 1;
             ctx.registers.accept_expired(at);
             ctx.wake_at(Timer::Retention, ctx.now.time);
         }
+        // `DeclareReply` answers several kinds of administrative requests, including this one.
         ctx.output(Output::DeclareReply { token, result: result.map_err(|fault| fault.to_string()) });
     }
 }
 
-/// Switches to an age limit that has waited for its date. The switch lasts, so it takes a trusted time.
+/// Switches to the age limit that is configured to begin at a later date, once that date has come. The switch
+/// is not undone, so it waits until the clock is trusted: a clock that jumps ahead must not cause it.
 fn apply_next_age(time: TimeBounds, ctx: &mut Context) {
     let Some((due, age)) = ctx.config.next_retention_age else { return };
     if time.trusted_for(age).is_some_and(|trusted| trusted.date() >= due) {
@@ -96,6 +101,8 @@ fn list_private_deletions(time: TimeBounds, ctx: &Context) -> Vec<(RegisterId, W
     held.filter_map(|(id, register)| {
         let window = register.retention.window();
         let by_age = window.trusted_time(time).and_then(|trusted| window.may_delete_before(trusted));
+        // Until the clock is trusted, only the expiry date in the register's declaration (its signed
+        // settings) applies, because a wrong clock cannot raise that date.
         let before = by_age.or_else(|| window.declared_expiry(time))?;
         Some((*id, before))
     })

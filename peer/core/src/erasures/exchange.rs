@@ -2,11 +2,12 @@
 //! confirmations that they have carried them out. An *erasure* is an owner's signed order to remove
 //! transaction bodies, and its *mark* is a short hash of it.
 //!
-//! Peer A sends checksums of its erasures. Where B's checksums differ, B replies with its marks. A then sends
-//! the erasures that B lacks, and requests those that it lacks itself.
+//! Peer A sends a *summary* of each register: it splits the range of all marks into equal *parts*, and gives
+//! a checksum for each part. Where B's checksums differ, B replies with its marks. A then sends the erasures
+//! that B lacks, and requests those that it lacks itself.
 //!
-//! The steps are stateless and limited in size. A peer that has accepted a new erasure sends its checksums
-//! again, so a large difference is resolved over several passes.
+//! These three exchanges of messages are stateless and limited in size. A peer that has accepted a new
+//! erasure sends its checksums again, so a large difference is resolved over several passes.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -146,7 +147,8 @@ fn list_differing(theirs: &ErasureSummary, ctx: &mut Context) -> Option<ErasureM
     })
 }
 
-/// Sends the erasures that the remote peer lacks by its list, and asks for those that this peer lacks.
+/// Sends the erasures that are missing from `theirs`, the remote peer's marks within `range`, and asks for
+/// those that this peer lacks.
 pub(super) fn answer_list(
     link: LinkId,
     register: RegisterId,
@@ -190,6 +192,8 @@ pub(super) fn send_erasures(
         return;
     };
     if let Some(session) = links.get_mut(link) {
+        // Remember which erased transactions the remote peer cannot store, so that the comparison of the
+        // stores does not keep offering them.
         session.registers.set_refused_headers(
             register,
             find_refused_headers(register, known, &marks, ctx),
@@ -205,8 +209,9 @@ pub(super) fn send_erasures(
 }
 
 /// The erased transactions whose headers a member cannot store, given that it lacks the erasures `lacked`. A
-/// member refuses an erasure that it gets from the signer itself once the signer is no longer an owner. The
-/// result has the transactions that only such erasures, signed by this peer, name.
+/// member refuses an erasure that it gets from the signer itself once the signer is no longer an owner. So if
+/// this peer is a former owner, the result lists the transactions that its own refused erasures name, unless
+/// another erasure names them too.
 fn find_refused_headers(
     register: RegisterId,
     known: &RegisterErasures,

@@ -46,7 +46,8 @@ const REPORTED_MAX: usize = 1024;
 pub(crate) enum ErasureSource {
     /// The local API, which waits for the reply with this token.
     Caller(u64),
-    /// The local API, with its token, restores an erasure that a peer had admitted before it was backed up.
+    /// A backup of a peer that had admitted the erasure. The local API restores it, and waits for the reply
+    /// with this token.
     Backup(u64),
     /// Another peer.
     Peer(PeerId),
@@ -61,7 +62,7 @@ impl ErasureSource {
     }
 }
 
-/// The purpose of a pending effect.
+/// The purpose of a pending request to verify or to store an erasure.
 #[derive(Debug)]
 pub(crate) enum ErasureOperation {
     Verify(Arc<SignedErasure>, ErasureSource),
@@ -164,8 +165,8 @@ impl Erasures {
     /// Handles the result of a verification, and admits the erasure if it is valid. The erasure applies at
     /// once, before it is durable.
     ///
-    /// Returns the register if this peer must suspend it, because this peer has no room for an erasure that
-    /// other members apply.
+    /// Returns the register if this peer must suspend it (stop taking part in it). That happens if the table
+    /// has no room for an erasure that other members apply: this peer would go on serving erased bodies.
     pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) -> Option<RegisterId> {
         let Some(ErasureOperation::Verify(signed, source)) = self.operations.end(op) else { return None };
         if let (Verdict::Forged(detail), ErasureSource::Peer(from)) = (&verdict, source) {

@@ -23,7 +23,8 @@ use crate::types::{LinkId, OpId, PeerId, Time};
 
 /// Delay between an erasure and the purge, so that a series of commands costs one purge. Guess.
 const PURGE_DELAY: Duration = Duration::from_secs(2);
-/// Shortest pause between two purges, because each rewrites at least the open segment of the store. Guess.
+/// Shortest pause between two purges, because each rewrites at least the file to which the store is
+/// appending. Guess.
 const PURGE_PAUSE: Duration = Duration::from_secs(20);
 /// Delay before a new confirmation is saved and forwarded, so that the confirmations of all members travel
 /// together. Guess: a WAN round trip.
@@ -87,8 +88,8 @@ impl Purges {
         left
     }
 
-    /// If this peer has confirmed that it has left a register, retracts that confirmation and requests a
-    /// purge.
+    /// If this peer has confirmed that it has left a register, retracts that confirmation. Also requests a
+    /// purge, after which this peer confirms the register's erasures again.
     pub(crate) fn retract_leaving(&mut self, register: RegisterId, ctx: &mut Context) {
         let stated = own_confirmation(register, ctx);
         if stated.has_left() {
@@ -173,6 +174,7 @@ fn next_confirmation(id: RegisterId, ctx: &Context) -> Option<Confirmation> {
     if is_discarded(id, ctx) {
         Some(Confirmation::LEFT)
     } else {
+        // The 0 is a placeholder for the version.
         Some(ctx.erasures.get(&id)?.full_confirmation(0))
     }
 }

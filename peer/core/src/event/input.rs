@@ -83,8 +83,9 @@ pub enum Input {
     /// The peers that the network has removed, revoked or banned. This peer needs no links to them to count
     /// as `online`.
     Excluded(BTreeSet<PeerId>),
-    /// The members of a network without an operator. While one of them is neither this peer nor excluded,
-    /// this peer is behind if it has no link, even after it has forgotten that member.
+    /// The members of a network without an operator. If the list has another peer that is not excluded, this
+    /// peer expects to be linked. Without a link it then does not count as caught up, even after it has
+    /// forgotten that peer.
     Roster(BTreeSet<PeerId>),
     /// When the network last removed each of these peers. A peer that has returned under the same name is
     /// sent nothing of a private register whose membership it was granted before the removal.
@@ -300,8 +301,8 @@ pub enum Input {
         /// The complete new list.
         configured: Vec<Ban>,
     },
-    /// Stop accepting submissions and hand all stored transactions over to peers that stay. Repeating it
-    /// continues the drain.
+    /// Stop accepting submissions and hand all stored transactions over to peers that stay. This is called a
+    /// *drain*. Repeating the input continues the drain.
     Drain {
         /// Other peers that are leaving too, and therefore do not count as holders (at most 10,000).
         leaving: Vec<PeerId>,
@@ -312,8 +313,8 @@ pub enum Input {
     CompareRegister(RegisterId),
     /// Cancel a drain and accept submissions again.
     Resume,
-    /// Replaces the list of peers that keep replicas of the same cursors as this peer. This peer stays linked
-    /// to those of them that exist.
+    /// Replaces the list of peers that keep copies of the same cursors (subscribers' stored progress) as this
+    /// peer. This peer stays linked to those of them that exist.
     CursorKeepers(Vec<PeerId>),
     /// Stop accepting submissions, and send a goodbye on every link.
     Shutdown {
@@ -484,7 +485,8 @@ pub struct RangeQuery {
     pub upper: SyncBound,
     /// List the ids if there are at most this many.
     pub ids_max: u32,
-    /// Otherwise split into this many parts of about equal count; 0: list the first `ids_max` instead.
+    /// If the range has more than `ids_max` ids, split it into this many parts with about as many ids each.
+    /// With 0, list the first `ids_max` ids instead.
     pub parts: u32,
     /// Neither list nor split the range if it has this fingerprint.
     pub unless: Option<Fingerprint>,
@@ -493,7 +495,7 @@ pub struct RangeQuery {
 /// What the store holds in a range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeView {
-    /// Fingerprint of the whole range.
+    /// The fingerprint (a checksum of the ids) of the whole range.
     pub fingerprint: Fingerprint,
     /// The range's ids or parts.
     pub detail: RangeDetail,

@@ -18,7 +18,8 @@ pub struct LinkUp {
     pub address: Address,
     pub transport: TransportKind,
     pub path: LinkPath,
-    /// `None` if a tunnel, a relay, a proxy or a gateway hides the addresses.
+    /// The socket addresses of the link's two ends; `None` if a tunnel, a relay, a proxy or a gateway hides
+    /// the addresses.
     pub ends: Option<LinkEnds>,
 }
 

@@ -122,7 +122,8 @@ pub enum Event {
         /// Now.
         to: State,
     },
-    /// A drain is complete: every transaction of this peer is also held by a peer that stays.
+    /// A drain (the hand-over before this peer leaves) is complete: every transaction of this peer is also
+    /// held by a peer that stays.
     Drained,
     /// A transaction was quarantined because its signer is not trusted.
     Quarantined {
@@ -147,7 +148,7 @@ pub enum Event {
         /// The transaction that just arrived.
         second: TxId,
     },
-    /// A round of reconciliation ended.
+    /// A round of reconciliation, in which two peers compare their stores, has ended.
     SyncEnded {
         /// The remote peer.
         peer: PeerId,
@@ -243,7 +244,7 @@ pub enum EvidenceKind {
     /// A frame that cannot be read or breaks its bounds.
     Protocol,
     BadSignature,
-    /// A body or chunk that does not match its root.
+    /// A body or chunk that does not match the Merkle root in the transaction's header.
     BadBody,
     /// An envelope or hello of another network.
     OtherNetwork,

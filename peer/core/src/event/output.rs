@@ -40,8 +40,8 @@ pub enum Output {
         /// The frame, which the driver encodes.
         frame: Frame,
     },
-    /// Start or stop packing the transactions of a link, which saves bytes and costs processor time; not
-    /// answered.
+    /// Start or stop packing (compressing) the transactions of a link, which saves bytes and costs processor
+    /// time; not answered.
     SetPacking { link: LinkId, is_on: bool },
     /// Open a link.
     Dial {
@@ -74,7 +74,8 @@ pub enum Output {
     Punch(Punch),
     /// Broadcast a beacon, which announces this peer to its neighbours, on this machine's LANs; not answered.
     SendBeacon,
-    /// Replace the stored neighbours, for [`Start::neighbours`](crate::Start::neighbours); not answered.
+    /// Replace the stored neighbours (the peers on this machine's LANs), for
+    /// [`Start::neighbours`](crate::Start::neighbours); not answered.
     SaveNeighbours(Vec<(PeerId, SocketAddr)>),
     /// Send the frames that are queued on a link, then close it.
     Close {
@@ -178,7 +179,8 @@ pub enum Output {
         /// At most `IDS_PER_FRAME_MAX`.
         ids: Vec<TxId>,
     },
-    /// Summarise ranges of the store.
+    /// Summarise ranges of the store's transactions, so that two peers can compare their stores
+    /// (reconciliation).
     SummarizeRanges {
         /// Answered by `RangesSummarized`.
         op: OpId,
@@ -223,7 +225,8 @@ pub enum Output {
         /// Answered by `Persisted`.
         op: OpId,
     },
-    /// Replace the stored confirmations of a register's erasures; not answered.
+    /// Replace the stored confirmations, by which the members of a register state which erasures they have
+    /// carried out; not answered.
     SaveConfirmations(Confirmations),
     /// Lower the floor to the Unix epoch, so that expired transactions are accepted again, and store when
     /// this was done.
@@ -359,8 +362,8 @@ pub struct Accepted {
     /// Whether the register that the submission names is private. The earlier transaction of a duplicate may
     /// be of another register.
     pub is_private: bool,
-    /// Whether the transaction may reach no other member of that private register, because of a name conflict
-    /// or a removal from the network.
+    /// Whether the transaction might not reach any other member of that private register, because of a name
+    /// conflict or a removal from the network.
     pub may_be_isolated: bool,
 }
 

@@ -163,10 +163,11 @@ pub struct CursorExchange {
     me: PeerId,
     incarnation: u64,
     started: Time,
-    /// When the first message from any other keeper arrived. The remaining keepers get [`SILENCE_MAX`] from
+    /// When the first message from any other keeper arrived. The remaining keepers have [`SILENCE_MAX`] from
     /// then on to make contact.
     first_heard: Option<Time>,
-    /// Never `Leaving`, which `is_leaving` stands for.
+    /// The phase of this keeper. It is never `Leaving`: `is_leaving` records that, so that the keeper can
+    /// return to this phase.
     phase: Phase,
     is_leaving: bool,
     /// The number of the last message that was sent, to any keeper.

@@ -3,7 +3,7 @@
 //!
 //! Say that a cursor reads `orders`, and a second job uses its name for `refunds`. The cursor then holds the
 //! orders back instead of passing them. If it has to pass them after all, it records that here, and the next
-//! subscriber of `orders` gets a gap.
+//! subscriber of `orders` gets a *gap*: a notice that it has missed transactions.
 //!
 //! Events are ordered by *stamps*: Unix times in milliseconds, each of which is higher than all stamps that
 //! the history already has.
@@ -19,7 +19,8 @@ const USES_MAX: usize = 16;
 /// The limit on the encoded size of a history, which has to fit into one message. Old filters are forgotten
 /// to meet it.
 const BYTES_MAX: usize = 16 * 1024;
-/// An upper bound of the encoded size of a `FilterUse`, without its labels and origins.
+/// An upper bound of the encoded size of a `FilterUse`, without its labels (names or patterns of registers)
+/// and origins (publishing peers).
 const USE_BYTES: usize = 56;
 /// An upper bound of the encoded size of a label or an origin, without the label's text.
 const ITEM_BYTES: usize = 36;
@@ -82,6 +83,7 @@ impl FilterHistory {
         // selected those transactions too.
         let reported = if self.has_missed(selection) { 0 } else { self.last_passed() };
         self.uses.insert(
+            // The filter's id. `author` keeps apart the filters that two peers adopt with the same stamp.
             adopted ^ author,
             FilterUse { selection: selection.clone(), private_count: 0, adopted, passed: 0, reported },
         );
@@ -148,6 +150,7 @@ impl FilterHistory {
         if self.uses.is_empty() {
             self.creator = other.creator;
         } else if self.creator != other.creator {
+            // The two histories were begun independently. The stamp is higher than all stamps in both.
             let stamp = other.next_stamp(WallTime::from_unix_ms(self.next_stamp(WallTime::default())));
             other.mark_passed_unless_aware(self, stamp);
             self.mark_passed_unless_aware(&other, stamp);

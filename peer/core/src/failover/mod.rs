@@ -2,8 +2,9 @@
 //! (docs/internals/failover.md).
 //!
 //! The *serving peers* are those that serve the same applications. The first few of them, the *keepers*, each
-//! store a [`CursorReplica`] of every cursor, and merge what the others send. Progress is a set of sequence
-//! numbers that only grows, so a merge can cause a repeated delivery and never a skipped one.
+//! store a [`CursorReplica`] of every cursor (a subscriber's stored progress), and merge what the others
+//! send. Progress is a set of sequence numbers that only grows, so a merge can cause a repeated delivery and
+//! never a skipped one.
 //!
 //! This module does no I/O, and is separate from the peer's state machine. The caller owns the replicas,
 //! passes them to [`CursorExchange`], and sends and receives its messages.

@@ -20,7 +20,8 @@ const STREAMS_MAX: usize = 8_192;
 /// are forgotten, except the first, which is usually long.
 const RANGES_MAX: usize = 1_024;
 
-/// One series of sequence numbers of one start of an origin.
+/// One series of sequence numbers of one start of an origin. An origin counts separately in each private
+/// register, in each open register, and in all open registers together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stream {
     /// The number that identifies the origin's start. It is the first field, so that the oldest streams sort
@@ -146,6 +147,7 @@ impl AcknowledgedNumbers {
     /// Whether the transaction is acknowledged. An open transaction has two numbers, one among all open
     /// registers and one within its own, and either counts.
     pub fn covers(&self, header: &Header) -> bool {
+        // Only the stream and the number are looked up, so the position is given as 0.
         [false, true]
             .into_iter()
             .any(|is_by_register| self.contains(&Numbered::new(0, header, is_by_register)))
@@ -166,8 +168,8 @@ impl AcknowledgedNumbers {
     /// next stored transactions after the position `after` that are not acknowledged here, without leaving
     /// one out.
     ///
-    /// Empty positions before an acknowledged transaction are included: the peer that served the cursor has
-    /// reported what was missing.
+    /// Positions without a stored transaction are included if the next transaction is acknowledged: the peer
+    /// that served the cursor has reported what was missing.
     pub fn find_positions(&self, mut after: u64, unacknowledged: &[Numbered]) -> RunSet {
         let mut runs = RunSet::default();
         for numbered in unacknowledged {

@@ -88,8 +88,8 @@ impl ParkedSet {
         }
     }
 
-    /// Keeps the greater entry of each transaction. No parked transaction is forgotten, also beyond
-    /// [`PARKED_MAX`].
+    /// Adds the entries of `other`. Where both sets have an entry for a transaction, the one that changed
+    /// later stays. No parked transaction is forgotten, even if there are more than [`PARKED_MAX`].
     pub fn merge(&mut self, other: &Self) {
         self.extend(other.iter().map(|(id, entry)| (*id, entry.clone())));
         let gone = self.iter().filter(|(_, entry)| entry.state == ParkedState::Gone);

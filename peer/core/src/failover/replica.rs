@@ -20,14 +20,15 @@ use crate::types::PeerId;
 
 /// An upper bound of the encoded size of a replica's head (its identity and claim), without texts and lists.
 const HEAD_BYTES: usize = 108;
-/// An upper bound of the encoded size of a parked entry or a stream, without its reason or ranges.
+/// An upper bound of the encoded size of a parked entry without its reason, or of a stream (one series of a
+/// publishing peer's sequence numbers) without its ranges.
 const ENTRY_BYTES: usize = 80;
 /// An upper bound of the encoded size of a range of numbers, or of a register's id.
 const RANGE_BYTES: usize = 20;
 
 /// Distinguishes a cursor from earlier or concurrently created cursors of the same name. In a merge, the
-/// cursor with the greater identity replaces the other, including its progress. A higher `life` is greater,
-/// and within one life an earlier start is.
+/// cursor with the greater identity replaces the other, including its progress. The identity with the higher
+/// `life` is the greater one. If `life` is equal, the identity with the earlier start is the greater one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CursorIdentity {
     /// Increases with each deletion and each new creation of the name. It is odd while the cursor is deleted.
@@ -52,6 +53,7 @@ impl CursorIdentity {
 
     /// The identity of a new cursor. `before` is the last known identity of its name, if there is one.
     pub fn created(before: Option<Self>, started_unix_ms: u64) -> Self {
+        // After a deletion, `life` becomes the next even number. If the cursor was not deleted, it stays.
         Self { life: before.map_or(0, |before| before.life.saturating_add(1) & !1), started_unix_ms }
     }
 }
@@ -68,8 +70,8 @@ impl PartialOrd for CursorIdentity {
     }
 }
 
-/// A peer's statement that it serves a cursor. In a merge, the greater claim wins. If two peers serve at
-/// once, they repeat deliveries but lose none.
+/// A peer's statement that it serves a cursor. In a merge, the claim with the higher number wins, or with the
+/// higher peer id if the numbers are equal. If two peers serve at once, they repeat deliveries but lose none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Claim {
     /// One more than that of the last claim that the peer knew.
@@ -100,13 +102,13 @@ pub struct CursorReplica {
     pub filter: Option<SharedFilter>,
     /// All filters with which it was read. An update has either the whole history or none of it.
     pub history: FilterHistory,
-    /// The transactions that kept failing.
+    /// The *parked* transactions: those that consumers kept failing to process.
     pub parked: ParkedSet,
     /// The progress: the sequence numbers of the acknowledged transactions.
     pub acknowledged: AcknowledgedNumbers,
     /// The numbers of transactions that the cursor has passed after retention had removed them. No keeper
-    /// reports a gap for these numbers again, but their transactions are delivered if they return, for
-    /// example from a backup.
+    /// reports a gap (a notice of missed transactions) for these numbers again, but their transactions are
+    /// delivered if they return, for example from a backup.
     pub missed: AcknowledgedNumbers,
 }
 

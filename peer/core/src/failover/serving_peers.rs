@@ -1,8 +1,8 @@
 //! Parses and validates the setting `failover.peers`. It lists the *serving peers*, between which an
 //! application can fail over.
 //!
-//! The first `KEEPERS_MAX` of them are the *keepers*, which each store a copy of every cursor. An entry whose
-//! name contains `{ordinal}` stands for a whole pool of numbered peers.
+//! The first `KEEPERS_MAX` of them are the *keepers*, which each store a copy of every cursor (a subscriber's
+//! stored progress). An entry whose name contains `{ordinal}` stands for a whole pool of numbered peers.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -68,8 +68,8 @@ impl ServingPeers {
         let names = names.into();
         let mut peers = Self { network, entries, names, keepers: Vec::new(), ids: OnceLock::new() };
         peers.keepers = peers.expand().take(KEEPERS_MAX).collect();
-        // A shared key has a duplicate mark only for an origin that it lists, so this checks that the own
-        // peer is listed.
+        // Check that this peer is listed: `duplicate_mark` returns `None` for a URI that matches none of the
+        // names. The hash and the register do not matter for that, so they are left blank.
         if peers.shared_key([0; 16]).duplicate_mark(own_uri, "").is_none() {
             return Err(format!("this peer, '{own_name}', is not listed: add it"));
         }
@@ -88,7 +88,7 @@ impl ServingPeers {
         })
     }
 
-    /// Whether this peer is a serving peer, whose idempotency keys are honoured.
+    /// Whether `peer` is a serving peer, whose idempotency keys are honoured.
     pub fn contains(&self, peer: &PeerId) -> bool {
         self.ids.get_or_init(|| self.expand().map(|peer| peer.id).collect()).contains(peer)
     }

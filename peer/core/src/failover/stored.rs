@@ -10,7 +10,8 @@ use super::replica::CursorReplica;
 use crate::delivery::CursorState;
 
 /// A change to a cursor that has a replica. The store ignores the whole change if a cursor with a greater
-/// identity has taken the name.
+/// identity has taken the name. The *identity* tells apart cursors of the same name, such as a deleted cursor
+/// and its successor.
 #[derive(Debug, Clone, Default)]
 pub struct CursorChange {
     /// The update that is merged into the replica. If its identity is greater, it replaces the cursor.

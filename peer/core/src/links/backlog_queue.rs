@@ -1,5 +1,5 @@
 //! The queue of stored transactions that wait to be sent on one link (the *backlog*). `Bulk` in `budget.rs`
-//! takes them from here whenever the link's window has room.
+//! takes them from here whenever the link's window (its limit on unacknowledged bytes) has room.
 //!
 //! The queue has two kinds of entries. A *page* is a batch of transactions with which this peer answers one
 //! request of the remote peer. A *deferred push* is a new transaction that this peer would have sent at once,
@@ -29,7 +29,7 @@ const RESERVES_MAX: usize = 3;
 pub(super) const ITEMS_MAX: usize = 2 * PAGES_MAX * PAGE_IDS_MAX + DEFERRED_MAX;
 
 /// A push without its transaction, which is read from the store when the line has room. The fields other than
-/// `id` are copied to the `Push`.
+/// `id` are copied to the `Push`, and tell the receiver how to relay the transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DeferredPush {
     pub(crate) id: TxId,

@@ -1,6 +1,6 @@
-//! Handles path MTU black holes: the connection is up and small frames pass, but a chunk never arrives and
-//! blocks everything behind it. The cause is a firewall or tunnel that silently drops oversized packets (RFC
-//! 2923 § 2.1).
+//! Handles path MTU black holes: the connection is up and small frames pass, but a large frame, such as a
+//! chunk of a body, never arrives and blocks everything behind it. The cause is a firewall or tunnel that
+//! silently drops oversized packets (RFC 2923 § 2.1).
 //!
 //! Counts, per peer, the consecutive links that ended this way. The next link starts with small frames, one
 //! at a time, and tries one large frame after a pause.

@@ -58,7 +58,7 @@ const PROBE_BYTES_MIN: u32 = 64 * 1024;
 /// A probe unanswered for this long is replaced: it was lost, or has already shown the delay.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The window of one link.
+/// The default is the window of one link. `BulkScheduler` sets other bounds for the total window.
 impl Default for BulkWindow {
     fn default() -> Self {
         WINDOW
@@ -76,13 +76,14 @@ pub(crate) enum Lane {
 /// One thing to be sent in bulk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
-    /// An envelope, with its body if that is small.
+    /// An envelope (a transaction's signed header with its certificate), with its body if that is small.
     Envelope(TxId),
     /// An envelope that the remote peer has requested after an announcement. It is urgent.
     Fetched(TxId),
     /// As `Fetched`, but requested by short id. The remote peer may not be entitled to the whole id.
     Announced(TxId),
-    /// An envelope with its full certificate, because the remote peer could not resolve the reference.
+    /// An envelope with its full certificate, because the remote peer could not resolve the short reference
+    /// that was sent in place of the certificate.
     Whole(TxId),
     /// An envelope from a page of the backlog. The remote peer has requested the page, and does not know the
     /// transaction's id.
@@ -244,7 +245,8 @@ impl Bulk {
 
     fn next_of_backlog(&mut self, line: &LineEstimate) -> Option<Item> {
         if self.loading + self.frames == 0 {
-            // Nothing is loading or in flight, so the remote peer gets the promised bodies elsewhere.
+            // Nothing is loading or in flight, so the remote peer is fetching the chunks of those large
+            // bodies from other peers. Stop waiting for its requests.
             self.promised_bytes = 0;
         }
         if self.promised_bytes > self.window_bytes(line).into() {

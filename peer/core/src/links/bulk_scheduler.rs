@@ -12,7 +12,7 @@ use crate::types::{LinkId, Time};
 
 /// Unacknowledged bulk bytes on all links together. The maximum is half of what the transport queues in total
 /// before it closes links (64 MiB). The first window fills 100 Mbit/s at a round trip of 120 ms. The minimum
-/// is 50 ms at 10 Mbit/s.
+/// is 50 ms at 10 Mbit/s. The arguments are the minimum, the first window and the maximum.
 const TOTAL_WINDOW: BulkWindow = BulkWindow::new(64 * 1024, 1536 * 1024, 32 * 1024 * 1024);
 
 /// Decides which link may load its next bulk item.
@@ -46,7 +46,8 @@ impl BulkScheduler {
         }
     }
 
-    /// Frees the share of a link that has ended, and remembers whether large data passed on it.
+    /// Takes the bytes of a link that has ended out of the total, and remembers whether large data passed on
+    /// it.
     pub(super) fn remove_link(&mut self, session: &Session) {
         self.under_way -= u64::from(session.bulk.counted);
         if session.bulk.is_enqueued {

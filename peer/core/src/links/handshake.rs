@@ -22,8 +22,8 @@ use crate::types::{Address, LinkId, PeerId};
 /// Protocol version spoken, and the lowest accepted.
 const VERSION: u32 = 1;
 
-/// Builds this peer's hello, with the session id still zero. `rows` is this peer's count of rows in the grid,
-/// and `record` its signed description of itself.
+/// Builds this peer's hello, with the session id still zero. `rows` is the number of groups into which this
+/// peer divides the network to spread transactions, and `record` its signed description of itself.
 pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context) -> Hello {
     Hello {
         version: VERSION,
@@ -69,6 +69,7 @@ pub(crate) fn open(
         return;
     }
     if dialled {
+        // The side that dialled chooses the session id, and the other side repeats it.
         let hello = Hello { session: ctx.rng.random(), ..hello };
         links.send(link, SendPriority::Control, Message::Hello(hello), ctx);
     }
@@ -123,10 +124,13 @@ pub(crate) fn receive_hello(
         return false;
     }
     session.phase = LinkPhase::Ready;
+    // If the remote peer supports it, the link is pinged less often while it is idle.
     session.liveness.quiet = theirs.quiet.then(|| heartbeats.start_link(&session.peer.id, theirs, ctx));
     session.rows = theirs.rows;
     session.incarnation = theirs.incarnation;
     session.capabilities = Capabilities::negotiate(&ours, theirs);
+    // If the remote peer supports it, transactions carry a short reference in place of their certificate,
+    // once the configured delay has passed.
     let references = ctx.config.references_after.filter(|_| theirs.references);
     session.transactions.refers_from = references.map(|after| ctx.now.time + after);
     if !session.dialled {
@@ -161,6 +165,8 @@ pub(crate) fn check_frame(
         // Not acknowledged: that would mean that the frame was understood.
         Message::Unknown => return None,
         Message::Announce { .. } => {
+            // An announcement (a list of new transaction ids) without a sequence number went to only a few
+            // peers.
             links.get_mut(link)?.transactions.announces_sparsely = frame.sequence == 0;
             AckTiming::Lazily
         }

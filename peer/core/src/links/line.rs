@@ -236,6 +236,7 @@ impl LineEstimate {
 
     /// How many ids to list in one message, at most `max`.
     pub(crate) fn list_ids(&self, max: usize) -> usize {
+        // An id has 32 bytes.
         (self.bytes_per_round_trip(LONG_QUEUE) as usize / 32).clamp(LIST_IDS_MIN, max)
     }
 
@@ -268,7 +269,7 @@ impl LineEstimate {
         self.idle_rtt().is_some_and(|rtt| rtt >= DISTANT_RTT_MIN)
     }
 
-    /// Whether the line limits what this peer sends now, and is not fast.
+    /// Whether the line is congested by this peer's data now, and its rate is below that of a fast line.
     pub(crate) fn is_slow(&self) -> bool {
         self.is_congested && self.is_worth_packing()
     }

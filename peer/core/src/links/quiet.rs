@@ -45,7 +45,8 @@ pub(crate) struct QuietLink {
     is_watched: bool,
     /// Set while the remote peer has yet to be told of an alarm, with how soon to tell it.
     alarm: Option<Urgency>,
-    /// The sides take turns, so that their pings do not cross and both measure the round trip.
+    /// Which side pings next. The sides take turns, so that their pings do not cross and both measure the
+    /// round trip.
     turn: Turn,
     /// Whether each turn has two pings while this is a watch link. That saves packets: Linux acknowledges the
     /// first ping with a packet of its own, but the second together with the pong.
@@ -123,7 +124,8 @@ impl QuietLink {
         if self.has_double_turns && self.is_watch_link() { 2 } else { 1 }
     }
 
-    /// Handles a ping of the remote peer. `is_latest`: it counts as later than this side's last ping.
+    /// Handles a ping of the remote peer. `is_latest` is false if the ping has crossed one of this peer's
+    /// pings and counts as the earlier of the two. It then does not change the turn.
     pub(super) fn note_ping_received(&mut self, notice: Option<PingNotice>, is_latest: bool) {
         match notice {
             Some(PingNotice::Watch) => self.is_watched = true,

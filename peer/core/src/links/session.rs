@@ -117,8 +117,7 @@ pub(crate) struct Session {
     /// When the link was opened.
     pub(crate) since: Now,
     pub(crate) phase: LinkPhase,
-    /// The remote peer's count of rows (the groups of peers through which transactions spread), as it last
-    /// sent it.
+    /// The number of rows into which the remote peer divides the grid, as it last sent it.
     pub(crate) rows: u32,
     /// The number of the remote peer's current start, from its hello.
     pub(crate) incarnation: u64,
@@ -139,7 +138,8 @@ pub(crate) struct Session {
     /// The remote peer's wall clock in its last pong, with the local monotonic time at which that pong
     /// arrived.
     pub(super) remote_clock: Option<Now>,
-    /// Whether the remote peer requested anything in its last round of reconciliation.
+    /// Whether the remote peer requested anything in its last round of reconciliation (the comparison of both
+    /// stores).
     fetches: bool,
     pub(crate) bulk: Bulk,
     pub(crate) downloads: LinkDownloads,
@@ -164,8 +164,8 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Creates the state of a link that the transport has opened. A shortcut counts as a [`Session::visit`]
-    /// even if `visit` is false.
+    /// Creates the state of a link that the transport has opened. A shortcut (see `is_shortcut`) counts as a
+    /// [`Session::visit`] even if `visit` is false.
     pub(crate) fn new(up: LinkUp, visit: bool, now: Now) -> Self {
         // The path is only the dialler's claim. A relayed link cannot be local, so the claim is ignored
         // there.
@@ -225,8 +225,8 @@ impl Session {
         ]
     }
 
-    /// How long the remote peer has not been heard, without the time for which a quiet link has put off its
-    /// ping.
+    /// How long the remote peer has not been heard, without the time for which a quiet link (an idle link
+    /// that is pinged seldom) has put off its ping.
     pub(crate) fn silence(&self, now: Time, interval: Duration) -> Duration {
         now.since(self.liveness.last_received.time)
             .saturating_sub(self.liveness.idle(now).saturating_sub(interval))
@@ -443,7 +443,7 @@ impl Session {
         self.rtt = Rtt::default();
     }
 
-    /// When a missing pong raises an alarm.
+    /// When a missing pong raises an alarm, which makes all peers check their links.
     pub(super) fn alarm_at(&self, interval: Duration) -> Option<Time> {
         let quiet = self.liveness.quiet.as_ref().filter(|_| self.phase == LinkPhase::Ready)?;
         quiet.alarm_at(self.liveness.last_received.time, self.rtt.timeout(), interval)

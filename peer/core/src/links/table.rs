@@ -102,7 +102,8 @@ impl Links {
             self.active.insert(peer, link);
             return Some(LinkChoice::First);
         };
-        // The higher incarnation wins, and then the lower rank.
+        // The higher incarnation (the later start of the remote peer) wins, and then the lower rank (the
+        // better path or transport).
         let by_rank = old.rank().cmp(&new.rank());
         let wins = match new.incarnation.cmp(&old.incarnation).then(by_rank) {
             Ordering::Equal => old.dialled == new.dialled || new.dialled == (*me < peer),
@@ -312,6 +313,7 @@ impl Links {
         if let Some(session) =
             self.get_mut(link).filter(|session| session.liveness.may_ping_again(interval, now))
         {
+            // 0: the ping carries no checksum of the member list.
             let ping = session.ping(0, now);
             self.send(link, SendPriority::Control, ping, ctx);
             ctx.wake_in(Timer::Liveness, interval);
@@ -365,6 +367,8 @@ impl Links {
         }
         self.bulk.receive_pong(session, sent, now);
         if session.timeouts.note_pong(sent, now.since(sent) > idle_rtt + QUEUE_DELAY_TARGET, now) {
+            // A timeout was waiting for this pong. It may belong to any of these timers, so all of them
+            // check.
             for timer in [Timer::Resend, Timer::Bodies, Timer::SyncRound] {
                 ctx.wake_in(timer, ANSWER_AFTER_PONG);
             }
@@ -389,6 +393,7 @@ impl Links {
         let session = self.get_mut(link).filter(|session| session.phase == LinkPhase::Ready)?;
         if session.timeouts.ping_at() <= now {
             session.timeouts.note_ping(now);
+            // 0: the ping carries no checksum of the member list.
             let ping = session.ping(0, now);
             ctx.output(Output::Send { link, class: SendPriority::Bulk, frame: session.stamp(ping) });
         }

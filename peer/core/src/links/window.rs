@@ -89,7 +89,7 @@ impl WindowSample {
     }
 }
 
-/// The number of bytes allowed in flight, which stays between `least` and `most`.
+/// A *window*: the number of bytes allowed in flight, which stays between `least` and `most`.
 #[derive(Debug)]
 pub(crate) struct BulkWindow {
     pub(super) bytes: u32,
@@ -123,6 +123,7 @@ impl BulkWindow {
         if self.settled || sample.is_prompt() {
             return false;
         }
+        // How many such bursts the path carries in an idle round trip plus the target delay.
         let bursts =
             (sample.least + QUEUE_DELAY_TARGET).div_duration_f64(sample.rtt.saturating_sub(sample.least));
         self.bytes = ((f64::from(sample.bytes) * bursts.min(GROWTH_FACTOR_INITIAL.into())) as u32)
@@ -197,6 +198,7 @@ impl RequestWindow {
     /// The first response to a request arrived after `took`. `outstanding` transactions were outstanding when
     /// the request was sent.
     pub(crate) fn note_response(&mut self, outstanding: usize, took: Duration, now: Time) {
+        // `true`: an old minimum may expire.
         let least = self.least.measured(took, true, now);
         self.window.update(WindowSample { bytes: outstanding as u32, rtt: took, least });
     }

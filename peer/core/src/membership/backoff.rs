@@ -29,7 +29,8 @@ const CUT_OFF_ROUND: Duration = Duration::from_secs(4);
 const CUT_OFF_ROUND_PER_PEER: Duration = Duration::from_millis(500);
 
 /// The longest wait of a peer that is cut off, after a dial was not answered. `addresses` is the number of
-/// addresses of the remote peer, which share one round.
+/// addresses of the remote peer. They are tried in turn, so the total wait (`CUT_OFF_ROUND`) is divided among
+/// them.
 pub(crate) fn cut_off_wait_max(network_size: usize, addresses: usize) -> Duration {
     CUT_OFF_ROUND.max(CUT_OFF_ROUND_PER_PEER * network_size as u32) / addresses.max(1) as u32
 }

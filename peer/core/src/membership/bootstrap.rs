@@ -62,8 +62,8 @@ struct BootstrapAddress {
     met: usize,
     /// How often the local peer reached itself here. A name may resolve to other peers as well.
     reached_self: usize,
-    /// Set if the peer at this address closed its last link to the local peer in favour of another process
-    /// with the local peer's identity: the incarnation (start number) of the remote process. Otherwise 0.
+    /// Usually 0. If the peer at this address has closed its last link to the local peer because it prefers
+    /// another process with the local peer's identity, this is that remote peer's incarnation (start number).
     superseded_by: u64,
     /// Error of the last dial; empty if it succeeded.
     last_error: DialFailure,
@@ -188,6 +188,7 @@ impl Bootstrap {
     pub(super) fn shorten_backoff(&mut self, address: &Address, network_size: usize, now: Time) {
         let for_addresses = CUT_OFF_WAIT_PER_ADDRESS * self.entries.len() as u32;
         if let Some(entry) = self.entry(address) {
+            // 1: the wait is for a single address.
             entry.retry.shorten_backoff(cut_off_wait_max(network_size, 1).max(for_addresses), now);
         }
     }

@@ -100,6 +100,7 @@ fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
     let full = directory.members.iter().filter(|(_, member)| !member.record.record.is_partial);
     if is_partial {
         let mut full: Vec<_> = full.map(|(peer, member)| (!member.is_reachable, *peer)).collect();
+        // Peers with an address come first. `preference` differs from peer to peer, which spreads the links.
         full.sort_by_key(|(is_hidden, peer)| (*is_hidden, grid::preference(&ctx.me, peer)));
         return full.into_iter().take(FULL_HOLDERS).map(|(_, peer)| peer).collect();
     }
@@ -151,6 +152,7 @@ fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links, sites: &Si
     relays.retain(|relay| relay.reachable || !any_reachable || directory.is_dialable(peer, sites));
     let row = directory.link_row(peer, sites);
     relays.sort_by_key(|relay| {
+        // In a network of several sites, a relay is hidden if peers of other sites cannot dial it.
         let is_hidden = sites.is_split() && !relay.location.is_exposed;
         let is_elsewhere = directory.link_row(&relay.peer.id, sites) != row;
         (is_elsewhere, is_hidden, sites.is_foreign(relay.location), grid::preference(peer, &relay.peer.id))
@@ -229,6 +231,7 @@ impl CoMembers {
                 .map(move |set| outside_holders(domain, set.iter(), directory, ctx));
             of_registers.chain([outside_holders(domain, directory.peers(), directory, ctx)])
         });
+        // `assigned_peers` are the peers of other sites that this peer links to on behalf of its own site.
         let mut ranked: Vec<(usize, PeerId)> = sets
             .chain([full_holders(directory, ctx), keepers.copied().collect(), assigned_peers(directory, ctx)])
             .chain(outside)

@@ -68,7 +68,7 @@ impl Connector {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// Replaces the peers with which this one exchanges cursors.
+    /// Replaces the peers with which this one exchanges cursors (subscribers' stored progress).
     pub(crate) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>, ctx: &mut Context) {
         self.co_members.set_cursor_keepers(keepers);
         ctx.wake_at(Timer::Dial, ctx.now.time);
@@ -140,7 +140,9 @@ impl Connector {
         if ctx.lifecycle.phase != Phase::Running {
             return;
         }
+        // After a change of the grid, route transactions by the new rows if their links are up by now.
         directory.settle_rows(&self.dial_scheduler.banned, links, ctx);
+        // The search for low-latency links names the members to visit, to measure how near they are.
         let visits = self.near_links.advance(directory, links, ctx);
         self.close_visits(is_caught_up, directory, links, ctx);
         self.dial_scheduler.dial(directory, links, ctx);
@@ -263,6 +265,8 @@ impl Connector {
                     let most = cut_off_wait_max(directory.network_size(), addresses);
                     contacts.shorten_backoff(&peer, most, now);
                 }
+                // Check again when the member may be forgotten, which is soonest if other peers report it
+                // missing too.
                 ctx.wake_in(Timer::Forget, ctx.config.discovery.forget_after / REPORTED_MISSING_DIVISOR);
                 if !was_gone && contacts.get(&peer).is_some_and(|contact| contact.is_gone) {
                     gossip.report_missing(&peer, directory, links, ctx);
@@ -365,6 +369,7 @@ impl Connector {
         let peer = session.peer.id;
         let now = ctx.now.time;
         let jitter = Duration::from_micros(ctx.rng.random_range(0..REDIAL_JITTER_US));
+        // The peer with the lower id redials first, so that both do not dial at once.
         let next = now + if ctx.me < peer { jitter } else { HIGHER_ID_WAIT + jitter };
         let dial_scheduler = &mut self.dial_scheduler;
         let mut times_superseded = None;
@@ -403,11 +408,13 @@ impl Connector {
             dial_scheduler.bootstrap.lost(&peer, next);
             // The current backoffs may be long, because they began while this peer still had links.
             if links.is_cut_off() {
+                // 1: the wait is computed as for a peer with a single address.
                 let most = cut_off_wait_max(directory.network_size(), 1);
                 self.retries_mut().for_each(|retry| retry.shorten_backoff(most, now));
             }
         }
         self.dial_scheduler.lost(&peer, directory, links, ctx);
+        // A member that cannot be dialled has this long to reconnect before it is reported missing.
         ctx.wake_in(Timer::Forget, ctx.config.discovery.forget_after / RECONNECT_DIVISOR);
         times_superseded
     }

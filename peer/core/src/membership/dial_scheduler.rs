@@ -238,6 +238,7 @@ impl DialScheduler {
                 && !self.banned.contains(peer)
                 && self.contacts.next(peer).is_some_and(|at| at <= ctx.now.time);
             if let Some(member) = directory.members.get(peer).filter(|_| may_dial) {
+                // `true`: the link is a visit.
                 self.dial_member(*peer, member, true, ctx);
             }
         }
@@ -305,6 +306,8 @@ impl DialScheduler {
                 // A bootstrap dial to this peer is pending. Its end sets the timer again.
                 continue;
             }
+            // Count the dial as a link to a peer that can be dialled (`true`), so that its row is not
+            // overfilled.
             linked.add(row, true);
             self.dial_member(peer, member, is_full, ctx);
         }
@@ -320,6 +323,7 @@ impl DialScheduler {
         let waits = wait_ends > now && !ctx.config.advertise.is_empty();
         // While the best candidates are in backoff, the grid uses others that can be dialled now.
         let linked = self.links_by_row(reached, directory, links, &ctx.sites);
+        // A `Picker` is offered candidates, and keeps the best ones for the links that each row lacks.
         let mut ready = Picker::new(ctx.me, &directory.wanted_grid, &linked);
         // If no peer of another site has an address for outsiders, its peers may still answer at their
         // cluster names. They are picked separately, so that only a few are tried and they do not count as
@@ -379,6 +383,7 @@ impl DialScheduler {
             }
             while reached.next_if(|other| *other < peer).is_some() {}
             while contacts.next_if(|(other, _)| *other < peer).is_some() {}
+            // Another site is closed if none of its peers has an address for outsiders.
             let is_closed = || ctx.sites.foreign(member.location.site).is_some_and(|site| site.exposed == 0);
             let has_address = member.is_dialable(&ctx.sites) || member.is_reachable && is_closed();
             if !has_address || reached.peek() == Some(&peer) || self.banned.contains(peer) {
@@ -416,6 +421,7 @@ impl DialScheduler {
         // Two peers that dial each other count as one link, and a peer that was banned meanwhile as none.
         let is_counted = |peer: &&PeerId| reached.binary_search(peer).is_err() && !self.banned.contains(peer);
         for peer in self.contacts.dialled.iter().filter(is_counted) {
+            // `true`: the peer can be dialled.
             linked.add(directory.link_row(peer, sites), true);
         }
         linked

@@ -5,9 +5,9 @@
 //! A *site* is a group of nearby peers, such as one cluster. In a network of several sites each site has its
 //! own grid, and the members of other sites are *foreign*.
 //!
-//! When the row count changes, links for the new count are dialled at once and the old links are kept, so
-//! both sets exist for a while (docs/internals/dissemination.md). Transactions are routed by the old count
-//! until the new links are up.
+//! The number of rows (the *row count*) grows with the number of peers. When it changes, links for the new
+//! count are dialled at once and the old links are kept, so both sets exist for a while
+//! (docs/internals/dissemination.md). Transactions are routed by the old count until the new links are up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,8 +32,8 @@ use crate::types::{PeerId, Time};
 /// Routing switches to the new row count after this time at the latest, because some members may be
 /// unreachable. Guess: a few dial attempts.
 const GRID_SWITCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// Percentage of the links for a row count that must be up before routing switches to it. Guess:
-/// announcements cover the rest.
+/// Percentage of the links for a row count that must be up before routing switches to it. Guess: the
+/// remaining peers learn of a transaction from announcements of its id, and fetch it.
 const LINKED_PERCENT_MIN: usize = 90;
 
 /// The members and their rows.
@@ -153,7 +153,8 @@ impl Directory {
         self.members.digest(self.own().map(|own| &**own))
     }
 
-    /// This peer's record, then all others by id. If `part` is given, only the records in its range of ids.
+    /// This peer's record, then all others by id, each with its short hash. If `part` is given, only the
+    /// records in its range of ids.
     pub(super) fn records(&self, part: Option<&Marks>) -> impl Iterator<Item = MarkedRecord<'_>> {
         let own = self.own().filter(|own| part.is_none_or(|part| part.covers(&own.peer)));
         own.map(|own| (short_id(own), own)).into_iter().chain(self.members.records(part))

@@ -89,7 +89,7 @@ pub(crate) struct Duplicates {
     began: u64,
     /// The incarnation in this peer's record, if it was raised above that of this start.
     raised_incarnation: u64,
-    /// When a member last preferred another process with this peer's identity.
+    /// When a member (a known peer) last preferred another process with this peer's identity.
     last_superseded: Option<Time>,
 }
 
@@ -137,6 +137,7 @@ impl Duplicates {
     pub(super) fn check_rival_ended(&mut self, ctx: &mut Context) -> bool {
         self.expire(ctx.incarnation, ctx.now.time);
         let advertised = self.advertised_incarnation(ctx.incarnation);
+        // `false`: this peer is not leaving.
         let is_raised = self.choose_incarnation(false, ctx) != advertised;
         let ends_at = self.rival_ends_at(ctx.incarnation);
         ctx.wake_at(Timer::Exchange, ends_at.map(|until| until.max(ctx.now.time + RIVAL_CHECK_INTERVAL)));
@@ -264,7 +265,8 @@ impl Duplicates {
     /// Whether the record of an earlier start was signed after this start, with incarnation `mine`, had
     /// begun.
     fn both_run(&self, earlier: &Record, mine: u64) -> bool {
-        // An incarnation is slightly after its start time, or long after it if the clock was set back.
+        // An incarnation is a wall time slightly after the start of its process. If the clock was set back,
+        // it is much later, and then stands in for the start time.
         let in_step = mine.saturating_sub(self.began) <= INCARNATION_SPREAD_MS + 1;
         let began = if in_step { self.began } else { mine };
         earlier.incarnation < mine

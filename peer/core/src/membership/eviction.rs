@@ -1,5 +1,5 @@
 //! Chooses which members to evict when the table of members (known peers) is full. A member's *introducer* is
-//! the peer that first sent its record.
+//! the peer that first sent its record (its signed self-description).
 //!
 //! A peer that introduces thousands of members, real or fake, must not crowd out those that other peers
 //! introduce. So members are grouped by introducer, and those of the most frequent introducer by the network

@@ -7,9 +7,10 @@ use crate::network::site::SiteId;
 /// A copy of the routing fields of a [`Push`].
 #[derive(Debug, Clone)]
 pub(crate) struct Routing {
-    /// The number of rows into which the sender divides the peers.
+    /// The number of rows into which the sender divides the peers. A row is a group of peers, one of which,
+    /// the *head*, gets the transaction and relays it to the rest.
     rows: u32,
-    /// The receiver must relay the transaction to its row.
+    /// The receiver is the head, so it must relay the transaction to its row.
     pub(crate) is_head: bool,
     /// Hops from the publishing peer; 0 if the receiver has requested the transaction.
     pub(crate) hops: u32,

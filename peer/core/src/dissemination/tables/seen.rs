@@ -27,8 +27,8 @@ const SETTLED_AFTER: Duration = Duration::from_secs(30);
 /// Retention keeps every transaction for at least a minute after its publication. A transaction counts as
 /// surely stored for half of that, which leaves time for the answer to reach the peer that asked.
 const RETENTION_SAFE_AGE_MS: u64 = 30_000;
-/// Salts in use at once: the salt changes with each epoch of ten minutes, and the previous, current and next
-/// are accepted.
+/// A salt is a number that is hashed together with an id to give its short form. This many salts are in use
+/// at once: the salt changes with each epoch of ten minutes, and the previous, current and next are accepted.
 const SALTS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,8 +144,8 @@ impl RecentTransactions {
     }
 
     /// Whether the store surely has a transaction, and any peer may be told so: it is of an open register,
-    /// was received from another peer, and is too young for retention to remove. `floor`: the publication
-    /// time before which the store keeps only its outbox.
+    /// was received from another peer, and is too young for retention to remove. `floor` is the publication
+    /// time before which the store keeps only this peer's undelivered transactions.
     pub(crate) fn is_surely_stored(&self, id: &TxId, now: WallTime, floor: WallTime) -> bool {
         self.states.get(id).is_some_and(|entry| {
             let is_young = now.as_unix_ms().abs_diff(entry.published.as_unix_ms()) < RETENTION_SAFE_AGE_MS;

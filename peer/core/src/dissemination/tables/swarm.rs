@@ -15,7 +15,8 @@ use std::time::Duration;
 use crate::data::chunk_set::ChunkSet;
 use crate::types::{PeerId, Time};
 
-/// Most outstanding chunks per neighbour: 512 KiB fill 40 Mbit/s at 100 ms of round trip.
+/// The largest *window*, which is the limit on the outstanding chunks of one neighbour: 512 KiB fill 40
+/// Mbit/s at 100 ms of round trip.
 pub(crate) const WINDOW_CHUNKS: usize = 32;
 /// Chunks in the first request to a neighbour. One chunk exceeds TCP's initial window (RFC 6928), and two
 /// take no more round trips.
@@ -26,7 +27,7 @@ const CHUNKS_IN_FLIGHT_MAX: usize = 256;
 const NEIGHBOURS_MAX: usize = 512;
 /// The rarest chunk is chosen among this many, which bounds the work for the largest bodies.
 const CANDIDATES_MAX: usize = 256;
-/// Shortest timeout for a chunk that only one peer is known to have: a holder serves other peers too.
+/// Shortest timeout for a chunk that only one peer is known to have: that peer serves other receivers too.
 pub(crate) const CHUNK_WAIT_MIN: Duration = Duration::from_secs(2);
 /// Shortest timeout for a chunk that several neighbours offer, however short the delays are: covers a busy
 /// processor or disk. Guess.

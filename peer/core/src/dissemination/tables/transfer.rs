@@ -1,8 +1,9 @@
 //! The download of one large body: its holders (the peers that can supply it), the chunks received and
 //! requested, and the links that wait for chunks. `bodies.rs` keeps one `Transfer` for each body.
 //!
-//! Each holder has a window of outstanding chunks. Chunks that time out are requested again, and every chunk
-//! is verified against the Merkle root from the transaction's header.
+//! A chunk is *outstanding* from its request until it arrives, and each holder has a limit on such chunks,
+//! its *window*. Chunks that time out are requested again, and every chunk is verified against the Merkle
+//! root from the transaction's header.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -94,7 +95,8 @@ pub(super) struct Transfer {
     holders: Vec<Holder>,
     /// Former holders, each with the time from which it may resume the transfer; `None` for never.
     dropped: BTreeMap<PeerId, Option<Time>>,
-    /// Set if other receivers offer the chunks. The holders are then asked only while the swarm is stalled.
+    /// Set if other receivers of this body (the *swarm*) offer the chunks. The holders are then asked only
+    /// while the swarm is stalled.
     pub(super) swarm: Option<Swarm>,
     /// When the transfer last made progress. `Bodies` gives up a transfer that makes none for too long.
     pub(super) progress: Time,
@@ -163,6 +165,8 @@ impl Transfer {
         }
     }
 
+    /// Starts to exchange chunks with other receivers. `salt` makes peers choose differently among equally
+    /// rare chunks.
     pub(super) fn join_swarm(&mut self, salt: u32, now: Time) {
         let held = (0..self.count).filter(|index| self.piece(*index).is_some()).collect();
         self.swarm = Some(Swarm::new(self.count, held, salt, now));
@@ -238,6 +242,8 @@ impl Transfer {
             }
             self.buffer[index as usize * CHUNK_BYTES..][..piece.data.len()]
                 .copy_from_slice(piece.data.plain());
+            // The bytes are in `buffer` now, so the chunk drops its copy. `copy_piece` and `into_body` put
+            // them back.
             piece.data = piece.data.kept_in(Bytes::new());
         }
         self.pieces[index as usize] = Some((leaf, piece));

@@ -1,7 +1,8 @@
 //! Tracks which frames received on one link are to be acknowledged, and by when.
 //!
-//! An acknowledgement is the highest marked sequence number and a bitmap of the 64 before it. Outgoing frames
-//! carry one, so a separate frame is sent only when a deadline passes.
+//! A frame is *marked* once it may be acknowledged. An acknowledgement is the highest marked sequence number
+//! and a bitmap of the 64 before it. Outgoing frames carry one, so a separate frame is sent only when a
+//! deadline passes.
 
 use std::time::Duration;
 

@@ -15,10 +15,12 @@ pub(crate) struct Capabilities {
     /// The remote peer supports private registers, peers that hold only some open registers, and relayed
     /// links.
     pub(crate) knows_registers: bool,
-    /// The remote peer reads witnessed declarations (a declaration is the signed member list of a private
-    /// register), and follows the recovery of a register.
+    /// The remote peer reads witnessed declarations, and follows the recovery of a register. A declaration is
+    /// the signed member list of a private register. A peer has *witnessed* it if it stored the declaration
+    /// before learning of any removal of its signer.
     pub(crate) reads_witnessed: bool,
-    /// The remote peer reads erasures, and stores the headers of erased transactions.
+    /// The remote peer reads erasures (signed orders to remove transaction bodies), and stores the headers of
+    /// erased transactions.
     pub(crate) reads_erasures: bool,
     /// When a writer is removed from a private register, the remote peer reports which of the writer's
     /// transactions it holds. It also reads such reports.

@@ -4,18 +4,18 @@
 use crate::data::register::{PerKind, RegisterId};
 use crate::types::{PeerId, Time};
 
-/// A series of transactions, identified by their origin and their private register. `None` stands for all
-/// open registers.
+/// A series of transactions, identified by their origin (the publishing peer) and their private register.
+/// `None` stands for all open registers.
 pub(crate) type Series = (PeerId, Option<RegisterId>);
 
 /// The state of downloads on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkDownloads {
-    /// When a requested transaction or a chunk last arrived. Later requests wait behind those at the remote
-    /// peer.
+    /// When a requested transaction or a chunk last arrived. The remote peer serves requests in order, so a
+    /// later request may still be waiting its turn.
     pub(crate) served_at: Time,
     /// The series of the last requested transaction that arrived. It shows whether this link offers the same
-    /// backlog as a download on another link.
+    /// backlog as a download on another link. `PerKind` has one value for open and one for private registers.
     pub(crate) last_series: PerKind<Option<Series>>,
     /// Until this time, no round runs on this link if it would only find a backlog that is being downloaded
     /// already.

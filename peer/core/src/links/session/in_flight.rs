@@ -141,7 +141,8 @@ impl InFlight {
         Some(left_at + resend_after(rtt, sends))
     }
 
-    /// Processes the remote peer's acknowledgements.
+    /// Processes the remote peer's acknowledgement of the sequence number `ack`. Bit `n` of `bits`
+    /// acknowledges the number `ack - 1 - n`.
     pub(super) fn acknowledge(
         &mut self,
         ack: u64,
@@ -175,6 +176,7 @@ impl InFlight {
         }
         if let Some((sequence, sent)) = newest {
             line.note_delivered(bytes, sent, bulk.has_more(), now);
+            // The acknowledgement is late if it took longer than the timeout of a first send.
             if now > sent.at + resend_after(rtt, 1) {
                 self.late_ack = Some(LateAck { sequence, at: now });
             }

@@ -12,9 +12,9 @@ use crate::links::rtt::Rtt;
 use crate::message::{Message, PingNotice};
 use crate::types::{Now, Time};
 
-/// Even a busy link is pinged, because pings carry the checksum of the member list. This peer pings at the
-/// latest after one pause for each ping of the remote peer's turn, plus this many pauses. A pause is the
-/// silence after which an idle link is pinged.
+/// Even a busy link is pinged, because pings carry the checksum of the member list. A *pause* is the silence
+/// after which an idle link is pinged, and the two sides take turns of one or two pings. This peer pings at
+/// the latest after one pause for each ping of the remote peer's turn, plus this many pauses.
 const PAUSES_AFTER_TURN_MAX: u32 = 2;
 /// Maximum liveness checks per heartbeat interval, so that hundreds of links do not each wake the peer.
 /// Guess: a ping can be an eighth of an interval late.
@@ -104,8 +104,9 @@ impl Liveness {
             Some(quiet) => {
                 let owed = self.owes_since.map(|since| since.max(pinged) + interval);
                 let earlier = owed.into_iter().chain(quiet.has_notice().then_some(now));
-                // A quiet link is pinged when an alarm arrives, which is up to half an interval later than
-                // the usual heartbeat. The wait for the pong is shorter by that much.
+                // A quiet link is pinged when an alarm (another peer's report of a missing pong) arrives,
+                // which is up to half an interval later than the usual heartbeat. The wait for the pong is
+                // shorter by that much.
                 let wait = patience.saturating_sub(interval + interval / 2);
                 let dead_at = quiet.probed().map(|probed| (probed + wait).max(last_received + patience));
                 (earlier.fold(ping_after(quiet.pause(last_received, interval)), Time::min), dead_at)

@@ -2,7 +2,8 @@
 //! told of its removal from a register, and when the two peers last compared their registers.
 //!
 //! A *declaration* is the signed history of a private register's members. A peer may refuse a declaration,
-//! for example because it does not trust the signer.
+//! for example because it does not trust the signer. An *erasure* is an owner's signed order to remove
+//! transaction bodies, after which only the headers of those transactions are stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -49,8 +50,8 @@ pub(crate) struct LinkRegisters {
     /// When the remote peer last had its turn in the periodic comparison of private registers. A new link is
     /// compared anyway.
     pub(crate) chosen_at: Option<Time>,
-    /// Private registers of whose removal the remote peer was notified, each with the time until which that
-    /// notice is not repeated.
+    /// The private registers from which the remote peer was removed and has been told so, each with the time
+    /// until which that notice is not repeated.
     removal_notices: BTreeMap<(RegisterId, RemovalNotice), Time>,
     /// Private registers of which the remote peer has sent a declaration whose signer this peer did not
     /// trust.

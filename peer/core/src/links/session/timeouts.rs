@@ -53,8 +53,8 @@ impl LinkTimeouts {
         self.pinged = Some(now);
     }
 
-    /// Handles the pong for any ping of the link, which was sent at `sent`. Returns whether a deadline was
-    /// waiting for this pong.
+    /// Handles the pong for any ping of the link, which was sent at `sent`. `was_queued`: the round trip took
+    /// clearly longer than on an idle link. Returns whether a deadline was waiting for this pong.
     pub(crate) fn note_pong(&mut self, sent: Time, was_queued: bool, now: Time) -> bool {
         if self.queued_ping.is_none_or(|earlier| sent >= earlier.answered + ANSWER_TIME) {
             let earlier = std::mem::replace(

@@ -16,8 +16,8 @@ const REFUSED_MAX: usize = 64;
 /// The state of dissemination on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkTransactions {
-    /// The remote peer's last announcement had no sequence number, which means that it went to only a few
-    /// peers.
+    /// The remote peer's last announcement (a list of new transaction ids) had no sequence number, which
+    /// means that it went to only a few peers.
     pub(crate) announces_sparsely: bool,
     /// From when envelopes sent here may carry a certificate reference. `None`: references are not supported,
     /// or no hello has arrived.
@@ -25,7 +25,8 @@ pub(crate) struct LinkTransactions {
     /// `Some` while a store lookup for the remote peer is pending, with the ids that the remote peer has
     /// asked about since it began. One lookup runs at a time.
     queued_ids: Option<Vec<TxId>>,
-    /// This peer's own transaction that was pushed last, with or without its body.
+    /// This peer's own transaction that was last pushed (sent unrequested) on this link, with or without its
+    /// body.
     pub(crate) last_pushed_own: Option<TxId>,
     /// The latest transactions from the remote peer that this peer refused, so that each counts against it
     /// only once.
