@@ -216,8 +216,10 @@ impl SequenceLedger {
     ) {
         match purpose {
             ReadPurpose::StartSearch(position) => {
-                // An unreadable store counts as empty, so that the search still covers new transactions.
-                let (highest, last_received) = data.map(LedgerData::into_summary).unwrap_or_default();
+                // Without the summary, the stored transactions would look like gaps, so a later check
+                // retries.
+                let Some(data) = data else { return self.compare_reports(check, now, store) };
+                let (highest, last_received) = data.into_summary();
                 let gaps = Gaps::new(self.own, position, highest, last_received, now.wall, store);
                 self.search = GapSearch::Running(gaps);
                 self.follow_log(check, now, store);
