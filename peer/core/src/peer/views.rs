@@ -313,6 +313,6 @@ impl Views<'_> {
             + self.peer.sync.pages.operations.len()
             + self.peer.durability.operations.len()
             + self.peer.durability.retention.operations.len()
-            + self.peer.submissions.waiting.len()
+            + self.peer.submissions.count_started()
     }
 }

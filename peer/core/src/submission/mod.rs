@@ -147,9 +147,14 @@ impl Submissions {
         self.flow_control.longest_delay(ctx.now.time)
     }
 
+    /// How many of the waiting submissions are neither delayed nor undecided.
+    pub(crate) fn count_started(&self) -> usize {
+        self.waiting.len().saturating_sub(self.flow_control.len() + self.undecided.len())
+    }
+
     /// Starts the delayed submissions for which the links have room. Runs on `Timer::FlowControl`.
     pub(crate) fn start_delayed(&mut self, backlog: usize, ctx: &mut Context) {
-        let started = self.waiting.len().saturating_sub(self.flow_control.len() + self.undecided.len());
+        let started = self.count_started();
         for op in self.flow_control.release(started, backlog, ctx) {
             if let Some(submission) = self.take(op) {
                 self.start(submission, ctx);
