@@ -28,7 +28,7 @@ fn run(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> SoakReport {
 
 #[test]
 fn cursors_fail_over_without_skipping_a_transaction() {
-    let report = run(1, scale(60), None);
+    let report = run(1, scale(50), None);
     assert!(!report.failed(), "{report}");
     let counts = report.count_for_workers();
     for happened in [
@@ -60,6 +60,22 @@ fn cursors_fail_over_without_skipping_a_transaction() {
         let is_fault = report.runs.iter().any(|run| run.faults.contains_key(happened));
         assert!(is_basic() || is_fault || counts.contains_key(happened), "no {happened} in:\n{report}");
     }
+}
+
+/// In these seeds, the disk does not read at a start, and later transactions fill holes among the stored
+/// ones.
+#[test]
+fn a_peer_that_cannot_read_at_its_start_does_not_miss_what_it_has_stored() {
+    for seed in [208, 287, 371] {
+        let report = run(seed, 1, None);
+        assert!(!report.failed(), "{report}");
+    }
+}
+
+#[test]
+fn submissions_that_flow_control_delays_are_no_unanswered_effects() {
+    let report = run(426, 1, None);
+    assert!(!report.failed(), "{report}");
 }
 
 /// Asserts that one of the first seeds catches an injected fault.

@@ -126,10 +126,13 @@ impl ProgressCheck<'_> {
             record.before_earliest.extend(self.catalog.indices(store.log.removed_within(passed)));
         }
         if may_leave_out {
-            // On a new disk, the time of publication counts instead of the arrival. What has arrived before
-            // an early transaction is early too, even if the clock was set back in between.
-            let is_early =
-                |entry: &LogEntry| entry.received.min(entry.header().published).as_unix_ms() <= started_ms;
+            // On a new disk, the time of publication counts instead of the arrival. The clock may have been
+            // set back: an arrival that is dated after this moment is early, and so is every arrival before
+            // an early one.
+            let is_early = |entry: &LogEntry| {
+                entry.received > store.now
+                    || entry.received.min(entry.header().published).as_unix_ms() <= started_ms
+            };
             let entries = store.log.within(passed);
             let count = entries.iter().rposition(is_early).map_or(0, |last| last + 1);
             record.left_out.extend(self.catalog.indices(&entries[..count]));

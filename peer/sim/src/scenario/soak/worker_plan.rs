@@ -77,7 +77,7 @@ fn add_keeper_faults(plan: &mut Plan, every_seconds: f64) {
     });
     plan.each("soak stall", 2.0 * every_seconds, |plan, rng, at, keeper| {
         plan.act(at, Some("stalled disks"), move |world, _| {
-            world.state.machines[keeper].disk.is_stalled = true
+            world.state.machines[keeper].disk.is_stalled = true;
         });
         plan.act(at + rng.random_range(0..6 * SECOND), None, move |world, _| world.resume_disk(keeper));
     });
@@ -151,8 +151,10 @@ fn add_long_rest(plan: &mut Plan, at: Micros) {
     postpone(plan, at, REST);
     plan.act(at, Some("days skipped"), move |world, _| {
         set_phase(world, WorkerPhase::Resting);
-        for machine in &mut world.state.machines {
-            machine.skipped_ms += SKIPPED_MS;
+        for peer in 0..world.state.machines.len() {
+            world.state.machines[peer].skipped_ms += SKIPPED_MS;
+            // Other faults may last through the rest, but no disk answers so late.
+            world.resume_disk(peer);
         }
     });
     plan.act(at + REST, None, move |world, _| set_phase(world, WorkerPhase::Faulty));
