@@ -284,7 +284,7 @@ impl CursorChecker {
                 account.record(identity).settled.extend(indices.iter().filter(is_selected));
             }
             Receipt::OtherFilter => {
-                account.filter_gaps.push(FilterGap { life: identity.life, registers, end: None })
+                account.filter_gaps.push(FilterGap { life: identity.life, registers, end: None });
             }
             Receipt::Erasure(mark) => account.erasures.extend([*mark]),
             Receipt::Nothing => {}

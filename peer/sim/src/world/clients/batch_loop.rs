@@ -26,10 +26,10 @@ const WAIT: Duration = Duration::from_secs(2);
 /// The events of a batch, by index, at which something unusual happens.
 #[derive(Debug)]
 struct Mishaps {
-    crashes_at: Option<usize>,
-    fails_at: Option<usize>,
-    extends_at: Option<usize>,
-    leaves_at: Option<usize>,
+    crash: Option<usize>,
+    failure: Option<usize>,
+    extension: Option<usize>,
+    departure: Option<usize>,
 }
 
 /// A batch, and how far its worker has come.
@@ -146,7 +146,7 @@ impl BatchRun<'_> {
         let count = deliveries.len();
         let is_concurrent = !is_ordered && workload.chance(0.5);
         let first = if is_concurrent { workload.pick(count) } else { 0 };
-        let [crashes_at, fails_at, extends_at, leaves_at] =
+        let [crash, failure, extension, departure] =
             [0.02, 0.03, 0.1, 0.02].map(|share| workload.worker_fails(share).then(|| workload.pick(count)));
         let duration_max = if workload.worker_fails(0.03) { 3 * SECOND } else { 60 * MS };
         self.worker.sleep(self.state, workload.draw(0..duration_max));
@@ -157,7 +157,7 @@ impl BatchRun<'_> {
             results: vec![EventResult::Open; count],
             remaining: (first..count).chain(0..first).collect(),
             is_concurrent,
-            mishaps: Mishaps { crashes_at, fails_at, extends_at, leaves_at },
+            mishaps: Mishaps { crash, failure, extension, departure },
         }))
     }
 
@@ -177,22 +177,22 @@ impl BatchRun<'_> {
     /// Handles events until the worker reports results or crashes.
     fn work(&mut self, mut batch: Box<LeasedBatch>) -> BatchStep {
         while let Some(index) = batch.remaining.pop_front() {
-            if batch.mishaps.leaves_at == Some(index) {
+            if batch.mishaps.departure == Some(index) {
                 return self.report(batch, AfterResults::Leave);
             }
-            let has_succeeded = batch.mishaps.fails_at != Some(index)
+            let has_succeeded = batch.mishaps.failure != Some(index)
                 && self.worker.handle(self.state, self.workload, &batch.source, &batch.deliveries[index]);
             batch.results[index] = if has_succeeded { EventResult::Processed } else { EventResult::Failed };
             if !has_succeeded && !batch.is_concurrent {
                 break;
             }
-            if batch.mishaps.crashes_at == Some(index) {
+            if batch.mishaps.crash == Some(index) {
                 self.state.count("crashes of workers");
                 let pause = self.workload.draw(0..SECOND);
                 self.worker.travel_after(self.state, self.workload, pause);
                 return BatchStep::Connecting;
             }
-            if batch.mishaps.extends_at == Some(index) {
+            if batch.mishaps.extension == Some(index) {
                 return self.report(batch, AfterResults::Extend(LEASE));
             }
         }

@@ -50,7 +50,7 @@ impl OpenStream {
             let time = if is_impatient { now.time + PREDECESSOR_WAIT } else { now.time };
             match self.reader.poll_output(time, &storage) {
                 ReaderOutput::Read(read) => {
-                    self.reader.handle(now, read_log(&storage.disk.store, &read), &storage)
+                    self.reader.handle(now, read_log(&storage.disk.store, &read), &storage);
                 }
                 ReaderOutput::Deliver(event) => {
                     if let Some(mark) = event.mark() {
