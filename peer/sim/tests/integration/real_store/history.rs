@@ -307,7 +307,7 @@ impl History {
             }
             1 => {
                 update.acknowledged =
-                    [Numbered::new(0, self.pick_sent().0.header(), false)].into_iter().collect()
+                    [Numbered::new(0, self.pick_sent().0.header(), false)].into_iter().collect();
             }
             2 => {
                 let to_parked = |(envelope, _): &(Arc<Envelope>, Arc<Body>)| {

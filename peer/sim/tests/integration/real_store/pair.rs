@@ -60,7 +60,7 @@ impl Pair {
         let model = &self.model.store;
         let describe = |registers: &[StoredRegister]| format!("{registers:#?}");
         assert_eq!(describe(&model.stored_registers()), describe(&registers));
-        assert_eq!(Vec::from_iter(model.records.values().cloned()), records);
+        assert_eq!(model.records.values().cloned().collect::<Vec<_>>(), records);
         assert_eq!(model.transactions.len() as u64, transactions);
         assert_eq!(self.model.outbox(0).len, outbox);
         assert_eq!(model.floor, floor);

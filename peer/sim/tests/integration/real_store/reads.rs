@@ -173,7 +173,7 @@ impl Reads<'_> {
             match (&expected.detail, &found.detail) {
                 (RangeDetail::Parts(_), RangeDetail::Parts(_)) => {}
                 (RangeDetail::First { ids, .. }, RangeDetail::First { ids: found, .. }) => {
-                    assert_eq!(ids, found)
+                    assert_eq!(ids, found);
                 }
                 (expected, found) => assert_eq!(expected, found),
             }
