@@ -6,8 +6,8 @@ use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
 use sorcha_peer_sim::world::Settings;
 use sorcha_test_size::{is_basic, scale};
 
-fn run(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> SoakReport {
-    let soak = Soak {
+fn plan(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
+    Soak {
         seed,
         seeds,
         peers: None,
@@ -22,8 +22,11 @@ fn run(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> SoakReport {
         injected,
         trace: None,
         settings: Settings::default(),
-    };
-    soak.run().expect("no file is written")
+    }
+}
+
+fn run(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> SoakReport {
+    plan(seed, seeds, injected).run().expect("no file is written")
 }
 
 #[test]
@@ -75,6 +78,18 @@ fn a_peer_that_cannot_read_at_its_start_does_not_miss_what_it_has_stored() {
 #[test]
 fn submissions_that_flow_control_delays_are_no_unanswered_effects() {
     let report = run(426, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
+/// In this seed, a worker creates the cursor at a keeper that has removed a transaction and then received it
+/// again. The seed has 30 peers, so the basic run leaves it out.
+#[test]
+fn a_new_cursor_may_pass_the_removed_copy_of_a_republished_transaction() {
+    if is_basic() {
+        return;
+    }
+    let soak = Soak { cursors: Some(Cursors::Workers), ..plan(72_000_047, 1, None) };
+    let report = soak.run().expect("no file is written");
     assert!(!report.failed(), "{report}");
 }
 

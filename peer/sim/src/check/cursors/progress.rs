@@ -5,7 +5,7 @@
 //! *replica* with sequence numbers, which the keepers exchange. A transaction is named by its index in the
 //! catalog.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sorcha_peer_core::delivery::{CursorState, Run};
@@ -75,7 +75,10 @@ impl ProgressCheck<'_> {
                 None => header.published <= expired && is_below_all,
             }
         };
-        self.account.record(identity).before_earliest.extend((0..self.catalog.next_index()).filter(is_early));
+        let record = self.account.record(identity);
+        record.before_earliest.extend((0..self.catalog.next_index()).filter(is_early));
+        let removed = store.log.removed_within((1, store.log.head()));
+        record.returned.extend(self.catalog.indices(removed.filter(|entry| store.holds(&entry.id()))));
     }
 
     /// Compares the keeper's disk with its state `before` the last commit. Returns what the cursor has passed
@@ -103,10 +106,12 @@ impl ProgressCheck<'_> {
         }
         let old = before.replica.as_ref().filter(|old| old.identity == replica.identity);
         let identity = tenure.identity;
-        self.find_skipped_number(identity, &replica, &replica.acknowledged, old.map(|old| &old.acknowledged))
-            .or_else(|| {
-                self.find_skipped_number(identity, &replica, &replica.missed, old.map(|old| &old.missed))
-            })
+        let acknowledged = (&replica.acknowledged, old.map(|old| &old.acknowledged));
+        let missed = (&replica.missed, old.map(|old| &old.missed));
+        // A keeper still delivers a stored transaction whose number is only listed as missed.
+        let returned = self.account.record(identity).returned.clone();
+        self.find_skipped_number(identity, &replica, acknowledged, &BTreeSet::new())
+            .or_else(|| self.find_skipped_number(identity, &replica, missed, &returned))
             .or_else(|| self.find_skipped_parked(&replica))
     }
 
@@ -191,17 +196,26 @@ impl ProgressCheck<'_> {
         let runs = [(1, state.position)].into_iter().chain(state.ahead.iter().copied());
         let changed = runs.filter(|run| old.ahead.binary_search(run).is_err());
         let passed = changed.flat_map(|run| old.lacks(run)).flat_map(|run| log.within(run));
-        let indices = self.catalog.indices(passed.filter(|entry| entry.fate != Fate::Vacated));
+        let returned = &self.account.identities[&identity].returned;
+        let needs_reason = |entry: &&LogEntry| match entry.fate {
+            Fate::Held => true,
+            Fate::Removed => {
+                self.catalog.index_of(&entry.id()).is_none_or(|index| !returned.contains(&index))
+            }
+            Fate::Vacated => false,
+        };
+        let indices = self.catalog.indices(passed.filter(needs_reason));
         let skipped = indices.into_iter().find(|index| !self.admit_passing(identity, replica, *index))?;
         Some(format!("the position of transaction {skipped}"))
     }
 
+    /// Finds a number that `new` adds to `old` without a reason. The `exempt` transactions need none.
     fn find_skipped_number(
         &mut self,
         identity: CursorIdentity,
         replica: &CursorReplica,
-        new: &AcknowledgedNumbers,
-        old: Option<&AcknowledgedNumbers>,
+        (new, old): (&AcknowledgedNumbers, Option<&AcknowledgedNumbers>),
+        exempt: &BTreeSet<usize>,
     ) -> Option<String> {
         let mut old_streams = old.into_iter().flat_map(AcknowledgedNumbers::iter).peekable();
         for (stream, ranges) in new.iter().filter(|(stream, _)| stream.origin != START_TIMES_ORIGIN) {
@@ -215,7 +229,9 @@ impl ProgressCheck<'_> {
             let changed = ranges.iter().filter(|range| checked.binary_search(range).is_err());
             for number in changed.flat_map(|(from, to)| *from..=*to).filter(is_new) {
                 let index = self.catalog.find_number(*stream, number);
-                if !index.is_some_and(|index| self.admit_passing(identity, replica, index)) {
+                let is_admitted =
+                    |index| exempt.contains(&index) || self.admit_passing(identity, replica, index);
+                if !index.is_some_and(is_admitted) {
                     return Some(format!("number {number} of {stream:?} (transaction {index:?})"));
                 }
             }
