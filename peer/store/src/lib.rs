@@ -655,13 +655,12 @@ impl Store {
     }
 
     /// For each stream in `last_numbers`, the numbers that the store keeps, up to the number given there.
-    /// Reads only the index. The search for a stream stops at the first segment in which the stream has only
-    /// higher numbers.
+    /// Reads only the index.
     pub fn held_numbers_up_to(
         &self,
         last_numbers: &BTreeMap<Stream, u64>,
     ) -> Result<BTreeMap<Stream, CursorState>, StoreFault> {
-        self.shared.read(|| numbers::read_held(&self.shared, last_numbers.clone()))
+        self.shared.read(|| numbers::read_held(&self.shared, last_numbers))
     }
 
     /// The last valid number of an origin in a private register; `None` if it has none. Does not block.

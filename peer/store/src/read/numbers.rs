@@ -100,32 +100,25 @@ pub(crate) fn read_highest(
 }
 
 /// For each stream in `last_numbers`, the numbers that the store keeps, up to the number given there.
-/// `CursorState` serves as a set of numbers.
+/// `CursorState` serves as a set of numbers. A republished transaction can arrive long after those with
+/// higher numbers, so every part of the index that has one of the streams is read.
 pub(crate) fn read_held(
     shared: &Shared,
-    mut last_numbers: BTreeMap<Stream, u64>,
+    last_numbers: &BTreeMap<Stream, u64>,
 ) -> Result<BTreeMap<Stream, CursorState>, StoreError> {
     let view = shared.view();
     let mut held = BTreeMap::<Stream, CursorState>::new();
     for part in view.parts() {
-        if last_numbers.is_empty() {
-            break;
-        }
         let labels = part.table().label_rows(0..part.table().label_count())?;
         if !labels.iter().any(|label| last_numbers.contains_key(&stream_of(label))) {
             continue;
         }
-        let mut has_match: BTreeMap<Stream, bool> = BTreeMap::new();
         part.scan_kept(|row, label| {
             let Some(stream) = labels.get(label as usize).map(stream_of) else { return };
-            let is_match = last_numbers.get(&stream).is_some_and(|last| row.sequence <= *last);
-            *has_match.entry(stream).or_default() |= is_match;
-            if is_match {
+            if last_numbers.get(&stream).is_some_and(|last| row.sequence <= *last) {
                 held.entry(stream).or_default().add((row.sequence, row.sequence));
             }
         })?;
-        // Stop searching for a stream once a part of the index has only higher numbers of it.
-        last_numbers.retain(|stream, _| has_match.get(stream) != Some(&false));
     }
     Ok(held)
 }

@@ -46,6 +46,19 @@ fn the_highest_number_is_found_behind_lower_ones_that_arrived_later() {
 }
 
 #[test]
+fn a_held_number_is_found_behind_segments_that_have_only_higher_ones() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, _) = open_small(directory.path());
+    let transactions: Vec<_> = (3..=100).chain([1]).map(small).collect();
+    persist_in_groups(&store, &transactions);
+    let highest = store.highest_numbers_until(u64::MAX, 1).expect("readable");
+    let stream = *highest.keys().next().expect("one stream");
+    let held = store.held_numbers_up_to(&[(stream, 2)].into()).expect("readable");
+    assert_eq!(held.get(&stream).map(|numbers| numbers.lacks((1, 3))), Some(vec![(2, 3)]));
+    store.close();
+}
+
+#[test]
 fn a_partial_peer_remembers_the_numbers_within_each_register() {
     let directory = tempfile::tempdir().expect("a directory");
     let settings = Settings { is_partial: true, ..usual_settings() };

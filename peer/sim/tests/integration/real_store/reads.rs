@@ -291,8 +291,6 @@ impl Reads<'_> {
         }
     }
 
-    /// The real store stops searching for a stream at a segment that has only higher numbers of it. So it may
-    /// overlook a number that was stored or republished after a higher one.
     fn compare_held_numbers(&mut self) {
         let model = &self.pair.model.store;
         let number_of = |entry: &LogEntry| Numbered::new(entry.position, entry.header(), false);
@@ -302,19 +300,7 @@ impl Reads<'_> {
         let LedgerData::Held(held) = read_numbers(model, &LedgerRead::Held(last_numbers)) else {
             panic!("held numbers were requested")
         };
-        let of_stream = || model.log.entries().iter().filter(|entry| number_of(entry).stream == last.stream);
-        let higher = of_stream().find(|entry| number_of(entry).sequence > last.sequence);
-        for entry in of_stream() {
-            let is_late = higher.is_some_and(|higher| {
-                let stored = model.find(&entry.id()).map(|envelope| envelope.key().published);
-                let arrived = model.log.find(&entry.id()).map(|latest| latest.position);
-                arrived > Some(higher.position) || stored.is_none_or(|stored| stored >= higher.received)
-            });
-            let [is_held, is_found] = [&held, &found].map(|all| {
-                all.get(&last.stream).is_some_and(|numbers| numbers.has(number_of(entry).sequence))
-            });
-            assert!(is_held == is_found || is_held && is_late, "{held:?} and {found:?}");
-        }
+        assert_eq!(held, found);
     }
 
     fn compare_cursors(&self) {
