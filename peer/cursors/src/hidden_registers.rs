@@ -81,3 +81,50 @@ pub(crate) fn merge_histories(history: &mut FilterHistory, other: &FilterHistory
             filter.passed.max(widened.uses.get(id).map_or(0, |widened_filter| widened_filter.passed));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use sorcha_peer_core::register::RegisterId;
+    use sorcha_peer_core::types::PeerId;
+
+    use super::*;
+
+    const NOW: WallTime = WallTime::CLOCK_SET_MIN;
+    const PRIVATE: &str = "shop.test/pay";
+
+    fn select_orders() -> Selection {
+        Selection { labels: [(RegisterLabel::Name("orders".into()), None)].into(), ..Selection::default() }
+    }
+
+    /// A history that `author` has begun with a filter that names so many private registers.
+    fn begin_history(author: u64, selection: &Selection, private_count: u32) -> FilterHistory {
+        let mut history = FilterHistory::default();
+        history.adopt(selection, author, NOW);
+        for filter in history.uses.values_mut() {
+            filter.private_count = private_count;
+        }
+        history
+    }
+
+    #[test]
+    fn a_private_register_that_a_non_member_has_left_out_of_an_earlier_filter_is_held_back() {
+        for (private_count, is_held_back) in [(0, false), (1, true)] {
+            let mut history = begin_history(1, &select_orders(), private_count);
+            history.adopt(&Selection::default(), 1, NOW);
+            let protected = find_protected(&history);
+            let selects_private = |earlier: &Selection| earlier.matches(&PeerId::of_uri("origin"), PRIVATE);
+            assert_eq!(protected.iter().any(selects_private), is_held_back);
+        }
+    }
+
+    #[test]
+    fn a_cursor_that_was_created_twice_has_a_gap_in_a_register_that_was_hidden_at_the_merge() {
+        let mut complete = select_orders();
+        complete.labels.insert(RegisterLabel::Name(PRIVATE.into()), Some(RegisterId([7; 16])));
+        let mut history = begin_history(2, &select_orders(), 0);
+        merge_histories(&mut history, &begin_history(1, &select_orders(), 1));
+        // A member sends the same filter later, with its private register.
+        merge_histories(&mut history, &begin_history(1, &complete, 1));
+        assert!(history.has_missed(&complete));
+    }
+}

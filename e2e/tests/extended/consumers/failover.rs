@@ -1,6 +1,6 @@
 //! A client goes on at another peer when its own stops, dies or falls silent.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -84,6 +84,32 @@ pub(crate) fn a_cursor_is_taken_over_if_its_peer_cannot_be_reached(client: &Clie
     ensure!(took < Duration::from_secs(5), "it took over after {took:?}");
     assert_eq!(mock.requests().iter().filter(|request| request.contains("takeOver")).count(), 1);
     assert_eq!(impostor.requests(), [""; 0]);
+    Ok(())
+}
+
+pub(crate) fn a_newly_named_peer_is_tried_before_the_cursor_is_taken_over(
+    client: &Client,
+) -> anyhow::Result<()> {
+    // Three of these pauses are longer than the 4 s after which a client takes a cursor over.
+    const ANSWER_AFTER: Duration = Duration::from_millis(1_500);
+    let root = Root::new()?;
+    let successor = TlsMock::start(&root, |_, socket| {
+        reply(socket, "200 OK", &batch("7-1", &[transaction(0, Some(""))]))
+    })?;
+    // The client cannot use the first three peers that are named, because it does not trust their root.
+    let other_root = Root::new()?;
+    let start_untrusted = || TlsMock::start(&other_root, |_, socket| reply(socket, "200 OK", "{}"));
+    let untrusted = [start_untrusted()?, start_untrusted()?, start_untrusted()?];
+    let named: Vec<String> = untrusted.iter().chain([&successor]).map(|peer| peer.address.clone()).collect();
+    let redirects = AtomicUsize::new(0);
+    let mock = TlsMock::start(&root, move |_, socket| {
+        std::thread::sleep(ANSWER_AFTER);
+        let peer = &named[redirects.fetch_add(1, Ordering::Relaxed).min(named.len() - 1)];
+        reply(socket, MISDIRECTED, &json!({"detail": "another peer serves it", "peer": peer}).to_string())
+    })?;
+    root.connect(client, &[&mock]).run(["list", "env", "main", "1"])?.ok()?;
+    let requests = [mock.requests(), successor.requests()].concat();
+    ensure!(!requests.iter().any(|request| request.contains("takeOver")), "{requests:?}");
     Ok(())
 }
 

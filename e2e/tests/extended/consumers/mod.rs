@@ -244,6 +244,7 @@ side_by_side! {
     parking::nothing_is_parked_in_an_outage,
     tls::a_running_worker_follows_a_rotated_token,
     failover::a_cursor_is_taken_over_if_its_peer_cannot_be_reached,
+    failover::a_newly_named_peer_is_tried_before_the_cursor_is_taken_over,
     failover::workers_that_start_at_different_peers_share_a_cursor,
     failover::a_submission_that_overtook_its_first_attempt_is_handled_once,
     failover::each_order_is_handled_once_while_peers_stop_die_and_freeze,
