@@ -6,6 +6,10 @@
 //!
 //! A *cursor* is a subscriber's stored progress. A cursor that *fails over* is stored by several peers, its
 //! *keepers*. A *parked* transaction is one on the cursor's dead-letter list.
+//!
+//! A *position* is a transaction's place in this peer's log, and means nothing at other peers. So keepers
+//! exchange progress as the *sequence numbers* that the publishing peers assigned. The *inbox* is the part of
+//! the service that stores the updates from other keepers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -2,6 +2,8 @@
 //!
 //! A *register* is a named group of transactions, either open or private. A transaction's *origin* is the
 //! peer that published it.
+//!
+//! An *erasure* is an owner's signed order to delete the bodies of some transactions of a private register.
 
 use std::fmt::Debug;
 
@@ -13,11 +15,13 @@ use sorcha_peer_core::types::WallTime;
 /// Decides which registers a subscriber gets. It may exclude more than the [`Selection`], such as an open
 /// transaction that has the name of a private register.
 pub trait RegisterRule: Debug + Send + Sync {
-    /// Whether the subscriber gets a transaction or an erasure of this register that arrived at this time.
+    /// Whether the subscriber gets a transaction or an erasure of this register. `received` is its time of
+    /// arrival: an open transaction with the name of a private register stays readable if it arrived before
+    /// that register was founded.
     fn matches(&self, register: &str, is_private: bool, received: WallTime) -> bool;
 
-    /// Whether missing sequence numbers concern the subscriber. `register` is `None` if they may be of any
-    /// open register.
+    /// Whether the subscriber is told of a gap: numbers in an origin's sequence whose transactions have not
+    /// arrived. `register` is `None` if they may be of any open register.
     fn matches_gap(&self, register: Option<&str>) -> bool;
 }
 

@@ -5,6 +5,10 @@
 //! it by reporting its results. [`WorkQueue`] decides which events are delivered again, and which are
 //! *parked*: put on a dead-letter list. A batch is made of erasures, or else of events that are repeated, or
 //! else of *fresh* events, which no consumer has had yet.
+//!
+//! The group's `Session` records the acknowledgements and stores them in the cursor. An *erasure* is an
+//! owner's order to delete the bodies of some private transactions. A *gap* is an event that reports
+//! transactions which the subscriber does not get.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -6,6 +6,9 @@
 //! published the transaction. A *cursor* is a subscriber's stored progress, and its *replica* is the part
 //! that other peers share. If the cursor's filter has changed, transactions that only an earlier filter
 //! selects are *held back*: neither delivered nor acknowledged.
+//!
+//! A *run* is an inclusive range of positions. A *gap* tells the subscriber of transactions that it does not
+//! get. An *erasure* is an owner's order to delete the bodies of some private transactions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -63,7 +63,8 @@ pub enum Reply {
         reader: Box<Reader>,
     },
     Batch(Batch),
-    /// `false`: the lease has ended, and the events may go to another consumer.
+    /// `true`: the results are stored. `false`: the lease has ended, and the events may go to another
+    /// consumer.
     Settled(bool),
     SetAside {
         /// How many transactions were parked or dropped.
@@ -82,6 +83,7 @@ pub struct Subscription {
     /// The subscriber cannot reach the keeper that serves the cursor, and asks this peer to serve it instead.
     pub takes_over: bool,
     pub members: Members,
+    /// The subscriber also gets erasures: the owners' orders to delete the bodies of private transactions.
     pub wants_erasures: bool,
 }
 

@@ -7,6 +7,10 @@
 //! A request that subscribes to, moves or deletes a cursor begins a *transition*, and other requests for that
 //! cursor wait until the transition ends. A subscription then has a *session*, which is identified by its
 //! *generation* and tracks the acknowledgements.
+//!
+//! One keeper at a time *serves* a cursor: it has *claimed* the cursor, and sends its transactions to the
+//! subscriber. A *stream* is a single subscriber, whereas *consumers* share a cursor as a group. A *parked*
+//! transaction is one on the cursor's dead-letter list.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -484,6 +488,7 @@ impl Parts {
                     self.transitions.get_mut(&name).expect("a transition waits for its write").write_next(cx);
                     self.replication.announce();
                 }
+                // The store has changed nothing, because the cursor was deleted or replaced meanwhile.
                 Ok(false) => self.end_transition(cx, &name, Err(CursorError::ClaimEnded(Arc::clone(&name)))),
                 Err(fault) => self.end_transition(cx, &name, Err(to_error(fault))),
             },

@@ -233,6 +233,7 @@ impl Folder {
         let mut bytes = 0;
         visit_tree(&self.path, &mut |path, metadata| {
             if !path.ends_with(RESERVE_FILE) {
+                // `blocks` counts units of 512 bytes, whatever the block size of the file system is.
                 bytes += metadata.blocks() * 512;
             }
         });

@@ -117,6 +117,7 @@ fn write_database(directory: &Path, rows: Option<&Rows<'_>>) -> Result<(), redb:
     for (name, number) in [(META_FORMAT, 6), (META_STORE, OLD_STORE)] {
         changes.open_table(META)?.insert(name, number)?;
     }
+    // Opening a table creates it. The import expects these two even if they have no rows.
     drop((changes.open_table(LOG)?, changes.open_table(IDEMPOTENCY_KEYS)?));
     if let Some(rows) = rows {
         changes.open_table(LOG)?.insert(1, rows.entry)?;

@@ -24,8 +24,9 @@
 //! # Terms
 //!
 //! A *position* is a transaction's place in the order of arrival, and the *head* is the last assigned
-//! position. A *cursor* is a subscriber's named place in the log. Its *replica* has the part of its state
-//! that does not depend on positions, and that other peers can therefore keep too.
+//! position. At each start the positions jump to a value that follows from the current time, so some are
+//! never assigned. A *cursor* is a subscriber's named place in the log. Its *replica* has the part of its
+//! state that does not depend on positions, and that other peers can therefore keep too.
 //!
 //! A *register* is a named series of transactions. It is either open to all peers, or private to the members
 //! that its signed *declarations* list. A transaction that the declarations do not allow is *set aside*
@@ -575,7 +576,8 @@ impl Store {
     }
 
     /// The time from which the store keeps transactions, for the open registers (key `None`) and for each
-    /// private register. Only transactions in the outbox may have been published earlier. Does not block.
+    /// private register that this peer has not left. Only transactions in the outbox may have been published
+    /// earlier. Does not block.
     pub fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
         summaries::read_kept_from(&self.shared)
     }
@@ -663,7 +665,8 @@ impl Store {
         self.shared.read(|| numbers::read_held(&self.shared, last_numbers))
     }
 
-    /// The last valid number of an origin in a private register; `None` if it has none. Does not block.
+    /// The last number of an origin that the declarations of a private register allow; `None` if they allow
+    /// none. Does not block.
     pub fn last_valid(&self, register: RegisterId, origin: PeerId) -> Option<TransactionNumber> {
         let update = self.shared.contents.lock().state.registers.last_update(register)?;
         update.last_valid.iter().find(|(peer, _)| *peer == origin).map(|(_, number)| *number)

@@ -11,6 +11,10 @@
 //! caller skips them instead of sending them. Far behind the end of the log, the caller reads in *stretches*:
 //! ranges of positions in which it passes only the numbers of the excluded transactions; see
 //! [`super::skipped`].
+//!
+//! A transaction's predecessor may lie before the start window. The feed then *looks back*: it reads earlier
+//! windows, so that it does not report that predecessor as missing. An *incarnation* is one start of an
+//! origin, after which its numbers begin at 1 again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -390,6 +390,8 @@ impl StreamOrder {
         };
         // The feed calls `note_reconciled` first if this transaction came by reconciliation.
         let is_reconciled = self.reconciled_to == position;
+        // Whether this transaction arrived at most `CATCHING_UP_WAIT_MAX` after the last one that
+        // reconciliation brought.
         let is_in_backlog = until <= self.reconciles_until + CATCHING_UP_WAIT_MAX;
         let upcoming = self.upcoming.remove(&stream);
         // If the subscription will see sequence 1, the stream waits for it instead of starting at the lowest
@@ -480,9 +482,9 @@ impl StreamOrder {
         items
     }
 
-    /// Releases the transactions that have waited long enough, with gaps for their missing predecessors. The
-    /// read-ahead limit always applies. Deadlines apply only if `is_read`, which means that the whole log has
-    /// been read.
+    /// Releases the transactions that have waited long enough, with gaps for their missing predecessors. A
+    /// stream that is held for its backlog releases nothing. Deadlines apply only if `is_read`, which means
+    /// that the whole log has been read. The read-ahead limit applies before that too.
     pub(super) fn take_overdue(&mut self, read_to: u64, is_read: bool, now: Time) -> Vec<FeedItem> {
         let mut items = Vec::new();
         while self.waiting > 0 {

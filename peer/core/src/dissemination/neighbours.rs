@@ -94,8 +94,8 @@ pub(super) fn foreign_neighbours(header: &Header, links: &Links, ctx: &Context) 
     foreign.map(|session| Neighbour::of(session, ctx)).collect()
 }
 
-/// The shortcuts (links between peers that cannot be dialled) to the peers that may lack a transaction of an
-/// open register. `holders`: the peers that are known to have it.
+/// The shortcuts (links over a LAN or through NATs, between peers that cannot be dialled) to the peers that
+/// may lack a transaction of an open register. `holders`: the peers that are known to have it.
 pub(super) fn shortcut_links(
     header: &Header,
     holders: &[PeerId],

@@ -221,7 +221,8 @@ impl Holders {
     }
 
     /// Waits until a transaction has the wanted holders, for at most `wait`. Returns the answer now, or
-    /// `None` if it follows later.
+    /// `None` if it follows later. With `WAITS_MAX` waits under way, the caller gets the current count at
+    /// once.
     pub(crate) fn wait(
         &mut self,
         token: u64,
@@ -237,6 +238,8 @@ impl Holders {
             return Some((token, known.count(wanted)));
         }
         let until = now + wait.min(WAIT_MAX);
+        // A lone caller has no other query to share a frame with, so peers are asked at once. That needs
+        // `presence`, which decides the peers that may be asked.
         let is_alone = self.waits.is_empty() && self.presence(&id).is_some();
         let first_ask_at = if is_alone { now } else { now + ASK_AFTER };
         let entry = self.entry(id, now);

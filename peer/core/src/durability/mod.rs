@@ -9,6 +9,9 @@
 //! A *floor* is the publication time before which a peer keeps and accepts nothing. Outbox transactions older
 //! than that are *republished*: signed again with a new time. A *round* is one reconciliation, in which two
 //! peers compare their stores. To *push* a transaction is to send it without a request.
+//!
+//! When this peer is removed as a writer of a private register, its transactions after the last valid one
+//! become *void*: the store hides them and returns them to the outbox.
 
 mod backlogs;
 mod copies;
@@ -305,6 +308,7 @@ impl Durability {
         links: &Links,
         ctx: &mut Context,
     ) {
+        // A copy at a peer that stores nothing durably does not count, so its floor does not matter.
         if links.active_link_to(peer).is_some_and(|session| !session.capabilities.keeps) {
             return;
         }

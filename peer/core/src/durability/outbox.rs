@@ -326,8 +326,8 @@ impl Outbox {
     }
 
     /// Records that another peer reports holding a transaction. A copy is *expiring* if it is too old to
-    /// spread. That is not enough, since retention would then delete the transaction at once. It is
-    /// republished first, so that all peers have time to get it.
+    /// spread. Such a copy counts only while the transaction is being republished, which gives all peers time
+    /// to get it. Otherwise retention would delete the transaction at once.
     pub(crate) fn confirmed(&mut self, id: &TxId, copy: CopyValue) {
         let is_delivered = |tracked: &OutboxEntry| match copy {
             CopyValue::Counts => true,

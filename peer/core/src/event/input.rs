@@ -59,7 +59,7 @@ pub enum Input {
         token: u64,
         /// A transaction that this peer holds.
         id: TxId,
-        /// The kind of domain.
+        /// The kind of failure domain (a group of peers that may fail together): the site or the zone.
         domain: FailureDomain,
         /// Timeout after which the reply is sent anyway.
         wait: Duration,
@@ -83,9 +83,11 @@ pub enum Input {
     /// The peers that the network has removed, revoked or banned. This peer needs no links to them to count
     /// as `online`.
     Excluded(BTreeSet<PeerId>),
-    /// The members of a network without an operator. If the list has another peer that is not excluded, this
-    /// peer expects to be linked. Without a link it then does not count as caught up, even after it has
-    /// forgotten that peer.
+    /// The members of a network that no Kubernetes operator manages.
+    ///
+    /// If the list has another peer that is not excluded, this peer does not count as caught up while it has
+    /// no link. That holds even after this peer has dropped the other peer from its member table as
+    /// unreachable.
     Roster(BTreeSet<PeerId>),
     /// When the network last removed each of these peers. A peer that has returned under the same name is
     /// sent nothing of a private register whose membership it was granted before the removal.
@@ -309,7 +311,8 @@ pub enum Input {
         /// Whether to tell the other peers to forget this peer once the drain is done.
         leave: bool,
     },
-    /// Reconciles with the linked members of a private register, unless that was just done.
+    /// Reconciles with the linked members of a private register, unless that was just done. Unlike
+    /// `CheckCopies`, it only fetches and sends missing transactions, and produces no report.
     CompareRegister(RegisterId),
     /// Cancel a drain and accept submissions again.
     Resume,

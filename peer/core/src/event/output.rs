@@ -9,6 +9,10 @@
 //! A *declaration* is the signed member list of a private register, and an *erasure* is an owner's signed
 //! order to remove transaction bodies. The *floor* is the publication time before which retention removes
 //! transactions.
+//!
+//! A *register* is a named series of transactions, either open to all peers or private to its members. A
+//! *label* is the name of a register as a submission gives it. A *holder* is a peer that has a transaction on
+//! disk.
 
 use core::net::SocketAddr;
 use std::sync::Arc;

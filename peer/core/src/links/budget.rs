@@ -10,6 +10,9 @@
 //! header, and transactions fetched after an announcement. Other requested items go next, and the *backlog*
 //! (see `backlog_queue.rs`) goes last. Transactions that are loaded at the same time form a *group*, which is
 //! sent together so that it compresses well.
+//!
+//! A *swarm* is a set of receivers of a large body that offer each other its chunks. A *page* is a requested
+//! part of the backlog.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -307,6 +310,7 @@ impl Bulk {
         if lane == Lane::Live {
             return self.under_way() < window && frames < FRAMES_MAX;
         }
+        // Part of a group is loaded and waits for the rest. A further load would delay the whole group.
         if !self.group.is_empty() {
             return false;
         }
@@ -362,6 +366,7 @@ impl Bulk {
     /// Adds a sent transaction to the average sizes. `chunked_bytes` is the size of its body if that travels
     /// in chunks, and otherwise 0.
     pub(crate) fn note_transaction(&mut self, frame_bytes: u32, chunked_bytes: u64) {
+        // The first sample replaces the averages, and each later one has the weight 1/8.
         let weight: u32 = if self.envelope_bytes.is_some() { 8 } else { 1 };
         self.envelope_bytes = Some(((weight - 1) * self.envelope_bytes() + frame_bytes) / weight);
         self.transaction_bytes =

@@ -59,8 +59,9 @@ const FAST_RATE_NEAR: u64 = 1_000_000;
 pub(super) struct SendMark {
     pub(super) at: Time,
     delivered_bytes: u64,
-    /// How long the acknowledgements had stalled. Those that are missing will arrive while the frame is in
-    /// flight.
+    /// How long the acknowledgements had stalled when the frame was sent. The overdue ones arrive while the
+    /// frame is in flight, so this time is added to that of its sample. Otherwise they would inflate the
+    /// rate.
     stalled: Duration,
 }
 
@@ -228,8 +229,12 @@ impl LineEstimate {
     /// The period in which the sender keeps its pace if no acknowledgement arrives. `None` where the burst
     /// would be harmless.
     fn bridged_stall(&self) -> Option<Range<Time>> {
+        // A stall lasts one round trip, so on a shorter line less than one group's time is lost. A line that
+        // was never congested (`!is_measured`) has shown no full buffer. With such a long round trip,
+        // `is_worth_packing` only tests that the line is not fast.
         let rtt =
             self.idle_rtt().filter(|rtt| *rtt > GROUP_TIME && self.is_measured && self.is_worth_packing())?;
+        // An acknowledgement is not overdue before the line has had the time to carry a group.
         let start = self.ack_expected_at + self.time_for(self.group_bytes().into())?;
         Some(start..start + rtt)
     }
@@ -241,8 +246,9 @@ impl LineEstimate {
     }
 
     /// Whether a further push would wait long in the network, where nothing can overtake it. `exempt_bytes`
-    /// of the bytes in flight do not count. Any line may be slow until acknowledgements have shown that it is
-    /// fast.
+    /// of the bytes in flight do not count: bulk data, which has its own window, and a reserve for the
+    /// registers that have not filled the line. Any line may be slow until acknowledgements have shown that
+    /// it is fast.
     pub(super) fn is_full(&self, exempt_bytes: u32) -> bool {
         let pushed = self.in_flight_bytes.saturating_sub(exempt_bytes);
         pushed > PUSH_BYTES_MIN && !self.is_fast() && pushed > self.bytes_per_round_trip(PUSH_QUEUE_MAX)

@@ -7,6 +7,9 @@
 //!
 //! A *shortcut* is a link over a LAN or through NATs to a peer that cannot be dialled. *Bulk data* means
 //! chunks of large bodies, and stored transactions that a remote peer has requested.
+//!
+//! Each side opens a link with a *hello* frame, and may end it with a *goodbye* frame. A *relay* is a third
+//! peer that forwards a link. A session's `line` estimates the speed of the network path under the link.
 
 use std::cmp::Ordering;
 use std::time::Duration;

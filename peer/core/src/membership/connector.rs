@@ -216,8 +216,8 @@ impl Connector {
         }
     }
 
-    /// Backs off after a failed dial. The first failure since a member's last link is reported to other
-    /// peers.
+    /// Backs off after a failed dial. A member is reported missing to other peers at the first dial since its
+    /// last link that it does not answer at all.
     pub(crate) fn dial_failed(
         &mut self,
         op: OpId,
@@ -350,6 +350,7 @@ impl Connector {
             until,
             &mut ctx.rng,
         );
+        // `failures` is `Some` for a bootstrap address, whose failed dials are reported without a peer.
         let peer = failures.is_none().then_some(peer);
         let address = address.clone();
         ctx.event(Event::DialFailed { address, peer, failures: failures.unwrap_or(1), error });

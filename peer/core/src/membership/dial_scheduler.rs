@@ -7,6 +7,9 @@
 //!
 //! A *candidate* is a member that the grid wants dialled. A *forgotten* peer is a former member that was
 //! dropped as unreachable. This peer is *cut off* while it has no link to the wider network.
+//!
+//! A *bootstrap address* is a configured address at which this peer finds its first links. A *site* is a
+//! group of nearby peers, such as one cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -157,7 +160,7 @@ impl DialScheduler {
         Some(dial)
     }
 
-    /// Blocks dials to the peer until `until`.
+    /// Blocks dials to the peer until `until`, and resets the backoff of its earlier failures.
     pub(super) fn hold(&mut self, peer: &PeerId, until: Time) {
         self.contacts.renewed(peer, until);
         self.bootstrap.lost(peer, until);

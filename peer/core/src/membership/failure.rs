@@ -66,8 +66,9 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    /// Whether the member may be gone: its link was lost or a dial failed, with no sign of life since. Such a
-    /// member is dialled even if this peer needs no link to it for spreading transactions.
+    /// Whether the member may be gone: its link was lost, a dial failed or another peer has reported it, with
+    /// no sign of life since. Such a member is dialled even if this peer needs no link to it for spreading
+    /// transactions.
     pub(crate) fn is_suspected(&self) -> bool {
         self.unreachable.is_some()
     }
@@ -146,8 +147,8 @@ impl Contacts {
         self.all.get_mut(peer).map_or(1, |contact| contact.failed(error, now, rng))
     }
 
-    /// Backs off after a failed dial that was not expected to succeed. Neither suspects the member nor
-    /// records an error.
+    /// Backs off after a failed dial that was not expected to succeed. Unlike other unanswered dials, it does
+    /// not make the member suspected or gone, and records no error.
     pub(crate) fn unanswered(&mut self, peer: &PeerId, now: Time, rng: &mut ChaCha8Rng) {
         self.dialled.remove(peer);
         if let Some(contact) = self.all.get_mut(peer) {
@@ -328,6 +329,8 @@ impl Contacts {
     pub(crate) fn unreachable(&self, now: Time, forget_after: Duration) -> Vec<PeerId> {
         let expired = |contact: &Contact| {
             let Some(since) = contact.unreachable else { return false };
+            // A report counts even if it came up to `forget_after` before this peer began to suspect the
+            // member.
             let others_miss = contact.missed.is_some_and(|at| at + forget_after >= since);
             let after = match (contact.is_gone, others_miss) {
                 (true, true) => forget_after / REPORTED_MISSING_DIVISOR,

@@ -82,7 +82,7 @@ pub(crate) use self::verification::{ReceivedRecord, RecordSource};
 /// after the same peer's previous record is treated as gossip, whose rate is limited. Guess.
 const RELAY_PAUSE: Duration = Duration::from_secs(10);
 /// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer
-/// never dials it.
+/// never dials it. A linked member is kept.
 const LEASE_REFRESHES: u32 = 4;
 
 /// What the subsystem that spreads transactions borrows for one input: the members and their grid, the links

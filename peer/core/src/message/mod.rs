@@ -8,6 +8,9 @@
 //!
 //! A *record* is a peer's signed description of itself, and its *incarnation* is a number that grows with
 //! each start. A *declaration* is the signed member list of a private register.
+//!
+//! In the messages about peers, a *member* is any known peer of the network. In those about registers, it is
+//! a peer that the register's declaration lists.
 
 pub(crate) mod digests;
 mod fingerprint;
@@ -93,7 +96,7 @@ pub enum Message {
     Pong {
         /// The ping's nonce.
         nonce: u64,
-        /// As in the ping.
+        /// As in the ping, but 0 if it equals the ping's checksum.
         members: u64,
         /// The sender's wall clock; `None`: not sent.
         clock: Option<WallTime>,
@@ -374,7 +377,8 @@ pub struct Push<E = Arc<Envelope>> {
     pub head: bool,
     /// Hop count, 1 from the origin; 0 if it was requested after an announcement or by reconciliation.
     pub hops: u32,
-    /// Chunks may follow without a request. The size of the body tells which: see [`Push::chunk_delivery`].
+    /// Chunks may follow without a request: all of them if the body has few, and otherwise some. See
+    /// [`Push::chunk_delivery`].
     pub chunks_follow: bool,
     /// Sites that the sender has no link to. The receiver pushes to a head in each.
     pub onward: Box<[SiteId]>,

@@ -55,6 +55,8 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             // `members` is a checksum of the peers that the sender knows. If it differs, the two peers soon
             // compare their member lists.
             membership.exchange.compare_checksum(members, &membership.directory, ctx);
+            // Idle links are pinged seldom. A `notice` asks this peer to start or stop regular heartbeats on
+            // this link, or to check all its links.
             local.heartbeats.receive_ping(link, notice, links, ctx);
             // If this digest of the stored transactions equals the remote peer's own, that peer can skip a
             // round of reconciliation.
@@ -83,11 +85,14 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             membership.answer_records_request(link, request, links, ctx);
         }
         Message::Records { records, news, routed } => {
+            // A record is a peer's signed description of itself. The flags say whether the records answer a
+            // request, are gossip (`news`), or are periodic renewals that are relayed row by row (`routed`).
             let source = RecordSource::of(news, routed);
             for record in records {
                 membership.receive_record(ReceivedRecord { record, from: peer, source }, ctx);
             }
         }
+        // The sender reports peers that it could not reach.
         Message::Missed { peers } => membership.receive_missing(link, &peers, links, ctx),
         Message::Traversal(message) => {
             local.traversal.receive(
@@ -171,7 +176,8 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         Message::WitnessedDeclarations { declarations } => {
             local.submissions.domain_knowledge().note_offers(&declarations, ctx);
             // `true`: the sender is a witness. It says that the declarations were stored before any removal
-            // of their signer was known.
+            // of their signer was known. That matters because the signer may have been removed as an owner
+            // since.
             registers.receive(link, declarations, true, links, ctx);
         }
         Message::Ack | Message::Unknown => {}

@@ -3,6 +3,9 @@
 //!
 //! An *own* transaction is one that was submitted at this peer. It stays in the *outbox* until another peer
 //! is known to hold it.
+//!
+//! A *private register* is a named series of transactions that only its members get. A *purge* removes
+//! deleted bodies of such transactions from the disk.
 
 use super::{Peer, participation};
 use crate::data::envelope::SyncKey;

@@ -178,6 +178,8 @@ impl Registers {
         {
             return withdrawal::send_refusal(link, id, links, ctx);
         }
+        // Where only the operator may declare registers in this peer's trust domain, other signers cannot add
+        // a new one.
         let is_reserved = ctx.config.registers.declared_by == DeclaredBy::Operator
             && trust_domain_of(&declaration.name) == trust_domain_of(&ctx.uri)
             && !declaration.is_of_operator();
@@ -257,9 +259,11 @@ impl Registers {
             Ok(None) => return,
             Ok(Some(admitted)) => admitted,
         };
+        // The register is new here, so this peer may lack the earlier declarations that appointed its owners.
         if let (None, DeclarationSource::Link { link, .. }) = (&known, source) {
             exchange::request_proofs(link, [id], links, ctx);
         }
+        // The new register has replaced another one of the same name, which has thus changed too.
         if let Some(replaced) = admitted.replaced {
             self.save(replaced, None, ctx);
             ctx.signal(Signal::RegisterChanged { id: replaced, removed: Vec::new() });

@@ -10,6 +10,9 @@
 //! A submission takes the lowest free sequence number when it is signed. If the submission fails, the number
 //! is freed for the next one. A gap remains if no further submission follows before the peer restarts, or if
 //! the store cannot tell whether anything was written.
+//!
+//! *Flow control* delays submissions while the linked peers have too many sent transactions to acknowledge.
+//! An *idempotency key* lets a caller repeat a submission without creating a second transaction.
 
 mod domain_knowledge;
 mod flow_control;

@@ -13,6 +13,9 @@
 //! offline, is fetched by a *download* (`downloads.rs`), or by id lists if the remote peer does not support
 //! downloads (`gap.rs`). If refused transactions keep rounds from getting further, a *sweep* compares the
 //! whole store in steps (`sweeps.rs`).
+//!
+//! The `Side` of a round says whether this peer has opened it (`Own`), answers it (`Answer`), or continues it
+//! as a download. A round is *partial* if one of the peers has left something out.
 
 mod agreement;
 mod answer;
@@ -309,7 +312,8 @@ impl Reconciliation {
         if round.is_sweep_step() {
             // The sweep goes on by itself.
         } else if has_brought || side.is_download() && round.received == 0 {
-            // A download that has brought nothing may have kept a sweep from beginning.
+            // Compare again: there may be more, or a download that has brought nothing may have kept a sweep
+            // from beginning.
             self.schedule.enqueue(round.peer, round.kind());
         } else if side == Side::Own && round.has_timed_out() && round.is_private() {
             self.enqueue_co_members(links, ctx);

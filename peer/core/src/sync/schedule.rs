@@ -7,6 +7,10 @@
 //!
 //! A download, which continues a round that has found many missing transactions, is tracked like a round. It
 //! does not count as the own round.
+//!
+//! A round is *partial* if one of the peers has left something out. It `has_unsettled` if a transaction of
+//! the remote peer has not arrived and is not in flight. A *sweep* compares the whole store in steps, each of
+//! which is a round.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -463,6 +467,8 @@ impl Schedule {
         let mut keys = Vec::new();
         self.check_at = None;
         for (&(link, side), round) in &self.rounds {
+            // For a round under way, `has_timed_out` only means that a message or a transaction is still
+            // outstanding.
             let waits = (round.has_timed_out() || gap == Some((link, side)))
                 && !round.is_abandoned
                 && now < round.time_limit();

@@ -5,6 +5,8 @@
 //!
 //! An *observer* is a linked peer that sees the neighbour and this peer at the same public address. The two
 //! can then *exchange* their LAN addresses on a link that the observer relays.
+//!
+//! A *member* is a peer in this peer's table of the network's peers. A *local link* is a link over the LAN.
 
 use core::net::SocketAddr;
 use std::collections::VecDeque;
@@ -23,7 +25,7 @@ use crate::types::{LinkId, OpId, PeerId, Time};
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of failed dials to one hint in ten minutes.
 const HINT_DIALS_MAX: usize = 3;
-/// Attempts to exchange addresses through an observer that has named the neighbour. Guess.
+/// Attempts to exchange addresses through an observer that has named the neighbour. The number is a guess.
 const EXCHANGES_MAX: u8 = 3;
 
 /// What this peer knows about one neighbour, and the state of its attempts to link to it.

@@ -2,8 +2,8 @@
 //!
 //! Ids and digests are random, so any segment of the log could have a given one. The lookup therefore covers
 //! all segments. New entries are collected in memory. Those of sealed (completed) segments are then written
-//! to an LSM tree as one sorted batch, called a *run*. The tree has a filter for each run, and its runs are
-//! merged in the background. A *table* here is one file of that tree.
+//! to an LSM tree as one sorted batch, called a *run*. The tree has a Bloom filter for each run, and its runs
+//! are merged in the background. A *table* here is one file of that tree.
 //!
 //! A position from the lookup is only a hint, which the caller checks against the index row at that position.
 //! Removing a transaction therefore needs no write to the lookup. Merges drop the entries that have become
@@ -113,7 +113,7 @@ impl CompactionFilter for StaleFilter {
     }
 }
 
-/// Hands the filter of the next merge to the tree.
+/// Hands the `StaleFilter` of the next merge to the tree.
 #[derive(Default)]
 struct StaleFilterFactory(std::sync::RwLock<Arc<Needed>>);
 
@@ -386,6 +386,7 @@ impl Lookup {
         if runs >= RUNS_MAX {
             self.merge_all(needed.clone(), self.tree_len())?;
         } else if runs >= RUNS_BEFORE_FORCED_MERGE {
+            // Below `RUNS_MAX` the tree can take another run, so a merge that lacks disk space is skipped.
             self.merge_step(needed.clone())
                 .or_else(|error| if error.is_lack_of_room() { Ok(()) } else { Err(error) })?;
         }
@@ -438,6 +439,7 @@ impl Lookup {
             let strategy = Arc::new(
                 Leveled::default().with_l0_threshold(UNMERGED_RUNS).with_table_target_size(TABLE_BYTES),
             );
+            // If half as many runs again have piled up as start a merge, take further steps to catch up.
             let is_behind = tree.tables.l0_run_count() > usize::from(UNMERGED_RUNS) * 3 / 2;
             let steps = if is_behind { 3 } else { 1 };
             (0..steps).try_for_each(|_| tree.tables.compact(Arc::clone(&strategy) as _, SeqNo::MAX))

@@ -31,7 +31,9 @@ pub(crate) enum Kind {
     /// The final bytes that several signatures of a batch have in common. Transactions refer to them as they
     /// do to a certificate.
     SignatureEnd = 4,
+    /// The key by which the retry of a submission is recognised.
     IdempotencyKey = 5,
+    /// A change of the store's state that adds no transaction, such as the progress of a cursor.
     Change = 6,
 }
 
@@ -119,6 +121,7 @@ impl Framing {
         // With a seed, XXH3 prepares a table for each long input. To avoid that cost, the payload is hashed
         // without the seed, and only the short result is hashed with it.
         let input = [offset.to_le_bytes(), XxHash3_64::oneshot(payload).to_le_bytes()];
+        // The inverted seed makes this a different hash function from that of `word_checksum`.
         XxHash3_64::oneshot_with_seed(!self.seed, input.as_flattened()).to_le_bytes()
     }
 }

@@ -34,10 +34,14 @@ const SHARING_TRANSACTIONS_MIN: usize = 4;
 /// No page of 4 KiB touches two frames that are this far apart.
 const COPY_DISTANCE_BYTES: u64 = 4096;
 /// A certificate is repeated when this many transactions use it, and again whenever their number has
-/// quadrupled (guess: 10 bytes a transaction).
+/// quadrupled (a guess, which lets the copies cost about 10 bytes for each transaction).
 const CERTIFICATE_USERS_MIN: u32 = 64;
 
 /// A shared frame that needs another copy.
+///
+/// For example, a certificate ends at offset 1,000, so `far_from` is 5,096 and `last_from` is 9,192. It is
+/// copied at the end of its own group, of the first group that reaches 5,096, and of the first that reaches
+/// 9,192. One copy can serve several of these.
 #[derive(Clone)]
 struct PendingCopy {
     kind: Kind,
@@ -64,8 +68,8 @@ pub(crate) struct SegmentWriter {
     /// too.
     needs_truncation: bool,
     padding: Padding,
-    /// Whether the next group may add padding (filler that later groups overwrite). The caller sets this,
-    /// because it knows whether the disk has room.
+    /// Whether the next group may add padding (filler that later groups overwrite, so that their syncs need
+    /// not record a new file length). The caller sets this, because it knows whether the disk has room.
     pub(crate) may_pad: bool,
     /// The name of each shared certificate, by its content.
     certificates: HashMap<Vec<u8>, u32>,

@@ -6,6 +6,10 @@
 //!
 //! An *open* register is one that is not private. The index consists of *parts*, whose *labels* list the
 //! pairs of origin and register that occur in them.
+//!
+//! When a writer is removed from a private register, its later transactions become *invalid*. The register's
+//! last *update* (its stored member lists) has the last valid number of each origin. All transactions of an
+//! origin that the update does not list are invalid.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -35,6 +39,8 @@ pub(crate) fn inspect_ranges(
         let select = |&(id, floor): &(RegisterId, _)| Selected {
             register: RegisterKey { is_private: !is_open, id },
             floor,
+            // The cached totals of a private register are stale from a loss on the disk until they are
+            // counted again.
             total: (!is_open && !contents.is_private_stale).then(|| contents.private.get(id)),
         };
         let mut selected: Vec<Selected> = registers.iter().map(select).collect();
@@ -70,6 +76,7 @@ pub(crate) fn list_open_registers(shared: &Shared) -> Result<OpenRegisterList, S
 /// register that this peer has not left.
 pub(crate) fn read_kept_from(shared: &Shared) -> BTreeMap<Option<RegisterId>, WallTime> {
     let contents = shared.contents.lock();
+    // `NEVER` is later than any real time. It is the result if the store has no open transaction.
     let open = contents.view.oldest_open().unwrap_or(Times::NEVER).max(contents.state.floor);
     let private = contents.state.registers.joined().map(|id| (Some(id), contents.private.get(id).oldest));
     private.chain([(None, open)]).collect()
@@ -94,7 +101,7 @@ pub(crate) fn read_last_numbers(
     }
     let Some(update) = update else { return Ok(highest.into_iter().collect()) };
     // Cap each number at the origin's last valid one, because retention may have removed a transaction before
-    // it became invalid.
+    // it became invalid. An origin without a valid number is left out.
     let valid = highest.into_iter().filter_map(|(origin, number)| {
         let (_, last) = update.last_valid.iter().find(|(peer, _)| *peer == origin)?;
         Some((origin, number.min(*last)))

@@ -1,6 +1,9 @@
 //! The transactions that the disk has lost and that have not *returned* (been stored again). They count as
 //! *missing*, across restarts, until another peer sends them, they are recovered from a copy of a damaged
 //! segment, or an administrator accepts the loss. Each of these *settles* the loss.
+//!
+//! A *position* is a transaction's place in the order of arrival, and a *cursor* is a subscriber's stored
+//! progress. A transaction returns either to its old position or to a new one.
 
 use std::collections::BTreeMap;
 
@@ -20,22 +23,23 @@ pub(crate) struct Losses {
     pub(crate) missing: RoaringTreemap,
     /// Further transactions may be lost, and their number is not known.
     pub(crate) is_uncounted: bool,
-    /// The missing positions that were found after the last run of the peer had ended. No reader has been
-    /// told of a gap there, so the transactions can return to these positions.
+    /// The positions whose loss was discovered after the last run of the peer had ended, such as at this
+    /// start. No reader has been told of a gap there, so the transactions can return to these positions.
     pub(crate) unseen: RoaringTreemap,
     /// The missing positions whose transactions were in the outbox: no other peer was known to hold them.
     pub(crate) from_outbox: RoaringTreemap,
     /// The position of each missing transaction whose id is known. Entries of settled losses may linger, and
     /// count only while their position is in `missing`.
     positions: BTreeMap<TxId, u64>,
-    /// For each cursor, the missing positions that it had acknowledged before the loss. A later
+    /// For each cursor, the missing positions that it had acknowledged before the loss. If such a transaction
+    /// returns to a new position, the cursor skips it, so that its subscriber does not get it twice. A later
     /// acknowledgement does not count, because it acknowledges only the gap and not the transaction.
     acknowledged: BTreeMap<String, RoaringTreemap>,
 }
 
 impl Losses {
-    /// Notes which of the `lost` positions each cursor has acknowledged. Readers could get these transactions
-    /// until now.
+    /// Notes which of the `lost` positions each cursor has acknowledged. Pass only positions that were
+    /// readable until now: a cursor that passes a position after its loss has acknowledged only the gap.
     pub(super) fn note_acknowledged(&mut self, lost: &RoaringTreemap, cursors: &Cursors) {
         let (Some(first), Some(last)) = (lost.min(), lost.max()) else { return };
         for (name, cursor) in cursors.iter() {
@@ -66,6 +70,7 @@ impl Losses {
     }
 
     /// Notes that the transaction of a position has returned. Returns the cursors that had acknowledged it.
+    /// If the transaction has a new position, the caller makes these cursors skip that position.
     pub(super) fn settle(&mut self, position: u64) -> Vec<String> {
         if !self.missing.remove(position) {
             return Vec::new();

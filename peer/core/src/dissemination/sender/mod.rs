@@ -3,9 +3,10 @@
 //! `SENDS_MAX` times.
 //!
 //! `targets.rs` chooses the links along the grid: peers are arranged in rows, and a head in each row relays
-//! to the rest. A transaction of a private register goes from its origin to every linked member instead. This
-//! file chooses the form of each push: with the body or followed by chunks, and with the certificate in full
-//! or by its digest (a reference).
+//! to the rest. A transaction of a private register goes from its origin to each linked member in its own
+//! site instead, and to one member in each other site, which relays it there. This file chooses the form of
+//! each push: with the body or followed by chunks, and with the certificate in full or by its digest (a
+//! reference).
 //!
 //! The origin is the peer that published a transaction, and its holders are the peers known to have it. A
 //! site is a group of nearby peers with a grid of its own; *foreign* means of another site. A shortcut is a
@@ -20,6 +21,9 @@
 //!
 //! Pushes follow `directory.routing_grid`. It differs from `wanted_grid` only while the links for a new row
 //! count are being dialled.
+//!
+//! The chunks of a large body are *pushed* right behind the push if they are few. Many chunks are *offered*:
+//! the receivers tell each other which chunks they have, and request the others.
 
 mod seeder;
 mod seeding;
@@ -125,17 +129,21 @@ impl Sender {
         net: &mut Network<'_>,
     ) {
         let Incoming { push, from, holders, .. } = stored;
+        // A push with `head` set is not flooded: this peer is then a head, and `relay` passes it on.
         if push.body.is_none() || push.head || !net.links.shortcuts().any(|session| session.peer.id == *from)
         {
             return;
         }
-        // In a grid of one row, a shortcut should beat the head only with the origin's own push (hop 1). Any
-        // other copy that comes first shows that the head is late. With several rows, the peers of other rows
-        // cover for a late head. A peer that is cut off has no link to a dialable peer, and so none to a
-        // head.
+        // Rows can be merged, and `len` counts the rows that are left, so it may be 1 although `rows` is
+        // higher and there is a head. With one row left, only the origin's own push (hop 1) should come over
+        // a shortcut before the head's push. Any other copy that comes first shows that the head is late.
+        // With several rows, the peers of other rows cover for a late head. A peer that is cut off has no
+        // link to a dialable peer, and so none to a head.
         let is_head_late = push.hops != 1 && net.directory.routing_grid.len() <= 1;
         if is_head_late || net.links.is_cut_off() {
             let links = shortcut_links(push.envelope.header(), holders, net.links, net.ctx);
+            // A requested transaction has hop 0. It counts as hop 1 here, so that the copies are not taken
+            // for the origin's own push.
             let targets: Vec<Target> = links.into_iter().map(|link| Target::plain(link, 1)).collect();
             self.push_to(
                 &targets,
@@ -169,7 +177,8 @@ impl Sender {
     }
 
     /// Defers the push on each link whose connection has no room: queues it in the link's backlog, and
-    /// removes the link from `targets`. A push that asks its receiver to reach other sites is never deferred.
+    /// removes the link from `targets`. A push that asks its receiver to relay it to further sites (`onward`)
+    /// is never deferred.
     fn defer_where_full(
         &mut self,
         targets: &mut Vec<Target>,
@@ -210,7 +219,8 @@ impl Sender {
         let pushes_chunks =
             body.is_none() && push.envelope.header().has_few_chunks() && !tables.misses.is_lossy();
         let id = push.envelope.id();
-        // The chunks of a body that a swarm spreads may follow without a request.
+        // The chunks of a body that a swarm spreads may follow without a request. `chunks_follow` is set for
+        // pushed and for offered chunks alike: `chunk_delivery` tells them apart by the number of chunks.
         let is_offered = self.seeder.is_seeding(&id) || tables.bodies.has_swarm(&id);
         // Links with the same route share the copy that is kept for retries.
         let mut push = Arc::new(Push { body, chunks_follow: pushes_chunks || is_offered, ..push });
@@ -431,6 +441,7 @@ fn relay_unnumbered(link: LinkId, push: Push, reference: Option<&Referring>, net
 /// Retries a transaction of the outbox (own transactions that no other peer is known to hold). It goes
 /// directly to a few linked peers, which are not asked to relay it.
 pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
+    // No receiver relays this push, so `rows` routes nothing. It only reports this peer's row count.
     let rows = net.directory.wanted_grid.rows;
     let push = Arc::new(Push::plain(envelope, body, rows, 1));
     let sessions = net.links.active().filter(|session| session.takes(push.envelope.header(), net.ctx));

@@ -4,6 +4,8 @@
 //!
 //! Received chunks are available to other peers at once, and a request for a chunk that has not arrived yet
 //! waits here. Holders are tracked as peers, not links, so a transfer resumes when a holder reconnects.
+//!
+//! A transfer is *active* once it has memory from the budget. Until then it waits, and requests nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,7 +51,8 @@ pub(crate) struct Bodies {
     transfers: BTreeMap<TxId, Transfer>,
     /// The bytes reserved for each complete body that waits for the disk. They still count in `bytes`.
     unwritten: BTreeMap<TxId, u64>,
-    /// The memory reserved for active transfers and unwritten bodies.
+    /// The memory reserved for active transfers and unwritten bodies. A body that is assembled at the end
+    /// reserves twice its length, for its chunks and their copy.
     bytes: u64,
     /// The memory budget.
     bytes_max: u64,
