@@ -279,3 +279,18 @@ pub(super) fn correct_membership(link: LinkId, sent: &Declaration, links: &mut L
         Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
     }
 }
+
+/// Refuses the register of a declaration that a former member has `sent`, if this peer keeps no declaration
+/// that may tell it of its removal. Without any answer, the former member would try to catch up for ever.
+pub(super) fn refuse_without_notice(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
+    let id = sent.id();
+    let (Some(session), Some(register)) = (links.get(link), sendable(&id, ctx)) else { return };
+    if register.members.binary_search(&session.peer.id).is_ok() {
+        return;
+    }
+    let all = register.declarations();
+    let uri = &session.peer.uri;
+    if notice_of_removal(&all, uri).is_empty() && correction(&all, sent, uri).is_empty() {
+        Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
+    }
+}

@@ -206,6 +206,7 @@ impl Registers {
                 if links.get(link).is_some_and(are_members) {
                     exchange::notify_if_removed(link, [id], links, ctx);
                     exchange::correct_membership(link, declaration, links, ctx);
+                    exchange::refuse_without_notice(link, declaration, links, ctx);
                 }
             }
             DeclarationSource::Link { link, .. }
