@@ -21,6 +21,7 @@ use super::plan::stop;
 use super::registers;
 use super::timeline::Timeline;
 use super::workers::{RECOVERY_MAX, is_starting};
+use crate::network::Conditions;
 use crate::network::partition::Partition;
 use crate::peers::WALL_START_MS;
 use crate::property::Property;
@@ -132,9 +133,19 @@ impl KeeperRun<'_, '_> {
                 let detail = format!("keeper {keeper} does not begin to serve");
                 return self.world.state.violated(Property::OneServer, &[keeper], detail);
             }
+            self.end_overdue_shedding();
             self.timeline.run_for(self.world, LOOK_INTERVAL);
         }
         self.timeline.run_for(self.world, SECOND);
+    }
+
+    /// The timeline leaves the end of its last fault to the healing. A keeper cannot be expected to catch up
+    /// while up to half of all frames are dropped for ever.
+    fn end_overdue_shedding(&mut self) {
+        let conditions = self.world.state.network.conditions;
+        if self.timeline.is_finished() && conditions.drop > 0.0 {
+            self.world.set_conditions(Conditions { drop: 0.0, ..conditions });
+        }
     }
 
     fn inject_single_faults(&mut self) {
