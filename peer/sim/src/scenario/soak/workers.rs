@@ -29,10 +29,30 @@ pub(super) fn is_starting(machine: &Machine) -> bool {
 
 /// Runs the final checks of the workers' cursors, and stops the workers.
 pub(super) fn finish(world: &mut World, mix: &WorkerMix) {
+    await_links(world, mix);
     let finding =
         await_processed(world).or_else(|| await_quiet(world)).or_else(|| find_disagreement(world, mix));
     world.state.check_cursors(|_, _| finding);
     world.clients.workers = None;
+}
+
+/// Waits until the running keepers are linked with each other, or until the deadline. A keeper's next dial may
+/// come some seconds after the healing, and keepers that do not hear each other cannot agree.
+fn await_links(world: &mut World, mix: &WorkerMix) {
+    let until = world.state.now + RECOVERY_MAX;
+    while world.state.now < until && !are_linked(&world.state.machines[..mix.keepers], world.state.now) {
+        world.run_until(world.state.now + CHECK_INTERVAL);
+        world.watch();
+    }
+}
+
+fn are_linked(keepers: &[Machine], now: Micros) -> bool {
+    let running = || keepers.iter().filter_map(|keeper| Some((keeper, keeper.core.as_ref()?)));
+    running().all(|(keeper, core)| {
+        let peers = core.view().peers(keeper.now(now));
+        let is_linked = |other: &Machine| peers.iter().any(|peer| peer.id == other.id && peer.link.is_some());
+        running().all(|(other, _)| other.id == keeper.id || is_linked(other))
+    })
 }
 
 fn find_unfinished(world: &World) -> Option<Finding> {
