@@ -10,6 +10,7 @@ use std::time::Duration;
 use sorcha_peer_core::delivery::{RunSet, Series};
 use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::RemovedRange;
 use sorcha_peer_cursors::ledger::{ExpiredRange, MissedNumbers};
 
 use super::registers::Finding;
@@ -71,7 +72,7 @@ pub(super) fn find_silent_loss(machine: &Machine, retention: Duration) -> Option
             continue;
         }
         arrived.entry(stream).or_default().extend([(sequence, sequence)]);
-        let republished = machine.disk.store.find(&entry.id()).map(|envelope| envelope.key().published);
+        let republished = find_last_date(machine, entry);
         let published = republished.unwrap_or_default().max(entry.envelope.key().published);
         let (last, last_published) = highest.entry(stream).or_insert((sequence, published));
         let age =
@@ -88,6 +89,18 @@ pub(super) fn find_silent_loss(machine: &Machine, retention: Duration) -> Option
     let (stream, numbers) = open.find(|(stream, numbers)| !host.missed.is_proven(stream, *numbers))?;
     let detail = format!("peer {} does not say that it has missed {numbers:?} of {stream:?}", machine.number);
     Some((Property::LossesAreReported, vec![machine.number], detail))
+}
+
+/// The date with which the store holds a transaction, or held it when retention removed it. The log has only
+/// the date with which it arrived, and its origin may have published it again since.
+fn find_last_date(machine: &Machine, entry: &LogEntry) -> Option<WallTime> {
+    let store = &machine.disk.store;
+    let Numbered { stream, sequence, .. } = to_numbered(entry);
+    // A range has the date of its latest transaction. Its numbers have no gap, so all lie before the next one.
+    let mut ranges = store.removed_ranges.iter().filter(|range| range.stream == stream);
+    let has_number = |range: &&RemovedRange| (range.numbers.0..=range.numbers.1).contains(&sequence);
+    let held = store.find(&entry.id()).map(|envelope| envelope.key().published);
+    held.or_else(|| ranges.find(has_number).map(|range| range.published))
 }
 
 fn to_numbered(entry: &LogEntry) -> Numbered {
