@@ -179,7 +179,11 @@ impl Secrecy {
             // Chunks that were to follow a push are called off, also if the receiver was removed in between.
             let calls_off = matches!(message, Message::Unavailable { .. })
                 && self.revealed.contains(&(from.number, to.number, secret));
-            if !(may_know(&register) || may_echo && is_echo || calls_off) {
+            // A request for a backlog leaves out what its sender has already requested from the same peer.
+            let is_requested = |id| self.revealed.contains(&(from.number, to.number, Secret::Id(id)));
+            let repeats_request = matches!(message, Message::Backlog(_))
+                && matches!(secret, Secret::ShortId(id) if is_requested(id));
+            if !(may_know(&register) || (may_echo || repeats_request) && is_echo || calls_off) {
                 let kind: String =
                     format!("{message:?}").chars().take_while(char::is_ascii_alphabetic).collect();
                 leak = Some(format!("{secret:?} of register {register} in a {kind}"));
