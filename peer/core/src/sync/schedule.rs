@@ -150,7 +150,13 @@ impl Schedule {
             return None;
         }
         let registers = self.get(link, side)?.registers.clone();
-        let alike = self.rounds.values().filter(|round| round.kind() == kind && round.registers == registers);
+        // Another peer may have listed ids of a private register that is not known here yet. The remote peer of
+        // this link need not be a member of it, and so must not see them.
+        let on_links =
+            self.rounds.iter().filter(|((other, _), _)| kind == RegisterKind::Open || *other == link);
+        let alike = on_links
+            .map(|(_, round)| round)
+            .filter(|round| round.kind() == kind && round.registers == registers);
         let requested_by_id =
             alike.flat_map(|round| &round.waiting).copied().take(IDS_PER_FRAME_MAX * 2).collect();
         let round = self.rounds.get_mut(&(link, side))?;

@@ -285,3 +285,21 @@ fn an_old_version_gets_what_follows_a_long_run_of_erased_transactions() {
         assert_no_violation(&world);
     }
 }
+
+/// In this seed, concurrent changes replace the declaration that removes a member before that member gets it.
+#[test]
+fn a_former_member_that_cannot_be_told_of_its_removal_does_not_catch_up_for_ever() {
+    let plan = Soak { seconds: 60, routers: None, cursors: None, ..soak(73_000_060, 1, None) };
+    let report = plan.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
+
+/// In this seed, a peer requests transactions of a register that it does not know yet, and then begins a
+/// download from a peer that is no member of that register.
+#[test]
+fn a_request_for_a_backlog_names_no_private_transaction_that_another_peer_has_listed() {
+    let plan = Soak { seconds: 60, routers: None, cursors: None, ..soak(84_102_124, 1, None) };
+    let plan = Soak { registers: true, erasures: false, ..plan };
+    let report = plan.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
