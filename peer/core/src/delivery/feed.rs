@@ -230,7 +230,9 @@ impl Feed {
             // An incarnation is the time at which the origin started, or up to INCARNATION_SPREAD_MS later.
             // The subscription will see its sequence 1 if the origin started within the start window, and so
             // recently that retention has removed none of its transactions.
-            let started = header.incarnation.saturating_sub(INCARNATION_SPREAD_MS);
+            // If the transaction is dated after its arrival, the origin's clock is at least that far ahead.
+            let lead_ms = header.published.as_unix_ms().saturating_sub(received);
+            let started = header.incarnation.saturating_sub(INCARNATION_SPREAD_MS).saturating_sub(lead_ms);
             let is_from_first = started >= self.window_begin.as_unix_ms()
                 && received.saturating_sub(header.incarnation) <= RETAINED_MS;
             if is_reconciled(header, stored.received) {

@@ -93,6 +93,13 @@ fn a_new_cursor_may_pass_the_removed_copy_of_a_republished_transaction() {
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, a subscription resumes at a busy peer whose clock is far behind that of a publisher.
+#[test]
+fn a_publisher_whose_clock_is_ahead_is_not_taken_for_newly_started() {
+    let report = run(84_106_471, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// Asserts that one of the first seeds catches an injected fault.
 fn assert_caught(injected: InjectedFault) {
     let report = run(1, 20, Some(injected));
