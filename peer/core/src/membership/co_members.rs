@@ -319,7 +319,9 @@ impl CoMembers {
                 relays(peer, directory, links, &ctx.sites)
             };
             let turn = if addresses.is_empty() { attempt } else { attempt / 2 };
-            let relay = relays.get(turn % relays.len().max(1)).map(|relay| relay.link);
+            // Every second turn goes to the best relay, which may have lacked its link to the peer before.
+            let rank = if turn.is_multiple_of(2) { 0 } else { turn.div_ceil(2) };
+            let relay = relays.get(rank % relays.len().max(1)).map(|relay| relay.link);
             if !is_direct && relay.is_none() && addresses.is_empty() {
                 continue;
             }
