@@ -133,17 +133,19 @@ impl KeeperRun<'_, '_> {
                 let detail = format!("keeper {keeper} does not begin to serve");
                 return self.world.state.violated(Property::OneServer, &[keeper], detail);
             }
-            self.end_overdue_shedding();
+            if self.world.state.now > until - RECOVERY_MAX / 2 {
+                self.end_shedding();
+            }
             self.timeline.run_for(self.world, LOOK_INTERVAL);
         }
         self.timeline.run_for(self.world, SECOND);
     }
 
-    /// The timeline leaves the end of its last fault to the healing. A keeper cannot be expected to catch up
-    /// while up to half of all frames are dropped for ever.
-    fn end_overdue_shedding(&mut self) {
+    /// The plan may have cut off or postponed the end of this fault. A keeper cannot be expected to catch up
+    /// while up to half of all frames are dropped for minutes.
+    fn end_shedding(&mut self) {
         let conditions = self.world.state.network.conditions;
-        if self.timeline.is_finished() && conditions.drop > 0.0 {
+        if conditions.drop > 0.0 {
             self.world.set_conditions(Conditions { drop: 0.0, ..conditions });
         }
     }
