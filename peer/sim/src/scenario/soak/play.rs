@@ -247,6 +247,7 @@ fn await_sync(world: &mut World) {
     let is_lied_to = machines.iter().any(|machine| machine.adversary.is_some());
     let running = machines.iter().filter(|machine| counts(machine) && machine.runs());
     let mut behind: Vec<usize> = running.map(|machine| machine.number).collect();
+    behind.iter().for_each(|peer| report_room(world, *peer));
     let until = world.state.now + CONVERGENCE_MAX;
     loop {
         let phase = |peer: usize| {
@@ -265,6 +266,17 @@ fn await_sync(world: &mut World) {
             return world.state.violated(Property::SyncCompletes, &[peer], detail);
         }
         step(world);
+    }
+}
+
+/// Tells a peer whose last write has failed that its disk was full and has room again, as the real driver does.
+/// The simulated disk does not measure its room.
+fn report_room(world: &mut World, peer: usize) {
+    let core = world.state.machines[peer].core.as_ref();
+    if core.is_some_and(|core| core.view().status().store_fault.is_some()) {
+        for body_bytes in [0, u64::MAX] {
+            world.send_input(peer, Input::StoreRoom { body_bytes });
+        }
     }
 }
 
