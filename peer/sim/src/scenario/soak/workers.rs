@@ -29,23 +29,13 @@ pub(super) fn is_starting(machine: &Machine) -> bool {
 
 /// Runs the final checks of the workers' cursors, and stops the workers.
 pub(super) fn finish(world: &mut World, mix: &WorkerMix) {
-    await_links(world, mix);
     let finding =
-        await_processed(world).or_else(|| await_quiet(world)).or_else(|| find_disagreement(world, mix));
+        await_processed(world).or_else(|| await_quiet(world, mix)).or_else(|| find_disagreement(world, mix));
     world.state.check_cursors(|_, _| finding);
     world.clients.workers = None;
 }
 
-/// Waits until the running keepers are linked with each other, or until the deadline. A keeper's next dial may
-/// come some seconds after the healing, and keepers that do not hear each other cannot agree.
-fn await_links(world: &mut World, mix: &WorkerMix) {
-    let until = world.state.now + RECOVERY_MAX;
-    while world.state.now < until && !are_linked(&world.state.machines[..mix.keepers], world.state.now) {
-        world.run_until(world.state.now + CHECK_INTERVAL);
-        world.watch();
-    }
-}
-
+/// Whether each running keeper is linked with all other running keepers.
 fn are_linked(keepers: &[Machine], now: Micros) -> bool {
     let running = || keepers.iter().filter_map(|keeper| Some((keeper, keeper.core.as_ref()?)));
     running().all(|(keeper, core)| {
@@ -79,10 +69,16 @@ fn await_processed(world: &mut World) -> Option<Finding> {
 }
 
 /// Waits until the keepers have sent no update for a while. Returns what is wrong at the deadline.
-fn await_quiet(world: &mut World) -> Option<Finding> {
+fn await_quiet(world: &mut World, mix: &WorkerMix) -> Option<Finding> {
     let began = world.state.now;
+    let mut linked_since = began;
     loop {
-        let is_quiet = world.state.now >= world.state.cursor_checker()?.last_update.max(began) + QUIET;
+        // A dial may come long after the healing, and keepers that do not hear each other cannot agree.
+        let may_wait = world.state.now + 2 * QUIET < began + RECOVERY_MAX;
+        if may_wait && !are_linked(&world.state.machines[..mix.keepers], world.state.now) {
+            linked_since = world.state.now;
+        }
+        let is_quiet = world.state.now >= world.state.cursor_checker()?.last_update.max(linked_since) + QUIET;
         // A malicious peer may release a transaction at any time.
         let unfinished = is_quiet.then(|| find_unfinished(world));
         if unfinished == Some(None) {
