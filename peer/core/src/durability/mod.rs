@@ -258,7 +258,10 @@ impl Durability {
             let missing_remotely: Vec<TxId> =
                 missing_remotely.iter().copied().chain(unproven.map(|(id, _)| id)).collect();
             if scope == Scope::Private {
-                drain.covered_private(&peer, began, &counted, &missing_remotely);
+                // If the peer has lost a register during the round, the drain must not ask it about those ids.
+                if registers.iter().all(|id| ctx.registers.may_disclose(Some(*id), &peer)) {
+                    drain.covered_private(&peer, began, &counted, &missing_remotely);
+                }
             } else if session.is_none_or(|session| holds_all_open(session, ctx)) {
                 drain.covered(&peer, began, &missing_remotely);
             }

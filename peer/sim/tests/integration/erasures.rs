@@ -303,3 +303,11 @@ fn a_request_for_a_backlog_names_no_private_transaction_that_another_peer_has_li
     let report = plan.run().expect("no file is written");
     assert!(!report.failed(), "{report}");
 }
+
+/// In this seed, a member is removed from a register while a draining peer compares that register with it.
+#[test]
+fn a_drain_asks_a_removed_member_about_no_transaction_of_its_former_register() {
+    let plan = Soak { seconds: 60, routers: None, cursors: None, ..soak(84_300_006, 1, None) };
+    let report = plan.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
