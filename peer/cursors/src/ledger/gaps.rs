@@ -153,16 +153,22 @@ impl Gaps {
         }
     }
 
-    /// Adds the transactions that arrived and expired before a page could list them, and forgets the streams
-    /// that have no retention.
+    /// Adds the transactions that arrived and expired before a page could list them, and forgets the gaps of
+    /// the streams that have no retention.
     pub(super) fn finish_pages(&mut self, retentions: &Retentions, store: &dyn LedgerStore) {
-        self.streams.retain(|stream, _| retentions.contains_key(&stream.series));
         let counted = std::mem::replace(&mut self.removals_position, self.position);
         for range in store.removed_ranges().iter().filter(|range| range.positions.1 > counted) {
             let last = DatedNumber { sequence: range.numbers.1, published: range.published };
             if let Some(numbers) = self.add(range.stream, last, retentions) {
                 numbers.seen.add(range.numbers);
             }
+        }
+        // The highest number stays known. If the retention returns, because this peer is a member again, the
+        // transactions that it already holds must not look like gaps.
+        for (_, numbers) in
+            self.streams.iter_mut().filter(|(stream, _)| !retentions.contains_key(&stream.series))
+        {
+            *numbers = StreamNumbers::after(numbers.highest);
         }
     }
 
@@ -173,7 +179,8 @@ impl Gaps {
         number: DatedNumber,
         retentions: &Retentions,
     ) -> Option<&mut StreamNumbers> {
-        if !is_followed(&stream, number, self.own) || !retentions.contains_key(&stream.series) {
+        let is_wanted = retentions.contains_key(&stream.series) || self.streams.contains_key(&stream);
+        if !is_followed(&stream, number, self.own) || !is_wanted {
             return None;
         }
         if self.streams.len() >= STREAMS_MAX

@@ -311,3 +311,11 @@ fn a_drain_asks_a_removed_member_about_no_transaction_of_its_former_register() {
     let report = plan.run().expect("no file is written");
     assert!(!report.failed(), "{report}");
 }
+
+/// In this seed, a member is removed and added again while it fetches a register.
+#[test]
+fn a_member_that_is_added_again_does_not_report_its_own_copies_as_missed() {
+    let plan = Soak { seconds: 60, routers: None, cursors: None, ..soak(84_301_124, 1, None) };
+    let report = Soak { registers: true, erasures: false, ..plan }.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
