@@ -64,10 +64,19 @@ impl RepeatExcuses {
             Some("repeats after a member took over for a new filter")
         } else if self.forced_takeovers.iter().any(|forced| forced.abs_diff(at) <= CRASH_REPEATS) {
             Some("repeats after a worker took over")
-        } else if is_other_claim && record.claims[&earlier].abs_diff(record.claims[&claim]) < CLAIMS_CROSS {
+        } else if is_other_claim && has_crossed(record, earlier, claim) {
             Some("repeats after claims that crossed")
         } else {
             None
         }
     }
+}
+
+/// Whether the server of `claim` has made a claim that crossed the `earlier` one. It may have claimed again
+/// since, for example for its next subscription.
+fn has_crossed(record: &IdentityRecord, earlier: Option<Claim>, claim: Option<Claim>) -> bool {
+    let server = |claim: &Option<Claim>| claim.map(|claim| claim.server);
+    let mut of_server =
+        record.claims.iter().filter(|(other, _)| **other != earlier && server(other) == server(&claim));
+    of_server.any(|(_, at)| at.abs_diff(record.claims[&earlier]) < CLAIMS_CROSS)
 }
