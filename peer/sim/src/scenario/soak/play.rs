@@ -7,7 +7,7 @@ use rand::seq::IndexedRandom;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::types::TxId;
-use sorcha_peer_core::view::SyncPhase;
+use sorcha_peer_core::view::{State, SyncPhase};
 
 use super::client::{Client, Draft};
 use super::mix::{BOOTSTRAP_PEERS, Mix};
@@ -411,21 +411,29 @@ fn is_drained(world: &mut World, leaver: usize) -> bool {
     true
 }
 
-/// Waits until no peer knows the one that left.
+/// Waits until no peer knows the one that left. A peer that still lacks some of its links may miss the news,
+/// and gets the time to find out by itself.
 fn await_forgotten(world: &mut World, leaver: usize) {
-    let until = world.state.now + FORGOTTEN_MAX;
+    let began = world.state.now;
+    let limit_of = |machine: &Machine| {
+        let is_online = machine.core.as_ref().is_some_and(|core| core.view().status().state == State::Online);
+        if is_online { FORGOTTEN_MAX } else { CONVERGENCE_MAX }
+    };
+    let limits: Vec<Micros> = world.state.machines.iter().map(limit_of).collect();
     let id = world.state.machines[leaver].id;
     loop {
-        let mut staying = world.state.machines.iter().filter(|machine| counts(machine));
-        let knows = staying.find(|machine| {
+        let staying = world.state.machines.iter().filter(|machine| counts(machine));
+        let knowing = staying.filter(|machine| {
             let core = machine.core.as_ref();
             core.is_some_and(|core| {
                 core.view().peers(machine.now(world.state.now)).iter().any(|peer| peer.id == id)
             })
         });
-        let Some(knows) = knows.map(|machine| machine.number) else { return };
-        if world.state.now >= until {
-            let seconds = FORGOTTEN_MAX / 1_000_000;
+        let Some(knows) = knowing.map(|machine| machine.number).min_by_key(|peer| limits[*peer]) else {
+            return;
+        };
+        if world.state.now >= began + limits[knows] {
+            let seconds = limits[knows] / 1_000_000;
             let detail = format!("peer {knows} still knows peer {leaver}, which left {seconds} s ago");
             return world.state.violated(Property::LeaverForgotten, &[knows, leaver], detail);
         }
