@@ -100,6 +100,14 @@ fn a_publisher_whose_clock_is_ahead_is_not_taken_for_newly_started() {
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, all keepers lose their disks after a change of the filter. One is restored from a backup,
+/// and sends the cursor to the other keepers.
+#[test]
+fn a_restored_cursor_does_not_owe_what_its_first_filter_excluded() {
+    let report = run(84_201_499, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// Asserts that one of the first seeds catches an injected fault.
 fn assert_caught(injected: InjectedFault) {
     let report = run(1, 20, Some(injected));

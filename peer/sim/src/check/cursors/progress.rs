@@ -157,8 +157,10 @@ impl ProgressCheck<'_> {
         // the old disks.
         if !demand.disks.iter().any(|disk| disk.exists(machines)) {
             demand.disks.clear();
-            // The filter with which a cursor is created has none before it.
-            demand.from = is_new.then_some(0);
+            // Only the filter of the first claim has none before it. A new disk can also learn of the cursor
+            // under a later claim, for example from a keeper that was restored from a backup.
+            let is_first_claim = tenure.claim.is_none_or(|claim| claim.number == 1);
+            demand.from = (is_new && is_first_claim).then_some(0);
         }
         demand.disks.insert(DiskId::of(self.keeper));
     }
