@@ -58,6 +58,14 @@ pub(crate) fn record_start(
         update.acknowledged.add(stream, &[(start_ms, u64::MAX)]);
     }
     leave_out_removed(store, None, update);
+    // Retention spares the outbox, so the cursor may want an older transaction that other keepers have
+    // removed. The start time is lowered last, so that all that this peer has removed stays left out.
+    if start == Start::Earliest
+        && let Some(oldest) = store.oldest_open()
+    {
+        let stream = Stream { incarnation: 0, origin: START_TIMES_ORIGIN, series: Series::AllOpen };
+        update.acknowledged.add(stream, &[(oldest.as_unix_ms(), u64::MAX)]);
+    }
 }
 
 /// Marks as passed, in `update`, the transactions that this peer has removed and that were published before

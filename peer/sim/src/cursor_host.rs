@@ -11,6 +11,7 @@ use sorcha_peer_core::failover::{CursorReplica, Replicas, ReplicatedCursor, Sele
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Now, PeerId, TxId, WallTime};
+use sorcha_peer_cursors::ledger::LedgerStore;
 use sorcha_peer_cursors::{CursorError, CursorService, RemovedRanges, Reply, RequestId, StoreView};
 
 use crate::disk::Disk;
@@ -150,6 +151,10 @@ impl StoreView for CursorStorage<'_> {
 
     fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
         self.disk.store.kept_from()
+    }
+
+    fn oldest_open(&self) -> Option<WallTime> {
+        self.disk.store.oldest_open()
     }
 
     fn private_id(&self, register: &str) -> Option<RegisterId> {

@@ -292,6 +292,10 @@ impl StoreView for CursorStorage {
         self.0.store().kept_from()
     }
 
+    fn oldest_open(&self) -> Option<WallTime> {
+        self.0.store().stats().oldest
+    }
+
     fn private_id(&self, register: &str) -> Option<RegisterId> {
         self.0.store().private_id(register)
     }
