@@ -124,13 +124,27 @@ impl KeeperRun<'_, '_> {
         self.world.state.cursor_checker()?.find_server(cursor, &self.world.state.machines)
     }
 
-    /// Waits until all running keepers serve and have had a second to say so, as a rollout waits for its
-    /// pods.
+    /// A running keeper that has not received the declaration of a private register of which it is a member.
+    /// With a new disk, it serves before then, but cannot send other keepers the progress in that register.
+    fn find_keeper_without_register(&self) -> Option<usize> {
+        let machines = &self.world.state.machines;
+        self.running_keepers().into_iter().find(|number| {
+            let keeper = &machines[*number];
+            machines.iter().any(|other| {
+                let mut unknown = other.registers.keys().filter(|id| !keeper.registers.contains_key(*id));
+                unknown.any(|id| other.counts_as_member(keeper, id))
+            })
+        })
+    }
+
+    /// Waits until all running keepers serve, know their private registers, and have had a second to say so.
     fn await_serving(&mut self) {
         let until = self.world.state.now + RECOVERY_MAX;
-        while let Some(keeper) = self.world.state.machines.iter().position(is_starting) {
+        loop {
+            let starting = self.world.state.machines.iter().position(is_starting);
+            let Some(keeper) = starting.or_else(|| self.find_keeper_without_register()) else { break };
             if self.world.state.now > until {
-                let detail = format!("keeper {keeper} does not begin to serve");
+                let detail = format!("keeper {keeper} does not begin to serve, or lacks a private register");
                 return self.world.state.violated(Property::OneServer, &[keeper], detail);
             }
             if self.world.state.now > until - RECOVERY_MAX / 2 {
