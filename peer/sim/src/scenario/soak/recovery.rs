@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 
 use sorcha_peer_core::event::Input;
-use sorcha_peer_core::register::{RegisterId, Role};
+use sorcha_peer_core::register::{Declaration, RegisterId, Role};
 use sorcha_peer_core::view::RegisterView;
-use sorcha_registers::{Basis, Edit, KeptDeclaration};
+use sorcha_registers::{Basis, Change, Edit, KeptDeclaration};
 
 use super::registers::Register;
 use crate::check::registers::removal_of_signer;
@@ -93,13 +93,18 @@ fn refused<'a>(at: &Machine, signer: &'a Machine, id: RegisterId) -> Vec<&'a Kep
     let (Some(known), Some(saved)) = (at.registers.get(&id), signer.disk.store.registers.get(&id)) else {
         return Vec::new();
     };
+    let applied = saved.declarations.merged();
     let is_refused = |one: &&KeptDeclaration| {
         let one = one.declaration();
         *one.signer == *signer.identity.uri
             && one.peers().any(|peer| {
-                Role::ALL
-                    .into_iter()
-                    .any(|role| one.changes(peer, role).len() > known.changes(peer, role).len())
+                Role::ALL.into_iter().any(|role| {
+                    let known_len = known.changes(peer, role).len();
+                    // A removal comes again at the end of the history if a later grant did not know of it.
+                    let mut only_at_signer = applied.changes(peer, role).iter().skip(known_len);
+                    one.changes(peer, role).len() > known_len
+                        || only_at_signer.any(|change| has_removal(one, change))
+                })
             })
             && (removal_of_signer(one, known).is_some() || !known.has(&one.signer, Role::Owner))
     };
@@ -111,6 +116,14 @@ fn refused<'a>(at: &Machine, signer: &'a Machine, id: RegisterId) -> Vec<&'a Kep
             .is_some_and(|view| view.refusal.is_some())
     };
     if refused.is_empty() || is_reported() { refused } else { Vec::new() }
+}
+
+/// Whether `change` is a removal in the history of a declaration.
+fn has_removal(declaration: &Declaration, change: &Change) -> bool {
+    let is_same = |other: &Change| {
+        (other.number, other.at_unix_ms, &other.by) == (change.number, change.at_unix_ms, &change.by)
+    };
+    !change.is_grant && declaration.changes(&change.peer, change.role).iter().any(is_same)
 }
 
 /// Whether two members differ in one of the ways that docs/internals/registers.md describes: each refuses the
