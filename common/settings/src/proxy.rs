@@ -159,7 +159,8 @@ impl Except {
     }
 }
 
-/// Reads further forms of a block, which released versions accept: `[10.0.0.0]/8`, `10.0.0.0/+8`, `::ffff:10.0.0.0/64`.
+/// Reads further forms of a block, which released versions accept: `[10.0.0.0]/8`, `10.0.0.0/+8`,
+/// `::ffff:10.0.0.0/64`.
 fn loose_block(text: &str) -> Option<(IpAddr, u8)> {
     let (first, bits) = text.split_once('/')?;
     let first: IpAddr = first.trim_matches(['[', ']']).parse().ok()?;

@@ -224,7 +224,7 @@ impl Peer {
                 registers::request_untrusted(links, ctx);
                 dissemination.trust_changed();
                 sync.sweeps.forget_all();
-                self.release_quarantine(Refetch::Later);
+                verdicts::release_quarantine(self, Refetch::Later);
             }
             Input::CertificateChanged => membership.certificate_changed(links, ctx),
             Input::Addresses { addresses } => {
@@ -353,14 +353,7 @@ impl Peer {
             Timer::Dial => {
                 membership.connector.dial(sync.catch_up.is_caught_up, &mut membership.directory, links, ctx);
             }
-            Timer::Liveness => {
-                for link in self.heartbeats.check(due, membership.directory.checksum(), links, ctx) {
-                    membership.connector.hello_timed_out(link, links, ctx);
-                }
-                if self.clock.check(links.clock_offsets_ms(), ctx) {
-                    dissemination.release_held_back(links, ctx);
-                }
-            }
+            Timer::Liveness => link_events::check_liveness(self, due),
             Timer::MembershipGossip => membership.gossip.send_batch(&membership.directory, links, ctx),
             Timer::Exchange => membership.exchange_records(sync.catch_up.is_caught_up, links, ctx),
             Timer::Acks => links.send_acks(ctx.now.time, ctx),
@@ -379,7 +372,7 @@ impl Peer {
             Timer::ConfirmStored => dissemination.confirm_stored(links, ctx),
             Timer::FlowControl => submissions.start_delayed(links.count_backlog(ctx), ctx),
             Timer::UndecidedSubmissions => submissions.start_undecided(links.count_backlog(ctx), ctx),
-            Timer::Quarantine => self.release_quarantine(Refetch::AtOnce),
+            Timer::Quarantine => verdicts::release_quarantine(self, Refetch::AtOnce),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => {
                 durability.retention.expire(links, ctx);
@@ -400,15 +393,6 @@ impl Peer {
             }
             Timer::Punches => traversal.check_punches(&mut Topology { membership, trust, links, ctx }),
             Timer::Bans => BanEnforcer::of(self).expire(),
-        }
-    }
-
-    /// Verifies the quarantined transactions again, which were set aside because their signer was not
-    /// trusted. `refetch` applies to those whose signers stay untrusted.
-    fn release_quarantine(&mut self, refetch: Refetch) {
-        let Self { context: ctx, links, dissemination, trust, .. } = self;
-        for (push, from) in trust.release_quarantine(ctx) {
-            dissemination.reconsider(push, from, refetch, links, ctx);
         }
     }
 }

@@ -26,7 +26,8 @@ pub(super) struct WindowSummary {
 pub(super) struct LookBack {
     /// The next window ends here.
     pub(super) position: u64,
-    /// Whether the subscription has found a sequence number missing. No window is read until then.
+    /// The subscription has postponed a transaction whose predecessor it has not seen. Windows are read only
+    /// then, or while another transaction waits for its predecessor.
     pub(super) is_needed: bool,
     /// Transactions that overtook the backlog arrived after this time.
     since: WallTime,

@@ -258,7 +258,7 @@ impl Durability {
             let missing_remotely: Vec<TxId> =
                 missing_remotely.iter().copied().chain(unproven.map(|(id, _)| id)).collect();
             if scope == Scope::Private {
-                // If the peer has lost a register during the round, the drain must not ask it about those ids.
+                // The drain must not ask the peer about a register that it has lost during the round.
                 if registers.iter().all(|id| ctx.registers.may_disclose(Some(*id), &peer)) {
                     drain.covered_private(&peer, began, &counted, &missing_remotely);
                 }

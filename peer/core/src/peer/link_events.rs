@@ -9,7 +9,7 @@ use crate::event::{Event, LinkOrigin, LinkUp};
 use crate::links::{LinkChoice, Session, handshake};
 use crate::message::{GoodbyeReason, Hello};
 use crate::registers;
-use crate::types::{LinkId, PeerId};
+use crate::types::{LinkId, PeerId, Time};
 
 /// The transport has opened a link.
 pub(super) fn open_link(local: &mut Peer, up: LinkUp) {
@@ -105,4 +105,16 @@ pub(super) fn end_link(local: &mut Peer, link: LinkId, reason: String) {
     }
     // A queued round of reconciliation may have waited for a round on this link.
     ctx.wake_at(Timer::SyncRound, ctx.now.time);
+}
+
+/// Pings idle links, ends silent ones, and compares this peer's clock with those of the linked peers. `due`
+/// is the time for which the timer was set.
+pub(super) fn check_liveness(local: &mut Peer, due: Time) {
+    let Peer { context: ctx, links, membership, dissemination, heartbeats, clock, .. } = local;
+    for link in heartbeats.check(due, membership.directory.checksum(), links, ctx) {
+        membership.connector.hello_timed_out(link, links, ctx);
+    }
+    if clock.check(links.clock_offsets_ms(), ctx) {
+        dissemination.release_held_back(links, ctx);
+    }
 }

@@ -1,6 +1,7 @@
 //! Routes the result of a signature verification (a *verdict*) to the subsystem that requested it.
 
 use super::{Peer, participation};
+use crate::dissemination::Refetch;
 use crate::event::Verdict;
 use crate::types::OpId;
 
@@ -28,5 +29,14 @@ pub(super) fn deliver_verdict(local: &mut Peer, op: OpId, verdict: Verdict) {
     } else {
         // Any other verdict is about a transaction that was received from another peer.
         dissemination.verified(op, verdict, &mut membership.network(links, ctx));
+    }
+}
+
+/// Verifies the quarantined transactions again, which were set aside because their signer was not trusted.
+/// `refetch` applies to those whose signers stay untrusted.
+pub(super) fn release_quarantine(local: &mut Peer, refetch: Refetch) {
+    let Peer { context: ctx, links, dissemination, trust, .. } = local;
+    for (push, from) in trust.release_quarantine(ctx) {
+        dissemination.reconsider(push, from, refetch, links, ctx);
     }
 }

@@ -64,7 +64,8 @@ impl Numbering {
         Numbers { sequence: self.open.take(), register_sequence, register, kind: RegisterKind::Open }
     }
 
-    /// Frees the numbers of a submission that has failed.
+    /// Frees the numbers of a submission that is certainly not stored. After a device error it may be stored,
+    /// so the caller keeps those numbers in use.
     pub(super) fn free(&mut self, numbers: Option<Numbers>) {
         let Some(Numbers { sequence, register_sequence, register, kind }) = numbers else { return };
         if kind == RegisterKind::Private {

@@ -150,8 +150,8 @@ impl Schedule {
             return None;
         }
         let registers = self.get(link, side)?.registers.clone();
-        // Another peer may have listed ids of a private register that is not known here yet. The remote peer of
-        // this link need not be a member of it, and so must not see them.
+        // Another peer may have listed ids of a private register that is not known here yet. The remote peer
+        // of this link need not be a member of it, and so must not see them.
         let on_links =
             self.rounds.iter().filter(|((other, _), _)| kind == RegisterKind::Open || *other == link);
         let alike = on_links

@@ -96,7 +96,7 @@ pub(super) fn find_silent_loss(machine: &Machine, retention: Duration) -> Option
 fn find_last_date(machine: &Machine, entry: &LogEntry) -> Option<WallTime> {
     let store = &machine.disk.store;
     let Numbered { stream, sequence, .. } = to_numbered(entry);
-    // A range has the date of its latest transaction. Its numbers have no gap, so all lie before the next one.
+    // A range has the date of its latest transaction. All its numbers lie on one side of a gap.
     let mut ranges = store.removed_ranges.iter().filter(|range| range.stream == stream);
     let has_number = |range: &&RemovedRange| (range.numbers.0..=range.numbers.1).contains(&sequence);
     let held = store.find(&entry.id()).map(|envelope| envelope.key().published);

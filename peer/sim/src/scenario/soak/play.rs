@@ -247,7 +247,9 @@ fn await_sync(world: &mut World) {
     let is_lied_to = machines.iter().any(|machine| machine.adversary.is_some());
     let running = machines.iter().filter(|machine| counts(machine) && machine.runs());
     let mut behind: Vec<usize> = running.map(|machine| machine.number).collect();
-    behind.iter().for_each(|peer| report_room(world, *peer));
+    for peer in &behind {
+        report_room(world, *peer);
+    }
     let until = world.state.now + CONVERGENCE_MAX;
     loop {
         let phase = |peer: usize| {
@@ -269,8 +271,8 @@ fn await_sync(world: &mut World) {
     }
 }
 
-/// Tells a peer whose last write has failed that its disk was full and has room again, as the real driver does.
-/// The simulated disk does not measure its room.
+/// Tells a peer whose last write has failed that its disk was full and has room again, as the real driver
+/// does. The simulated disk does not measure its room.
 fn report_room(world: &mut World, peer: usize) {
     let core = world.state.machines[peer].core.as_ref();
     if core.is_some_and(|core| core.view().status().store_fault.is_some()) {
