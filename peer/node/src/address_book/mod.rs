@@ -6,7 +6,7 @@
 //! - `members/fallback-addresses` has a few addresses that this peer has dialled. They are outside the store,
 //!   so that they survive its loss.
 //!
-//! The core decides which addresses to dial. It starts from [`SavedAddresses`], and reports each change of
+//! The core decides which addresses to dial. It starts from `SavedAddresses`, and reports each change of
 //! the records and the neighbours to the book.
 
 mod fallback;
