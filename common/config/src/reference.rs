@@ -34,7 +34,8 @@ pub fn reference_markdown() -> String {
          - **Paths** are used literally. The peer does not expand `~` or `$HOME`, and warns if you use them.\n\
          \x20 A relative path is resolved from the working directory.\n\n\
          ## Environment variables\n\n\
-         Each setting has an environment variable, which overrides the value in the file. An empty variable is treated as unset.\n\
+         Each setting has an environment variable, which overrides the value in the file. \
+         An empty variable makes a text or a list empty. It is ignored for other settings, and for `registers.hold`.\n\
          The peer strips surrounding white space, one pair of quotes and a trailing comment (` # ...`) from the value.\n\n\
          ## Settings\n\n\
          A dot in a key stands for nesting, as with `bootstrap.addresses` in the example above.\n\

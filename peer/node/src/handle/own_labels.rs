@@ -22,7 +22,7 @@ const POLICY: Policy<SavedLabels> = Policy {
     mode: 0o600,
     on_damage: OnDamage::Log(|damage| {
         let file = damage.path.display();
-        tracing::warn!(%file, error = %damage.cause, "the file is damaged, and is rebuilt from the store");
+        tracing::warn!(%file, error = %damage.cause, "the file cannot be read, and is rebuilt from the store");
     }),
     on_failed_write: OnFailedWrite::Log(|error| {
         tracing::warn!("cannot save the list of open registers that this peer has published to: {error}");
