@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use sorcha_peer_identity::tls::TlsState;
+use sorcha_roster::Roster;
 use tokio::time::{sleep, timeout};
 
 use super::interface::{CertificateSource, CertificateSourceError, ReportFault, SourceFuture};
@@ -15,7 +16,7 @@ use crate::members::{MembersError, SharedRoster, WRITE_RETRY_DELAY};
 
 /// How often the wall clock is compared with [`LOAD_INTERVAL`].
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Other peers get a changed roster before this one applies it, because new roots may end the links to them.
+/// Other peers get a roster before this one applies it, if applying it may end the links to them.
 const APPLY_DELAY: Duration = Duration::from_millis(500);
 /// Between two loads of the same roster, by the wall clock: a certificate may become valid as time passes, or
 /// when the clock is set.
@@ -61,9 +62,10 @@ async fn apply_changes(shared: &SharedRoster, tls: Arc<TlsState>) {
     loop {
         let roster = Arc::clone(&changes.borrow_and_update());
         let tls = Arc::clone(&tls);
+        let written = Arc::clone(&roster);
         let applied = shared.with_files(move |files| {
             let now = Timestamp::now();
-            files.write_tls(&roster, now)?;
+            files.write_tls(&written, now)?;
             if let Err(error) = tls.reload(now) {
                 tracing::warn!("cannot load the new certificates: {error}");
             }
@@ -80,9 +82,20 @@ async fn apply_changes(shared: &SharedRoster, tls: Arc<TlsState>) {
         let loaded = Timestamp::now();
         while Timestamp::now().duration_since(loaded).abs() < LOAD_INTERVAL {
             if timeout(CHECK_INTERVAL, changes.changed()).await.is_ok() {
-                sleep(APPLY_DELAY).await;
+                // Other changes apply at once, so that a removed machine gets no further link.
+                if may_end_links(&roster, &shared.current(), shared.files().uri.peer()) {
+                    sleep(APPLY_DELAY).await;
+                }
                 break;
             }
         }
     }
+}
+
+/// Whether the `new` roster has other roots than the `old` one, or another certificate for this peer.
+fn may_end_links(old: &Roster, new: &Roster, own_name: &str) -> bool {
+    let find_certificate = |roster: &Roster| {
+        roster.member(own_name)?.certificate.as_ref().map(|certificate| certificate.to_pem())
+    };
+    old.trusted_roots() != new.trusted_roots() || find_certificate(old) != find_certificate(new)
 }
