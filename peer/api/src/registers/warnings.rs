@@ -72,7 +72,8 @@ pub(crate) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
         warnings.extend(pending.map(|peers| {
             RegisterCondition::RemovalWaits.warn(format!(
                 "a removal is pending: this peer removes {peers} from the register once it has caught up with another member, \
-                 because the network has shut those peers out; to remove them now, run `sorcha-peer register remove`"
+                 because the network has shut those peers out; an unfinished restore delays the removal for up to 24 hours, \
+                 so complete any such restore first; to remove them now, run `sorcha-peer register remove`"
             ))
         }));
     }
