@@ -12,6 +12,7 @@ use sorcha_cli::text::now_unix_ms;
 use tokio::time::{Instant, sleep};
 
 use super::cause::find_cause;
+use super::home_head::HomeHead;
 use super::reporter::ProgressReporter;
 use super::requester::DocketRequester;
 use crate::installation::docket::Docket;
@@ -28,17 +29,6 @@ pub(in crate::tasks) const CURSOR: &str = "replica";
 const TICK: Duration = Duration::from_millis(250);
 /// A recall that is older was for an earlier run of the home's command.
 const RECALL_AGE_MAX_MS: u64 = 10 * 60_000;
-
-/// The latest that the home has said about its register.
-#[derive(Debug, Default)]
-struct HomeHead {
-    /// By the home's clock.
-    unix_ms: u64,
-    height: u64,
-    /// Of the last docket, if the home has named it.
-    hash: Option<String>,
-    name: String,
-}
 
 pub(super) struct Follower<'a> {
     context: &'a RegisterContext,
@@ -126,10 +116,10 @@ impl<'a> Follower<'a> {
             self.withdrawals.clone_from(&head.withdrawals);
             self.writer.drop_parked();
         }
-        if self.head.as_ref().is_none_or(|known| known.unix_ms < entry.note.unix_ms) {
-            let hash = Some(head.hash.clone());
-            let name = head.name.clone();
-            self.head = Some(HomeHead { unix_ms: entry.note.unix_ms, height: head.height, hash, name });
+        let noted = HomeHead::from_note(entry.note.unix_ms, head);
+        match &mut self.head {
+            Some(known) => known.apply_note(noted),
+            None => self.head = Some(noted),
         }
     }
 
@@ -178,15 +168,15 @@ impl<'a> Follower<'a> {
         self.context.register.observed.lock().heard_unix_ms = message.header.received_unix_ms;
         let after = number.saturating_add(1);
         let height = docket.register.height;
-        // Only a note lowers the home's height: an old docket that is published again may name a height that
-        // is already outdated.
-        let is_news = |known: &HomeHead| {
-            known.unix_ms <= unix_ms && !(self.has_note && height.max(after) < known.height)
+        let named = HomeHead {
+            unix_ms,
+            height: height.max(after),
+            hash: (after >= height).then(|| docket.docket.hash.clone()),
+            name: docket.register.name.clone(),
         };
-        if self.head.as_ref().is_none_or(is_news) {
-            let hash = (after >= height).then(|| docket.docket.hash.clone());
-            let name = docket.register.name.clone();
-            self.head = Some(HomeHead { unix_ms, height: height.max(after), hash, name });
+        match &mut self.head {
+            Some(known) => known.apply_docket(named, self.has_note),
+            None => self.head = Some(named),
         }
         if self.fork.is_some() {
             return self.narrow_fork(&docket.docket).await;

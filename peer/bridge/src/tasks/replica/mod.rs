@@ -3,6 +3,7 @@
 
 mod cause;
 mod follower;
+mod home_head;
 mod reporter;
 mod requester;
 
