@@ -4,6 +4,7 @@
 use std::fs;
 
 use anyhow::{Context as _, ensure};
+use serde_json::Value;
 use sorcha_e2e::client::{await_count, await_register, items, run_register_command, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
@@ -178,6 +179,27 @@ fn a_network_comes_back_from_the_backup_its_key_and_the_recovery_code() -> anyho
     run_register_command(&office, &["add", CUSTOMERS, &depot.uri()])?;
     await_count(&depot, TRANSACTIONS)?;
     await_member(&office, "kiosk", "connected")
+}
+
+#[test]
+fn a_removal_that_waits_for_an_interrupted_restore_says_so_and_its_advice_ends_the_wait() -> anyhow::Result<()>
+{
+    let Offices { office, running: _running, code_file, .. } = Offices::start()?;
+    // A restore leaves this file if it is interrupted.
+    fs::write(office.state().join("members/restoring"), "")?;
+    manage(&office, &["remove", "laptop", "--code-file", &code_file])?.ok()?;
+    let find_advice = |register: &Value| {
+        let mut warnings = items(&register["warnings"]).iter().map(text);
+        let warning = warnings.find(|warning| warning.starts_with("a removal waits for a restore"))?;
+        Some(warning.split("run `sorcha-peer register ").nth(1)?.trim_end_matches('`').to_owned())
+    };
+    let register = await_register(&office, CUSTOMERS, |register| find_advice(register).is_some())?;
+    let advice = find_advice(&register).context("an advice")?;
+    run_register_command(&office, &advice.split(' ').collect::<Vec<_>>())?;
+    await_register(&office, CUSTOMERS, |register| {
+        find_advice(register).is_none() && items(&register["members"]).len() == 1
+    })
+    .map(drop)
 }
 
 #[test]

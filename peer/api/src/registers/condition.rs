@@ -13,6 +13,7 @@ pub(crate) enum RegisterCondition {
     MemberLeft,
     /// Members refuse each other's member lists.
     Disagreement,
+    RemovalAwaitsRestore,
     RemovalWaits,
     Unlinked,
     /// This peer has left the register, or was removed from it.

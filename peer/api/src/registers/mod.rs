@@ -15,6 +15,7 @@ use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_net::transport::printable;
+use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::registers::{
     DECODED_MAX, RegisterChange, RegisterEditor, ShutOut, leave_register, recover_register, rejoin_register,
     resolve_short_names,
@@ -296,7 +297,7 @@ async fn describe_changed(context: &RequestContext, view: &RegisterView) -> v1::
     // The number of transactions is in memory, and is known unless the store is closed.
     let counted = describe_all(context, std::slice::from_ref(view)).await.unwrap_or_default().pop();
     let node = &context.node;
-    let mut info = counted.unwrap_or_else(|| describe(view, 0, &node.identity().uri, &ShutOut::at(node)));
+    let mut info = counted.unwrap_or_else(|| describe(view, 0, node, &ShutOut::at(node)));
     info.warnings.push(error.message);
     v1::RegisterInfo { history: history(&view.declaration), ..info }
 }
@@ -322,7 +323,7 @@ async fn describe_all(
     let shut_out = ShutOut::at(&context.node);
     let described = views.iter().zip(counts).map(|(view, count)| {
         let count = if context.access.may_read(&view.declaration.name) { count } else { 0 };
-        let mut info = describe(view, count, &context.node.identity().uri, &shut_out);
+        let mut info = describe(view, count, &context.node, &shut_out);
         let waiting = context.node.registers().settings().retention_waits.private(&info.name);
         let waiting = waiting.filter(|_| context.access.may_read(&info.name));
         info.warnings
@@ -333,7 +334,12 @@ async fn describe_all(
 }
 
 /// A register without its history.
-fn describe(view: &RegisterView, transactions: u64, own: &str, shut_out: &ShutOut) -> v1::RegisterInfo {
+fn describe(
+    view: &RegisterView,
+    transactions: u64,
+    node: &NodeHandle,
+    shut_out: &ShutOut,
+) -> v1::RegisterInfo {
     let declaration = &view.declaration;
     let with_role = |role| declaration.with_role(role).map(str::to_owned).collect::<Vec<_>>();
     let members = with_role(Role::Member);
@@ -356,7 +362,7 @@ fn describe(view: &RegisterView, transactions: u64, own: &str, shut_out: &ShutOu
         retention_age_ms: declaration.retention.age_ms.unwrap_or(0),
         transactions,
         caught_up: view.is_caught_up && view.quarantined.is_empty(),
-        warnings: warnings::for_register(view, own, shut_out).into_iter().map(|it| it.text).collect(),
+        warnings: warnings::for_register(view, node, shut_out).into_iter().map(|it| it.text).collect(),
         members,
         pending_removals: removals::describe_pending(view),
         ..v1::RegisterInfo::default()

@@ -5,14 +5,19 @@ use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::{Feature, RegisterView};
 use sorcha_peer_net::transport::printable;
-use sorcha_peer_node::handle::WaitingRetention;
+use sorcha_peer_node::handle::{NodeHandle, WaitingRetention};
 use sorcha_peer_node::registers::{ShutOut, summarize_names};
 use sorcha_registers::{Role, trust_domain_of};
 
 use super::condition::{RegisterCondition, RegisterWarning};
 
-/// All warnings about a register. `own`: the URI of this peer.
-pub(crate) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -> Vec<RegisterWarning> {
+/// All warnings about a register.
+pub(crate) fn for_register(
+    view: &RegisterView,
+    node: &NodeHandle,
+    shut_out: &ShutOut,
+) -> Vec<RegisterWarning> {
+    let own = node.identity().uri.as_str();
     if let Some(withdrawal) = view.participation.describe_withdrawal(&view.declaration.name) {
         let has_left = view.participation == Participation::Left;
         let condition = if has_left { RegisterCondition::NotMember } else { RegisterCondition::Suspended };
@@ -65,19 +70,40 @@ pub(crate) fn for_register(view: &RegisterView, own: &str, shut_out: &ShutOut) -
     }
     warnings.extend(super::removals::warnings(view));
     warnings.extend(absent_owner_warning(view, own, shut_out).filter(|_| !is_claimed));
-    if view.declaration.has(own, Role::Owner) {
-        let members = view.declaration.with_role(Role::Member);
-        let pending =
-            summarize_names(members.filter(|uri| *uri != own && shut_out.ends_roles(&view.declaration, uri)));
-        warnings.extend(pending.map(|peers| {
-            RegisterCondition::RemovalWaits.warn(format!(
-                "a removal is pending: this peer removes {peers} from the register once it has caught up with another member, \
-                 because the network has shut those peers out; an unfinished restore delays the removal for up to 24 hours, \
-                 so complete any such restore first; to remove them now, run `sorcha-peer register remove`"
-            ))
-        }));
-    }
+    let awaits_restore = node.transactions().running_restore().delays(&view.declaration.name);
+    warnings.extend(pending_removal_warning(view, own, shut_out, awaits_restore));
     warnings
+}
+
+/// For an owner that has yet to remove members which the network has shut out.
+fn pending_removal_warning(
+    view: &RegisterView,
+    own: &str,
+    shut_out: &ShutOut,
+    awaits_restore: bool,
+) -> Option<RegisterWarning> {
+    let declaration = &view.declaration;
+    if !declaration.has(own, Role::Owner) {
+        return None;
+    }
+    let members = declaration.with_role(Role::Member);
+    let pending: Vec<&str> =
+        members.filter(|uri| *uri != own && shut_out.ends_roles(declaration, uri)).collect();
+    let first = *pending.first()?;
+    let peers = summarize_names(pending)?;
+    Some(if awaits_restore {
+        RegisterCondition::RemovalAwaitsRestore.warn(format!(
+            "a removal waits for a restore: the backup may have transactions of {peers}, which the network has shut out; \
+             repeat `backup restore` in full within 24 hours of the last attempt; if you need nothing more from the backup, \
+             run `sorcha-peer register remove {} {first}`",
+            declaration.name
+        ))
+    } else {
+        RegisterCondition::RemovalWaits.warn(format!(
+            "a removal is pending: this peer removes {peers} from the register once it has caught up with another member, \
+             because the network has shut those peers out; to remove them now, run `sorcha-peer register remove`"
+        ))
+    })
 }
 
 /// For a peer that the declaration still lists, although it was removed from the network since its grant.

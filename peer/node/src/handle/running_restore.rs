@@ -1,6 +1,7 @@
 //! Tells the peer that a backup is being restored into it, so that it makes no removal of a writer final
 //! before the writer's transactions have arrived.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,25 +11,40 @@ use sorcha_peer_core::types::WallTime;
 /// After this time, an unfinished or partial restore counts as abandoned (guess).
 pub(crate) const RESTORE_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// When the unfinished restore began. Clones share one state.
+/// An unfinished restore, and the private registers that wait for it. Clones share one state.
 #[derive(Debug, Clone, Default)]
-pub struct RunningRestore(Arc<Mutex<Option<WallTime>>>);
+pub struct RunningRestore(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    began: Option<WallTime>,
+    delayed_registers: BTreeSet<String>,
+}
 
 impl RunningRestore {
     /// Notes that a restore brings declarations, which come before their transactions.
     pub fn begin(&self, now: WallTime) {
-        *self.0.lock() = Some(now);
+        self.0.lock().began = Some(now);
     }
 
     /// Notes that the restore has ended.
     pub fn finish(&self) {
-        *self.0.lock() = None;
+        self.0.lock().began = None;
     }
 
     /// When the restore began, unless it has ended or is abandoned.
     pub fn began_unix_ms(&self, now: WallTime) -> Option<u64> {
-        let began = (*self.0.lock())?.as_unix_ms();
+        let began = self.0.lock().began?.as_unix_ms();
         (Duration::from_millis(now.as_unix_ms().abs_diff(began)) < RESTORE_TIME_MAX).then_some(began)
+    }
+
+    /// Whether this peer, as an owner, delays a change to a register until a restore is complete.
+    pub fn delays(&self, register: &str) -> bool {
+        self.0.lock().delayed_registers.contains(register)
+    }
+
+    pub(crate) fn set_delayed_registers(&self, names: BTreeSet<String>) {
+        self.0.lock().delayed_registers = names;
     }
 }
 

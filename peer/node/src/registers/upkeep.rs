@@ -9,6 +9,7 @@
 //! - to replace a declaration that it signed while its clock was ahead,
 //! - when the root certificate behind the existing signature is being replaced.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,6 +47,18 @@ const REPORTS_DELAY: Duration = Duration::from_millis(500);
 /// people ask for).
 const CHANGES_MAX: usize = 128;
 
+/// Whether a backup may still bring transactions of removed writers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RestoreState {
+    /// Also if there has been no restore, or the last one is abandoned.
+    Complete,
+    /// A restore has merged the backup's roster, and is running or was interrupted.
+    Unfinished,
+    Partial {
+        began_unix_ms: u64,
+    },
+}
+
 /// Checks all registers at the start, after each load of certificates, roots, revocations or roster, after
 /// reports on a removed writer, and at an interval. Never ends.
 ///
@@ -60,15 +73,26 @@ pub async fn maintain_declarations(
 ) {
     let mut loads = tls.loads();
     let mut backoff = BACKOFF.build();
-    loop {
-        while is_restoring() {
-            sleep(RESTORE_CHECK_INTERVAL).await;
+    let read_restore = || {
+        if is_restoring() {
+            return RestoreState::Unfinished;
         }
         // Also in a network without a roster, a restore is partial for as long as it runs.
-        let began =
-            partial_restore_began().max(node.transactions().running_restore().began_unix_ms(wall_now()));
-        let mut errors = update_all(&node, tls.current(), began).await;
-        errors.extend(sign_due_retentions(&node).await);
+        let running = node.transactions().running_restore().began_unix_ms(wall_now());
+        let began = partial_restore_began().max(running);
+        began.map_or(RestoreState::Complete, |began_unix_ms| RestoreState::Partial { began_unix_ms })
+    };
+    loop {
+        let restore = read_restore();
+        let mut errors = update_all(&node, tls.current(), restore).await;
+        if restore != RestoreState::Unfinished {
+            errors.extend(sign_due_retentions(&node).await);
+        }
+        let restore_ends = async {
+            while read_restore() == restore {
+                sleep(RESTORE_CHECK_INTERVAL).await;
+            }
+        };
         let wait = match errors.first() {
             None | Some(RegisterError::Stopped) => {
                 backoff = BACKOFF.build();
@@ -86,6 +110,7 @@ pub async fn maintain_declarations(
         tokio::select! {
             _ = loads.changed() => backoff = BACKOFF.build(),
             () = node.history().wait_for_removal_report() => sleep(REPORTS_DELAY).await,
+            () = restore_ends, if restore != RestoreState::Complete => {}
             () = sleep(wait) => {}
         }
     }
@@ -95,26 +120,26 @@ pub async fn maintain_declarations(
 async fn update_all(
     node: &NodeHandle,
     credentials: Arc<Credentials>,
-    partial_restore_began: Option<u64>,
+    restore: RestoreState,
 ) -> Vec<RegisterError> {
     let owned = node.registers().owned_names().await.unwrap_or_default();
     // Without a valid certificate nothing can be signed; loading a new one triggers the next check.
     if owned.is_empty() || credentials.certificate_fault(Timestamp::now()).is_some() {
         return Vec::new();
     }
-    let rules = Arc::new(DeclarationRules {
-        shut_out: ShutOut::by(&credentials),
-        credentials,
-        partial_restore_began,
-    });
+    let rules = Arc::new(DeclarationRules { shut_out: ShutOut::by(&credentials), credentials, restore });
     let mut names = Vec::new();
+    let mut delayed = BTreeSet::new();
     // One at a time: the declarations of all registers would take much memory.
     for name in owned {
-        if matches!(node.registers().find(name.clone()).await, Ok(Some(view)) if rules.next_edit(&view).is_some())
-        {
-            names.push(name);
+        let Ok(Some(view)) = node.registers().find(name.clone()).await else { continue };
+        match rules.next_edit(&view) {
+            Some(edit) if rules.awaits_restore(&view, &edit) => delayed.extend([name]),
+            Some(_) => names.push(name),
+            None => {}
         }
     }
+    node.transactions().running_restore().set_delayed_registers(delayed);
     let updates = stream::iter(names).map(|name: String| update(node.clone(), name, Arc::clone(&rules)));
     let results: Vec<Result<(), RegisterError>> = updates.buffer_unordered(CHANGES_MAX).collect().await;
     results.into_iter().filter_map(Result::err).collect()
@@ -160,8 +185,7 @@ async fn update(node: NodeHandle, name: String, rules: Arc<DeclarationRules>) ->
 struct DeclarationRules {
     credentials: Arc<Credentials>,
     shut_out: ShutOut,
-    /// In Unix milliseconds.
-    partial_restore_began: Option<u64>,
+    restore: RestoreState,
 }
 
 impl DeclarationRules {
@@ -183,10 +207,14 @@ impl DeclarationRules {
             .then_some(edit)
     }
 
-    /// Whether an edit could void transactions that a partial restore has left in the backup. A ban or a
+    /// Whether an edit could void transactions that a restore has left in the backup. A ban or a
     /// revocation has no time, and counts as earlier than the restore.
     fn awaits_restore(&self, view: &RegisterView, edit: &Edit) -> bool {
-        let Some(began) = self.partial_restore_began else { return false };
+        let began = match self.restore {
+            RestoreState::Complete => return false,
+            RestoreState::Unfinished => return true,
+            RestoreState::Partial { began_unix_ms } => began_unix_ms,
+        };
         let removed =
             view.declaration.with_role(Role::Writer).filter(|peer| !edit.members.contains_key(*peer));
         removed.chain(edit.cutoffs.keys().map(String::as_str)).any(|writer| {

@@ -38,9 +38,7 @@ impl RegisterScan {
         for part in names.chunks(DECODED_MAX) {
             let views = node.registers().find_all(part).await?;
             let shut_out = ShutOut::at(node);
-            found.extend(
-                views.iter().filter_map(|view| examine(view, &node.identity().uri, &shut_out, &known)),
-            );
+            found.extend(views.iter().filter_map(|view| examine(view, node, &shut_out, &known)));
         }
         found.sort_by_key(|register| (register.conditions.is_empty(), register.conditions.first().copied()));
         found.truncate(DECODED_MAX);
@@ -51,11 +49,12 @@ impl RegisterScan {
 
 fn examine(
     view: &RegisterView,
-    own: &str,
+    node: &NodeHandle,
     shut_out: &ShutOut,
     known: &BTreeSet<&str>,
 ) -> Option<RegisterFacts> {
-    let warnings = warnings::for_register(view, own, shut_out);
+    let own = node.identity().uri.as_str();
+    let warnings = warnings::for_register(view, node, shut_out);
     let conditions: BTreeSet<_> =
         warnings.iter().map(|it| it.condition).filter(|it| it.is_problem()).collect();
     let other_members = view.declaration.with_role(Role::Member).filter(|uri| *uri != own);

@@ -62,6 +62,9 @@ fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {
         Condition::NameConflict => (Code::RegisterConflict, "has the same name as another register"),
         Condition::Claimed => (Code::RegisterConflict, "is claimed by a peer that asks to be its only owner"),
         Condition::NoOwner => (Code::RegisterChangeBlocked, "has no owner that could change it"),
+        Condition::RemovalAwaitsRestore => {
+            (Code::RegisterChangeBlocked, "has a removal that waits for an unfinished restore")
+        }
         Condition::RemovalWaits => {
             (Code::RegisterChangeBlocked, "has a removal that waits for other members")
         }
@@ -70,6 +73,9 @@ fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {
         Condition::Unlinked => {
             "Start the other members. If a name is mistyped, add the right one with the same roles (--writer, --owner), \
              and take the wrong one off with `sorcha-peer register remove`. See the members:"
+        }
+        Condition::RemovalAwaitsRestore => {
+            "Repeat `sorcha-peer backup restore` in full. If you need nothing more from the backup, see how to end the wait:"
         }
         Condition::RemovalWaits => "Start the members that the removal waits for. See which they are:",
         _ => "See the members, and what to do:",
