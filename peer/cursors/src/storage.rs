@@ -58,10 +58,8 @@ pub trait StoreView {
     /// that was published earlier, except in its outbox.
     fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime>;
     /// When the oldest stored transaction of the open registers was published. Unlike [`Self::kept_from`],
-    /// this includes the outbox, so only a store with an outbox needs to implement it.
-    fn oldest_open(&self) -> Option<WallTime> {
-        None
-    }
+    /// this includes the outbox.
+    fn oldest_open(&self) -> Option<WallTime>;
     /// The id of the private register with this name, if this peer knows it.
     fn private_id(&self, register: &str) -> Option<RegisterId>;
     /// Whether an erasure names this transaction.

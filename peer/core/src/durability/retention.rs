@@ -1,9 +1,9 @@
 //! Runs retention: every few seconds it tells the store which transactions to delete. The retention windows
 //! in `crate::retention` decide which those are.
 //!
-//! The store deletes the oldest first. It skips transactions that no other peer is known to hold, regardless
-//! of age and disk usage; a full disk refuses new transactions instead. The *floor* is the publication time
-//! before which this peer accepts nothing of the open registers.
+//! The store deletes the oldest first. It skips the transactions that were submitted here and are not known
+//! to be delivered, regardless of age and disk usage; a full disk refuses new transactions instead. The
+//! *floor* is the publication time before which this peer accepts nothing of the open registers.
 
 use std::time::Duration;
 

@@ -75,6 +75,9 @@ impl StoreView for Cursors {
     fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime> {
         BTreeMap::new()
     }
+    fn oldest_open(&self) -> Option<WallTime> {
+        None
+    }
     fn private_id(&self, _: &str) -> Option<RegisterId> {
         None
     }

@@ -481,3 +481,23 @@ fn a_peer_with_one_of_a_hundred_registers_takes_at_most_three_percent_of_disk_an
         assert!(partial * 100 <= full * 3, "{what}: {partial} of {full} bytes");
     }
 }
+
+/// Runs a seed as `sorcha-peer-sim soak --registers` does.
+fn assert_seed_holds(seed: u64) {
+    let plan = Soak { seconds: 60, routers: None, cursors: None, ..soak(seed, 1, None) };
+    let report = plan.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
+
+/// In this seed, a peer requests transactions of a register that it does not know yet, and then begins a
+/// download from a peer that is no member of that register.
+#[test]
+fn a_request_for_a_backlog_names_no_private_transaction_that_another_peer_has_listed() {
+    assert_seed_holds(84_102_124);
+}
+
+/// In this seed, a member is removed and added again while it fetches a register.
+#[test]
+fn a_member_that_is_added_again_does_not_report_its_own_copies_as_missed() {
+    assert_seed_holds(84_301_124);
+}
