@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sorcha_peer_core::failover::{Claim, CursorIdentity};
+use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 
 use super::tenure::{DiskId, Tenure};
 use crate::queue::Micros;
@@ -40,6 +41,8 @@ pub(super) struct IdentityRecord {
     pub(super) claims: BTreeMap<Option<Claim>, Micros>,
     /// The transactions that no other creation of the cursor may leave out.
     pub(super) start: Demand,
+    /// How far the clock of the keeper that first stored this identity was ahead.
+    pub(super) creator_ahead_ms: Option<i64>,
 }
 
 /// A client's wish for transactions. It binds the keepers as long as one of the disks exists that have stored
@@ -123,8 +126,17 @@ impl Account {
         let rivals = || {
             self.identities.iter().filter(|(other, _)| other.life == identity.life).map(|(_, rival)| rival)
         };
+        // A stated limit: a start may be lost to that of a keeper whose clock is over five minutes behind.
+        let slowest_clock_ms = rivals().filter_map(|rival| rival.creator_ahead_ms).min().unwrap_or(0);
+        let is_comparable = |rival: &&IdentityRecord| {
+            rival.start.from == Some(0)
+                || rival
+                    .creator_ahead_ms
+                    .is_none_or(|ahead_ms| ahead_ms.abs_diff(slowest_clock_ms) <= PUBLISHED_AHEAD_MS_MAX)
+        };
         let is_after_start = || {
-            rivals().any(|rival| rival.start.includes(index, is_usable) && !rival.settled.contains(&index))
+            let mut comparable = rivals().filter(is_comparable);
+            comparable.any(|rival| rival.start.includes(index, is_usable) && !rival.settled.contains(&index))
         };
         let is_wanted = || {
             self.filters_of(identity.life)

@@ -125,6 +125,7 @@ impl ProgressCheck<'_> {
         let first = if may_leave_out && started_ms > 0 { self.catalog.next_index() } else { 0 };
         let record = self.account.record(identity);
         record.start.from.get_or_insert(first);
+        record.creator_ahead_ms.get_or_insert(self.keeper.wall_ahead_ms);
         record.start.disks.insert(DiskId::of(self.keeper));
         let passed = (1, cursor.state.position);
         if !fails_over(self.name) {
