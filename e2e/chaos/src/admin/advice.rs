@@ -22,6 +22,8 @@ pub(super) enum Remedy {
     },
     /// Run the backup writer again, and do what `backup verify` advises.
     MendBackup,
+    /// Restore the whole backup into the peer.
+    RepeatRestore(Peer),
 }
 
 /// What the next step of a peer's problem asks for, in order. To start a machine, make room on its disk or
@@ -56,6 +58,7 @@ pub(super) fn read_warning(peer: Peer, warning: &str) -> Vec<Remedy> {
         Some(members) => find_peer(members).map(Remedy::Upgrade).into_iter().collect(),
         // The owner finishes such a removal by itself.
         None if warning.starts_with("a removal is pending") => Vec::new(),
+        None if warning.starts_with("a removal waits for a restore") => vec![Remedy::RepeatRestore(peer)],
         None => find_commands(peer, warning),
     }
 }

@@ -192,6 +192,9 @@ impl<'a, 'w> Repair<'a, 'w> {
                 }
                 Remedy::AddMember { at, register } => self.add_member(at, register)?,
                 Remedy::MendBackup if terminal.world.mishaps().is_empty() => backup::mend(terminal)?,
+                Remedy::RepeatRestore(peer) if terminal.world.mishaps().is_empty() => {
+                    backup::restore(terminal, peer)?;
+                }
                 _ => terminal.journal.record(Event::Note(format!("{remedy:?} is not possible now"))),
             }
         }
