@@ -84,6 +84,7 @@ const JSON_FIELDS: &[(&str, &str)] = &[
     ),
     ("Status.backups", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     ("BackupReport.awaits_roots", "#[serde(skip)]"),
+    ("BackupReport.awaited_leases", "#[serde(skip)]"),
     ("RestoreRefusal.by_present_retention", "#[serde(skip)]"),
     ("Transaction.erased", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),
     ("RegisterInfo.pending_removals", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),

@@ -9,7 +9,7 @@ use serde::Serialize;
 use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, Format, escape, text};
 use sorcha_client::{Client, PeerConnector};
-use sorcha_proto::v1::{BackupFinding, BackupLocationRequest, BackupReport};
+use sorcha_proto::v1::{BackupLocationRequest, BackupReport};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -84,8 +84,8 @@ struct Session<'a, A> {
     args: &'a WriteArgs,
     restore: InitialRestore<'a>,
     report: watch::Sender<BackupReport>,
-    /// The problems that the peer remembered for the location before this session's first report.
-    earlier_problems: OnceCell<Vec<BackupFinding>>,
+    /// The report that the peer remembered for the location before this session's first report.
+    earlier_report: OnceCell<BackupReport>,
 }
 
 /// `backup write`.
@@ -157,13 +157,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
         };
         let restore =
             InitialRestore::new(&args.restore, &args.location, &args.peer_port, args.certificates.as_deref());
-        Self {
-            connector,
-            args,
-            restore,
-            report: watch::Sender::new(report),
-            earlier_problems: OnceCell::new(),
-        }
+        Self { connector, args, restore, report: watch::Sender::new(report), earlier_report: OnceCell::new() }
     }
 
     async fn follow_and_report(&self, console: &mut Console<'_>) -> Result<(), Failure> {
@@ -173,15 +167,15 @@ impl<'a, A: PeerConnector> Session<'a, A> {
         }
     }
 
-    /// Asks the peer only once. There are none if the peer does not know the location, or is older than
-    /// 0.4.0.
-    async fn read_earlier_problems(&self, client: &Client) -> &[BackupFinding] {
+    /// Asks the peer only once. The report is empty if the peer does not know the location, or is older
+    /// than 0.4.0.
+    async fn read_earlier_report(&self, client: &Client) -> &BackupReport {
         let read = || async {
             let request = BackupLocationRequest { location: self.args.location.address.to_string() };
             let report = client.answer_within(client.timeout(), client.backup().read_report(request)).await;
-            report.map(|report| report.into_inner().problems).unwrap_or_default()
+            report.map(tonic::Response::into_inner).unwrap_or_default()
         };
-        self.earlier_problems.get_or_init(read).await
+        self.earlier_report.get_or_init(read).await
     }
 
     async fn connect(&self) -> Result<Client, Failure> {
@@ -194,8 +188,8 @@ impl<'a, A: PeerConnector> Session<'a, A> {
     /// A peer that does not get this report gets the next one.
     async fn send_report(&self) {
         let Ok(client) = self.connect().await else { return };
-        // This report replaces them.
-        self.read_earlier_problems(&client).await;
+        // This report replaces the earlier one.
+        self.read_earlier_report(&client).await;
         let mut report = prepare_report(&self.report, &Clock::default());
         let sending = async {
             // A peer before 0.3.0 shows no problems, but only the fault.
@@ -352,7 +346,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
         let location = self.args.location.open()?;
         writer.prepare(&location, &client).await?;
         Box::pin(self.restore.run(&client, &self.report)).await?;
-        writer.inherit_problems(self.read_earlier_problems(&client).await);
+        writer.inherit(self.read_earlier_report(&client).await);
         let mut report = self.report.borrow().clone();
         let outcome = writer.run(&location, &client, &mut report).await;
         self.report.send_replace(report);

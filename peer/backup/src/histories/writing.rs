@@ -376,6 +376,24 @@ async fn a_copy_of_the_network_stays_out_and_a_successor_writes_but_expires_noth
 }
 
 #[tokio::test]
+async fn runs_from_cron_wait_only_once_for_a_lease_that_is_dated_in_the_future() {
+    let lost = Scene::new();
+    let successor = Scene::new();
+    lost.apply(Change::Publish(2));
+    successor.apply(Change::ReplaceDisk { catches_up: false });
+    lost.state().now_unix_ms += 480 * HOUR_MS;
+    lost.write(&mut lost.start_writer("lost", true), &lost.peer(0)).await;
+    lost.state().now_unix_ms -= 480 * HOUR_MS;
+
+    let (first, report) = lost.run(&mut lost.start_writer("successor", false), &successor.peer(0)).await;
+    assert!(matches!(first, Ok(Outcome::Waiting(_))), "{first:?}");
+    lost.state().now_unix_ms += 300_000;
+    let mut next = lost.start_writer("successor", false);
+    next.inherit(&report);
+    assert!(lost.write(&mut next, &successor.peer(0)).await.awaited_leases.is_empty());
+}
+
+#[tokio::test]
 async fn the_series_of_the_previous_peer_expires_after_the_writer_has_moved() {
     let scene = Scene::new();
     scene.write_small_runs(1).await;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use sorcha_cli::Failure;
-use sorcha_proto::v1::{BackupCheckpoint, BackupSource};
+use sorcha_proto::v1::{BackupCheckpoint, BackupLease, BackupSource};
 
 use super::network::{NetworkIdentity, NetworkRelation};
 use crate::calls::{Peer, describe};
@@ -26,6 +26,8 @@ const LEASE_MIN: Duration = Duration::from_secs(5);
 const LEASE_MAX: Duration = Duration::from_secs(300);
 /// How many checkpoints a writer that is alive writes during one lease.
 const RENEWALS_PER_LEASE: u64 = 3;
+/// Leases in a report (`backup.proto`).
+const REPORTED_MAX: usize = 20;
 /// How often a writer checks its lease between two runs.
 pub(crate) const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -80,9 +82,27 @@ pub(super) struct LeaseWatch {
     /// The series that this writer has written, whose leases it need not wait for.
     granted: BTreeSet<SeriesName>,
     sightings: BTreeMap<SeriesName, Sighting>,
+    /// The leases that the previous writer of this location has waited for.
+    inherited: Vec<BackupLease>,
 }
 
 impl LeaseWatch {
+    /// Continues the wait of the previous writer. Otherwise a checkpoint that is dated in the future would
+    /// begin a new lease for each run of a cron job, until that date.
+    pub(super) fn inherit(&mut self, leases: &[BackupLease]) {
+        self.inherited = leases.to_vec();
+    }
+
+    /// The leases that this writer has seen, for the next writer.
+    pub(super) fn list_leases(&self) -> Vec<BackupLease> {
+        let leases = self.sightings.iter().rev().map(|(series, sighting)| BackupLease {
+            series: series.to_string(),
+            written_unix_ms: sighting.written_unix_ms,
+            start_unix_ms: sighting.lease_start_unix_ms,
+        });
+        leases.take(REPORTED_MAX).collect()
+    }
+
     /// Finds the series of the peer's present store, and checks the leases of the others.
     pub(super) async fn request_access(
         &mut self,
@@ -122,11 +142,16 @@ impl LeaseWatch {
                 }
                 NetworkRelation::SameRoots | NetworkRelation::Partner => continue,
             };
-            let first = *self.sightings.entry(other_name.clone()).or_insert_with(|| Sighting {
-                written_unix_ms: checkpoint.written_unix_ms,
-                lease_start_unix_ms: checkpoint.written_unix_ms.min(clock.now_unix_ms()),
+            let written_unix_ms = checkpoint.written_unix_ms;
+            let first = *self.sightings.entry(other_name.clone()).or_insert_with(|| {
+                let series = other_name.to_string();
+                let is_same =
+                    |lease: &&BackupLease| lease.series == series && lease.written_unix_ms == written_unix_ms;
+                let start_unix_ms =
+                    self.inherited.iter().find(is_same).map_or(written_unix_ms, |lease| lease.start_unix_ms);
+                Sighting { written_unix_ms, lease_start_unix_ms: start_unix_ms.min(clock.now_unix_ms()) }
             });
-            if checkpoint.written_unix_ms > first.written_unix_ms {
+            if written_unix_ms > first.written_unix_ms {
                 return Ok(LocationAccess::Taken(checkpoint.uri.clone()));
             }
             if clock.since(first.lease_start_unix_ms) < Duration::from_millis(lease_ms).min(LEASE_MAX) {

@@ -183,10 +183,11 @@ impl Writer {
         open.renew_lease(repo, peer, choose_lease_ms(self.options.every)).await
     }
 
-    /// Takes over the problems that the previous writer of this location has reported, so that a restart
-    /// hides no damage.
-    pub(crate) fn inherit_problems(&mut self, problems: &[BackupFinding]) {
-        self.verifier.inherit(problems);
+    /// Takes over from the previous writer of this location, so that a restart hides no damage and prolongs
+    /// no wait.
+    pub(crate) fn inherit(&mut self, earlier: &BackupReport) {
+        self.verifier.inherit(&earlier.problems);
+        self.leases.inherit(&earlier.awaited_leases);
     }
 
     /// Whether a following writer has packs to [verify](Self::verify) now.
@@ -228,9 +229,12 @@ impl Writer {
             )));
         }
         let instance = self.options.network_instance.as_deref();
-        let name = match self.leases.request_access(&evidence, peer, instance, &self.clock).await? {
+        let access = self.leases.request_access(&evidence, peer, instance, &self.clock).await?;
+        report.awaited_leases.clear();
+        let name = match access {
             LocationAccess::Granted(name) => name,
             LocationAccess::Leased(uri) => {
+                report.awaited_leases = self.leases.list_leases();
                 report.problems = vec![findings::foreign_lease(repo, &uri)];
                 return Ok(Err(describe_finding(&report.problems[0])));
             }

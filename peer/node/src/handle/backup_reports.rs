@@ -322,6 +322,7 @@ fn has_never_worked(report: &BackupReport) -> bool {
 fn carry_over(previous: &BackupReport, report: &mut BackupReport) {
     if has_never_worked(report) && report.problems.is_empty() {
         report.problems.clone_from(&previous.problems);
+        report.awaited_leases.clone_from(&previous.awaited_leases);
     }
     if report.completed_unix_ms == 0 {
         report.completed_unix_ms = previous.completed_unix_ms;
