@@ -15,6 +15,7 @@ mod tenure;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sorcha_peer_core::delivery::Run;
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::erasure::SignedErasure;
 use sorcha_peer_core::failover::{Claim, ExchangeMessage, ParkedState};
@@ -239,6 +240,10 @@ impl CursorChecker {
                     (Property::RepeatsAreBounded, self.find_wrong_repeat(at, name, source, index)?)
                 }
             }
+            Event::Gap(run, GapCause::Removed) if self.is_expired_retry(name, source, *run, store) => {
+                self.count("gaps after retention");
+                return None;
+            }
             Event::Gap(_, cause) => {
                 let is_of_filter = *cause == GapCause::OtherFilter;
                 self.count(if is_of_filter { "gaps after another filter" } else { "gaps after retention" });
@@ -252,6 +257,17 @@ impl CursorChecker {
             Event::OriginGap(_) | Event::CaughtUp(_) => return None,
         };
         Some((property, vec![keeper], detail))
+    }
+
+    /// Whether a gap is exactly one parked transaction that an administrator has retried, and that retention
+    /// has removed before a worker acknowledged it. This can happen even if the workers do not lag.
+    fn is_expired_retry(&self, name: &str, source: &Source, (from, to): Run, store: &Store) -> bool {
+        let account = &self.accounts[name];
+        let Some(record) = account.identities.get(&source.tenure.identity) else { return false };
+        let removed = self.catalog.indices(store.log.removed_within((from, to)));
+        let is_owed =
+            |index: &usize| account.retried.contains(index) && !record.acknowledged.contains_key(index);
+        from == to && removed.first().is_some_and(is_owed)
     }
 
     /// Describes a delivery if it repeats an acknowledged transaction without an excuse.
