@@ -107,7 +107,8 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
         // filters still count.
         merge_histories(&mut update.history, &rival.history);
         if let Some(identity) = find_common_start(rival.identity, update.identity) {
-            start = Start::Time(WallTime::from_unix_ms(identity.started_unix_ms));
+            // A publishing peer with a slow clock can date a wanted transaction before the common start.
+            start = Start::ReceivedFrom(WallTime::from_unix_ms(identity.started_unix_ms));
             update = CursorReplica { history: update.history, ..CursorReplica::empty(identity) };
         }
     }

@@ -79,8 +79,11 @@ pub(crate) fn is_erased(store: &dyn StoreView, stored: &StoredTransaction) -> bo
 pub enum Start {
     Earliest,
     Latest,
-    /// With the transactions that this peer received at this time or later.
+    /// With the transactions that this peer received at this time or later. In a store that is younger than
+    /// the time, a cursor also skips the first transactions if they were published before that time.
     Time(WallTime),
+    /// Like `Time`, but ignores the times of publication, which depend on the publishing peers' clocks.
+    ReceivedFrom(WallTime),
     /// After this position.
     Position(u64),
 }

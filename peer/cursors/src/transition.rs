@@ -261,7 +261,7 @@ impl Transition {
     fn started_unix_ms(&self, start: Start) -> u64 {
         match start {
             Start::Earliest => 0,
-            Start::Time(time) => time.min(self.began).as_unix_ms(),
+            Start::Time(time) | Start::ReceivedFrom(time) => time.min(self.began).as_unix_ms(),
             Start::Latest | Start::Position(_) => self.began.as_unix_ms(),
         }
     }

@@ -179,7 +179,9 @@ pub(crate) fn find_start(store: &Store, start: Start) -> Result<StartPosition, S
     let position = match start {
         Start::Earliest => store.position_before_first()?,
         Start::Latest => head,
-        Start::Time(time) => position_before_time(store, time.as_unix_ms(), head)?,
+        Start::Time(time) | Start::ReceivedFrom(time) => {
+            position_before_time(store, time.as_unix_ms(), head)?
+        }
         Start::Position(position) => return resume_at(store, after(position)),
     };
     Ok((after(position), None))

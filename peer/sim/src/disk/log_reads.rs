@@ -102,6 +102,7 @@ fn find_start(store: &Store, start: Start) -> u64 {
         }
         Start::Latest => head,
         Start::Position(position) => position,
+        Start::ReceivedFrom(time) => find_last_before(store, time),
         Start::Time(time) => {
             let position = find_last_before(store, time);
             if oldest.is_none_or(|oldest| oldest <= position.max(position_before_start(0, time, 0))) {
