@@ -14,6 +14,7 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("CaughtUp", "CaughtUp"),
     ("Cursor", "Cursor"),
     ("Cursors", "Cursors"),
+    ("DeliveryWait", "DeliveryWait"),
     ("DrainResponse", "Drain"),
     ("ErasureInfo", "Erasure"),
     ("ErasureMember", "ErasureMember"),

@@ -45,7 +45,7 @@ pub async fn drain(
             (true, false) => ", and then make the other peers forget it",
             (true, true) => ", and then make the other peers forget it, even if a private register is left without an owner",
         };
-        let unsent = count(status.outbox, "unconfirmed transaction");
+        let unsent = count(status.outbox.max(status.undelivered), "unconfirmed transaction");
         Effect::new(format!("make {} refuse submissions and hand over its store with {unsent}{ending}", status.name))
     });
     if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {

@@ -35,6 +35,7 @@ pub mod tail;
 mod tail_warnings;
 pub mod trace;
 mod traffic;
+pub mod wait;
 
 pub use client::{Client, PeerConnector};
 

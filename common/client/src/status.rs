@@ -13,6 +13,7 @@ use sorcha_proto::v1::{
 };
 
 use crate::client::{Client, PeerConnector};
+use crate::wait::describe_deliveries;
 
 /// The column at which the values begin.
 const NAME_WIDTH: usize = 14;
@@ -81,6 +82,7 @@ pub async fn print_details(
         ("kept since", kept_since(&status)),
         ("missed", some(status.removed_while_away, "which retention removed before this peer returned")),
         ("outbox", counted(outbox(console, &status))),
+        ("undelivered", toned(console, Tone::Warning, &describe_deliveries(&status))),
         ("quarantine", warning_if(status.quarantined, &untrusted)),
         ("banned", warning_if(status.bans.into(), &banned)),
         ("store", store),

@@ -85,6 +85,7 @@ codes! {
     DiskNearlyFull,           Warning,   0,  5, "The disk of a peer is nearly full.";
     DiskDamaged,              Warning,   0,  0, "The disk of a peer has changed or lost data, or cannot be read or written.";
     TransactionsNotDelivered, Warning,   0,  0, "Transactions exist only on the peer that accepted them.";
+    DeliveryAwaited,          Warning,  60,  0, "A peer keeps transactions beyond its retention, because the peers that should keep them are away.";
     TransactionsQuarantined,  Warning,   0,  0, "Transactions are set aside because their signer is not trusted.";
     TransactionsMissed,       Warning,   0,  0, "Retention removed transactions before a peer could fetch them.";
     RetentionWaits,           Warning,   0,  0, "A retention that is probably a mistake will soon delete transactions.";

@@ -171,6 +171,7 @@ fn ghost(random: &mut rand::rngs::StdRng, known: &Known) -> SignedRecord {
         software: "ghost".to_owned(),
         is_partial: false,
         knows_sites: false,
+        keeping: None,
         zone: String::new(),
     };
     let certificate = known.pushes.first().and_then(|push| match &push.envelope {

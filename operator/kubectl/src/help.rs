@@ -5,7 +5,7 @@ use sorcha_cli::help::Help;
 pub(super) const HELP: Help = Help {
     program: "kubectl sorcha",
     groups: &[
-        ("Status commands", &["status", "dashboard", "events", "certificates"]),
+        ("Status commands", &["status", "dashboard", "events", "certificates", "wait"]),
         ("Transaction commands", &["submit", "tail", "get", "register", "cursors"]),
         (
             "Administration commands",
@@ -36,6 +36,7 @@ pub(super) const HELP: Help = Help {
         ("Save a body; the beginning of the id is enough", "get 3fa81c07 order.json"),
         ("See how a transaction has arrived", "trace 3fa81c07"),
         ("Wait until two other peers have a transaction", "holders 3fa81c07 --wanted 2"),
+        ("Wait until the peer has fetched and delivered everything", "wait --synced --timeout 10m"),
         ("Find the largest open registers", "register list --open --sort bytes"),
         ("See how far each subscriber is behind", "cursors list"),
         ("See what a subscriber has failed to process", "cursors parked billing"),

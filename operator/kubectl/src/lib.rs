@@ -45,6 +45,7 @@ use sorcha_client::ping::{self, PingArgs};
 use sorcha_client::submit::{self, SubmitArgs};
 use sorcha_client::tail::{self, TailArgs};
 use sorcha_client::trace::{self, TraceArgs};
+use sorcha_client::wait::{self, WaitArgs};
 
 use self::cluster::Cluster;
 
@@ -94,8 +95,8 @@ pub struct Global {
     /// The kubeconfig file to use [default: $KUBECONFIG, then ~/.kube/config]
     #[arg(long, global = true, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// How long to wait for a response, such as 10s or 500ms. The commands `tail` and `events` exit after
-    /// this time [default: 10s, or no limit for `tail` and `events`]
+    /// How long to wait for a response, such as 10s or 500ms. The commands `tail`, `events` and `wait` exit
+    /// after this time [default: 10s, or no limit for these three]
     #[arg(long, global = true, value_name = "TIME", value_parser = duration)]
     timeout: Option<Duration>,
     /// Output format
@@ -127,6 +128,8 @@ enum Verb {
     Trace(TraceArgs),
     /// Show how many other peers have stored a transaction on disk
     Holders(HoldersArgs),
+    /// Wait until the peer is in sync with its network. With --timeout, exit with code 5 if it is not
+    Wait(WaitArgs),
     /// Manage the outbox, which holds the transactions that no other peer has confirmed yet
     #[command(subcommand)]
     Outbox(OutboxVerb),
@@ -260,6 +263,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
         Verb::Trace(args) => trace::trace(&cluster.answering_peer().await?, &args, console).await,
         Verb::Register(verb) => Box::pin(register::run(&cluster, &verb, console)).await,
         Verb::Holders(args) => outbox::holders(&cluster.selected_peer().await?, &args, console).await,
+        Verb::Wait(_) => wait::wait_until_synced(&cluster.selected_peer().await?, console).await,
         Verb::Cursors(verb) => cursors::cursors(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Outbox(verb) => outbox::outbox(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Application(verb) => application::run(&cluster, &verb, console).await,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 pub use sorcha_settings::{DeclaredBy, DiscoverySection, LimitsSection, RegistersSection, RetentionSection};
 
+use crate::data::keeping::Keeping;
 use crate::data::payload::Codings;
 use crate::data::register::OpenRegisters;
 use crate::network::path::TraversalConfig;
@@ -27,6 +28,8 @@ pub struct ProtocolConfig {
     pub zone: String,
     /// Whether it spreads transactions by sites. Off only to simulate an earlier version.
     pub knows_sites: bool,
+    /// Whether its record says how long it keeps transactions. Off only to simulate an earlier version.
+    pub announces_keeping: bool,
     /// Program and version, shown to other peers.
     pub software: String,
     /// The intervals of heartbeats and of the exchange of records, and whether to link on the LAN. A link is
@@ -92,6 +95,7 @@ impl Default for ProtocolConfig {
             site: String::new(),
             zone: String::new(),
             knows_sites: true,
+            announces_keeping: true,
             software: String::new(),
             discovery: DiscoverySection::default(),
             // docs/internals/reconciliation.md.
@@ -115,6 +119,21 @@ impl Default for ProtocolConfig {
             used_labels: BTreeSet::new(),
             // It needs a driver that reports the addresses of links.
             traversal: None,
+        }
+    }
+}
+
+impl ProtocolConfig {
+    /// How long a peer with this configuration keeps transactions.
+    pub fn keeping(&self) -> Keeping {
+        // A shorter age that still waits is announced already, so that no peer relies on the longer one.
+        let waiting_age = self.next_retention_age.map(|(_, age)| age);
+        let age = waiting_age.or(self.retention.age);
+        Keeping {
+            age: age.map(|age| Duration::from_secs(age.as_secs())),
+            bytes: self.retention.bytes,
+            is_volatile: !self.durable,
+            is_draining: false,
         }
     }
 }

@@ -60,9 +60,12 @@ pub mod rules {
 }
 
 pub use config::{Identity, ProtocolConfig};
-pub use data::{chunk_set, envelope, erasure, headers, label, participation, payload, register, tree};
+pub use data::{
+    chunk_set, envelope, erasure, headers, keeping, label, participation, payload, register, tree,
+};
 pub use event::{Input, Output};
 pub use membership::KnownRecords;
 pub use network::{address, ban, path, site};
 pub use peer::{Peer, Start};
+pub use retention::{Distance, KnownHolder};
 pub use view::presence;

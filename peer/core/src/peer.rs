@@ -11,11 +11,13 @@
 //! | `verdicts.rs` | a signature has been verified |
 //! | `rounds.rs` | a round of reconciliation starts or ends |
 //! | `participation.rs` | the peer leaves, suspends or rejoins a private register |
+//! | `holders.rs` | the peer learns where another peer is, or how long it keeps transactions |
 //! | `bans.rs` | a ban is added or lifted |
 //! | `signals.rs` | a subsystem signals to higher-level ones |
 //! | `shutdown.rs` | the peer drains, resumes or stops |
 
 mod bans;
+mod holders;
 mod link_events;
 mod messages;
 mod participation;
@@ -36,6 +38,7 @@ mod views;
 mod writes;
 
 use self::bans::BanEnforcer;
+use self::holders::HolderTracker;
 use self::rounds::Rounds;
 pub use self::start::Start;
 pub use self::views::Views;
@@ -113,6 +116,7 @@ impl Peer {
         // `false`: a peer that has just started has not caught up with the network.
         peer.membership.connector.dial(false, &mut peer.membership.directory, &mut peer.links, ctx);
         participation::start(&mut peer);
+        HolderTracker::of(&mut peer).start(&start.holders);
         peer
     }
 
@@ -233,6 +237,7 @@ impl Peer {
             }
             Input::LocalAddresses(addresses) => {
                 traversal.set_local_addresses(addresses, &mut Topology { membership, trust, links, ctx });
+                HolderTracker::of(self).local_addresses_changed();
             }
             Input::BeaconHeard { peer, address } => {
                 traversal.neighbours.add_hint(peer, address, &mut Topology { membership, trust, links, ctx });
@@ -240,16 +245,16 @@ impl Peer {
             Input::Bootstrap { addresses } => {
                 membership.connector.set_bootstrap(addresses, &membership.directory, ctx);
             }
-            Input::Excluded(peers) => membership.set_excluded(peers, links, ctx),
+            Input::Excluded(peers) => {
+                membership.set_excluded(peers, links, ctx);
+                ctx.signal(Signal::ShutOut);
+            }
             Input::Roster(members) => membership.connector.dial_scheduler.roster = members,
             Input::CursorKeepers(keepers) => membership.connector.set_cursor_keepers(keepers, ctx),
             Input::Ban(ban) => BanEnforcer::of(self).ban(ban),
             Input::Unban(subject) => BanEnforcer::of(self).unban(subject),
             Input::Bans { configured } => BanEnforcer::of(self).configure(configured),
-            Input::Drain { leaving, leave } => {
-                durability.drain(leaving, leave, ctx);
-                membership.note_state(links, ctx);
-            }
+            Input::Drain { leaving, leave } => shutdown::begin_drain(self, leaving, leave),
             Input::CompareRegister(id) => Rounds::of(self).compare_register(id),
             Input::Resume => shutdown::resume(self),
             Input::Shutdown { leaving } => shutdown::shut_down(self, leaving),
@@ -281,12 +286,7 @@ impl Peer {
                     dissemination.seen.pending(key.id, key.published);
                 }
             }
-            Input::RecordSigned { op, result } => {
-                if membership.record_signed(op, result.ok(), links, ctx) {
-                    // The signed record has told the other peers that this peer leaves.
-                    shutdown::disconnect(self);
-                }
-            }
+            Input::RecordSigned { op, result } => shutdown::record_signed(self, op, result.ok()),
             Input::IdempotencyKeyLookedUp { op, result } => submissions.key_looked_up(op, result, ctx),
             Input::Verified { op, verdict } => verdicts::deliver_verdict(self, op, verdict),
             Input::Persisted { op, result } => writes::write_completed(self, op, result),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use clap::ValueEnum;
-use sorcha_peer_core::config::{Identity, ProtocolConfig};
+use sorcha_peer_core::config::{Identity, ProtocolConfig, RetentionSection};
 use sorcha_peer_core::event::{Input, LinkOrigin, LinkUp, TransportKind};
 use sorcha_peer_core::message::{LinkPeer, Message};
 use sorcha_peer_core::path::{LinkPath, TraversalConfig};
@@ -97,6 +97,8 @@ pub struct Machine {
     pub certificate: Bytes,
     /// Numbers of its bootstrap machines.
     pub bootstrap: Vec<usize>,
+    /// If set, it replaces the retention of the world's configuration.
+    pub retention: Option<RetentionSection>,
     /// If set, its peer starts with exactly this configuration.
     pub config: Option<Box<ProtocolConfig>>,
     /// Empty unless the probe is recording.

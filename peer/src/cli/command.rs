@@ -17,6 +17,7 @@ use sorcha_client::registers::RegisterVerb;
 use sorcha_client::submit::SubmitArgs;
 use sorcha_client::tail::TailArgs;
 use sorcha_client::trace::TraceArgs;
+use sorcha_client::wait::WaitArgs;
 
 use super::config_file::FILE_DEFAULT;
 use super::membership::{self, STATE_DEFAULT};
@@ -87,6 +88,8 @@ pub(super) enum Command {
     Events(EventsArgs),
     /// Print how many other peers have stored a transaction on disk
     Holders(HoldersArgs),
+    /// Wait until the peer is in sync with its network. With --timeout, exit with code 5 if it is not
+    Wait(WaitArgs),
     /// Show and manage the transactions that no other peer has confirmed yet
     #[command(subcommand)]
     Outbox(OutboxVerb),
@@ -296,6 +299,7 @@ impl Command {
             | Self::Trace(_)
             | Self::Events(_)
             | Self::Holders(_)
+            | Self::Wait(_)
             | Self::Outbox(_)
             | Self::Quarantine { .. }
             | Self::Cursors(_)
@@ -350,6 +354,7 @@ impl Command {
             | Self::Run(_)
             | Self::Dev(_)
             | Self::Resume
+            | Self::Wait(_)
             | Self::Bundle(_)
             | Self::Application(_)
             | Self::Enrol(_)

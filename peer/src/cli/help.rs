@@ -6,7 +6,7 @@ pub(super) const HELP: Help = Help {
     program: "sorcha-peer",
     groups: &[
         ("Setup commands", &["init", "invite", "join", "run", "dev"]),
-        ("Status commands", &["status", "dashboard", "members", "events"]),
+        ("Status commands", &["status", "dashboard", "members", "events", "wait"]),
         ("Transaction commands", &["submit", "tail", "get", "register", "cursors"]),
         (
             "Administration commands",
@@ -65,6 +65,7 @@ pub(super) const HELP: Help = Help {
         ("Save a body; the beginning of the id is enough", "get 3fa81c07 order.json"),
         ("See how a transaction has arrived", "trace 3fa81c07"),
         ("Wait until two other peers have a transaction", "holders 3fa81c07 --wanted 2"),
+        ("Wait until the peer has fetched and delivered everything", "wait --synced --timeout 10m"),
         ("Find the largest open registers", "register list --open --sort bytes"),
         ("See how far each subscriber is behind", "cursors list"),
         ("See what a subscriber has failed to process", "cursors parked billing"),

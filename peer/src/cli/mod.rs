@@ -43,7 +43,7 @@ use clap::CommandFactory as _;
 use sorcha_cli::runtime::block_on;
 use sorcha_cli::{Console, Failure, Format, completions};
 use sorcha_client::{
-    cursors, drain, events, get, links, members, outbox, ping, registers, submit, tail, trace,
+    cursors, drain, events, get, links, members, outbox, ping, registers, submit, tail, trace, wait,
 };
 
 use self::command::{Cli, Command, ConfigCommand, StoreCommand};
@@ -92,6 +92,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Trace(args) => block_on(trace::trace(&options, &args, console)),
         Command::Events(args) => block_on(events::events(&options, &args, console)),
         Command::Holders(args) => block_on(outbox::holders(&options, &args, console)),
+        Command::Wait(_) => block_on(wait::wait_until_synced(&options, console)),
         Command::Outbox(command) => block_on(outbox::outbox(&options, &command, console)),
         Command::Quarantine { retry } => block_on(outbox::quarantine(&options, retry, console)),
         Command::Cursors(command) => block_on(cursors::cursors(&options, &command, console)),

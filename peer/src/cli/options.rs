@@ -39,8 +39,8 @@ pub(super) struct GlobalOptions {
     /// SORCHA_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE", help_heading = PEER_OPTIONS)]
     pub(super) token_file: Option<PathBuf>,
-    /// How long to wait for a response, such as 10s or 500ms. For `tail`, this limits the total running time
-    /// [default: 10s, or no limit for `tail`]
+    /// How long to wait for a response, such as 10s or 500ms. For `tail` and `wait`, this limits the total
+    /// running time [default: 10s, or no limit for `tail` and `wait`]
     #[arg(long, global = true, value_name = "TIME", value_parser = duration, help_heading = PEER_OPTIONS)]
     pub(super) timeout: Option<Duration>,
     /// Output format

@@ -3,6 +3,7 @@
 //! bounds are checked here. Signatures are not verified here.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -11,6 +12,7 @@ use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord};
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::Headers;
+use sorcha_peer_core::keeping::Keeping;
 use sorcha_peer_core::message::{
     BacklogMessage, BacklogPage, BacklogRequest, Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message,
     Missing, PingNotice, Push, Sync, SyncBound, SyncContent, SyncRange,
@@ -212,6 +214,12 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
             software: proto.software,
             is_partial: proto.is_partial,
             knows_sites: proto.knows_sites,
+            keeping: proto.keeping.map(|keeping| Keeping {
+                age: keeping.age_seconds.map(Duration::from_secs),
+                bytes: keeping.bytes,
+                is_volatile: keeping.is_volatile,
+                is_draining: keeping.is_draining,
+            }),
         },
         signed,
         signature,

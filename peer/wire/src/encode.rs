@@ -88,6 +88,12 @@ pub fn encode_record(record: &Record) -> Bytes {
         software: record.software.clone(),
         is_partial: record.is_partial,
         knows_sites: record.knows_sites,
+        keeping: record.keeping.map(|keeping| v1::Keeping {
+            age_seconds: keeping.age.map(|age| age.as_secs()),
+            bytes: keeping.bytes,
+            is_volatile: keeping.is_volatile,
+            is_draining: keeping.is_draining,
+        }),
     }
     .encode_to_vec()
     .into()

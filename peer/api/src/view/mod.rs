@@ -8,7 +8,9 @@ pub(crate) mod problems;
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::presence::name_of;
 use sorcha_peer_core::types::{TransportKind, WallTime};
-use sorcha_peer_core::view::{BootstrapView, OutboxView, PeerView, QuarantineView, State, StatusView};
+use sorcha_peer_core::view::{
+    BootstrapView, DeliveryWait, OutboxView, PeerView, QuarantineView, State, StatusView,
+};
 use sorcha_peer_net::reach::ReachView;
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_node::handle::history::NodeEvent;
@@ -122,6 +124,9 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
                 moving: backlog.is_moving,
             })
             .collect(),
+        undelivered: view.undelivered,
+        delivery_waits: view.delivery_waits.iter().map(|wait| delivery_wait(wait, &identity.uri)).collect(),
+        confined_to_lan: view.is_confined_to_lan,
         caught_up: view.caught_up,
         store_live_bytes: stats.live_bytes,
         room: Some(v1::StoreRoom {
@@ -180,6 +185,17 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
     }
 }
 
+fn delivery_wait(wait: &DeliveryWait, own_uri: &str) -> v1::DeliveryWait {
+    v1::DeliveryWait {
+        register: wait.private.clone().unwrap_or_default(),
+        transactions: wait.transactions,
+        age_ms: wait.age.as_millis() as u64,
+        past_retention: wait.is_past_retention,
+        peers: wait.peers.iter().map(|uri| sorcha_text::peer_name(uri, own_uri).to_owned()).collect(),
+        linked: wait.is_linked,
+    }
+}
+
 /// Transactions in a sentence: their number and the first ids.
 pub(crate) fn describe_ids(ids: &[impl ToString]) -> String {
     const NAMED_MAX: usize = 10;
@@ -215,6 +231,7 @@ pub(crate) fn restrict(status: v1::Status) -> v1::Status {
         row: status.row,
         addresses: status.addresses,
         caught_up: status.caught_up,
+        confined_to_lan: status.confined_to_lan,
         // The store's error may name a transaction.
         store_fault: if status.store_fault.is_empty() {
             String::new()
@@ -239,6 +256,12 @@ fn state_reason(view: &StatusView, is_removed: bool) -> String {
         (State::Degraded, _) => "some of the links that it needs are missing".to_owned(),
         (State::Offline, _) => {
             "there is no link; submissions are stored, and sent when there is one".to_owned()
+        }
+        (State::Draining, 0) if view.undelivered > 0 => {
+            format!(
+                "submissions are refused; transactions that have not reached a peer that keeps them: {}",
+                view.undelivered
+            )
         }
         (State::Draining, 0) => "submissions are refused; other peers hold everything".to_owned(),
         (State::Draining, left) => {

@@ -11,6 +11,7 @@
 
 pub(crate) mod copy_checks;
 pub(crate) mod erasure_table;
+pub(crate) mod holder_table;
 pub(crate) mod refused_registers;
 pub(crate) mod register_table;
 pub(crate) mod reputation;
@@ -27,11 +28,12 @@ use crate::clock_trust::{ClockTrust, TimeBounds};
 use crate::config::{Identity, ProtocolConfig};
 use crate::context::copy_checks::CopyChecks;
 use crate::context::erasure_table::ErasureTable;
+use crate::context::holder_table::HolderTable;
 use crate::context::refused_registers::RefusedRegisters;
 use crate::context::register_table::RegisterTable;
 use crate::context::reputation::Reputation;
 use crate::context::timers::{Timer, Timers};
-use crate::data::envelope::Header;
+use crate::data::envelope::{Header, SignedRecord};
 use crate::data::erasure::SignedErasure;
 use crate::data::register::RegisterId;
 use crate::event::{Event, EvidenceKind, Output, StoreFault};
@@ -140,6 +142,12 @@ pub(crate) enum Signal {
     /// Pushes to `peer` were dropped because its connection and its queue were full, so reconciliation has to
     /// bring their transactions.
     PushesDropped { peer: PeerId },
+    /// Another peer's record was verified. It may be older than the record that is known.
+    RecordVerified(Arc<SignedRecord>),
+    /// Other peers are banned or removed from the network now.
+    ShutOut,
+    /// Transactions wait for one of these peers, and none of them is linked.
+    DestinationsWanted(Vec<PeerId>),
     /// An erasure was admitted.
     Erased(Arc<SignedErasure>),
     /// The members, writers or retention of a private register have changed, or it is new or gone. `removed`:
@@ -166,6 +174,7 @@ pub(crate) struct Context {
     pub(crate) store: StoreStatus,
     pub(crate) registers: RegisterTable,
     pub(crate) erasures: ErasureTable,
+    pub(crate) holders: HolderTable,
     /// Kept up to date by the membership subsystem.
     pub(crate) sites: Sites,
     /// Where this peer listens on its LANs.
@@ -193,6 +202,7 @@ impl Context {
         now: Now,
     ) -> Self {
         Self {
+            holders: HolderTable::new(&config, &identity.uri),
             config,
             me: identity.peer(),
             uri: identity.uri,

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
+use super::keeping::Keeping;
 use crate::data::headers::Headers;
 use crate::data::register::{RegisterId, TransactionNumber};
 use crate::data::shared_key::SharedKey;
@@ -328,12 +329,19 @@ pub struct Record {
     pub is_partial: bool,
     /// The peer can spread transactions by sites.
     pub knows_sites: bool,
+    /// How long the peer keeps transactions; `None` before version 0.4.0.
+    pub keeping: Option<Keeping>,
 }
 
 impl Record {
     /// The id of the peer that the record describes.
     pub fn peer(&self) -> PeerId {
         PeerId::of_uri(&self.uri)
+    }
+
+    /// Whether the peer says that it is handing its transactions over.
+    pub fn is_draining(&self) -> bool {
+        self.keeping.is_some_and(|keeping| keeping.is_draining)
     }
 
     /// Where the peer says that it is.

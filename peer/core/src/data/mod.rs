@@ -6,6 +6,7 @@ pub mod chunk_set;
 pub mod envelope;
 pub mod erasure;
 pub mod headers;
+pub mod keeping;
 pub mod label;
 pub mod participation;
 pub mod payload;

@@ -1,7 +1,10 @@
 //! Gathers the facts about another peer that decide whether its copies of transactions count, and asks the
-//! register's retention window, which has the rule (`RetentionWindow::counts_as_copy`). A copy that *counts*
-//! proves that the transaction is delivered, so that this peer need not keep it. The *retention window* is
-//! the range of publication times that this peer keeps.
+//! register's retention window, which has the rule (`RetentionWindow::counts_as_copy`). The *retention
+//! window* is the range of publication times that this peer keeps.
+//!
+//! A copy that *counts* proves that the transaction is delivered, so that this peer need not keep it. A peer
+//! whose copies count is a *destination*. A copy at any other peer with durable storage is only a *second
+//! copy*.
 
 use std::time::Duration;
 
@@ -10,23 +13,23 @@ use crate::clock_trust::TimeBounds;
 use crate::context::Context;
 use crate::data::register::RegisterId;
 use crate::links::{Links, Session};
-use crate::retention::{CopyHolder, CopyValue};
+use crate::retention::{CopyHolder, CopyValue, HolderRank, KnownHolder};
 use crate::types::{PeerId, WallTime};
 
 /// Judges the copies that one other peer holds. It keeps the current time, so it is valid only while one
 /// input is handled.
 #[derive(Debug)]
-pub(super) struct CopyJudge {
+pub(super) struct CopyJudge<'a> {
     pub(super) holder: Holder,
-    /// The other peer stores transactions durably. That is assumed if it is no longer linked.
-    is_durable: bool,
+    /// The link to the other peer, unless it has just ended.
+    session: Option<&'a Session>,
     /// The earliest and the latest that the true time may be.
     time: TimeBounds,
 }
 
-impl CopyJudge {
+impl<'a> CopyJudge<'a> {
     /// The judge for the copies at `peer`, which need not be linked any more.
-    pub(super) fn new(peer: &PeerId, links: &Links, ctx: &Context) -> Self {
+    pub(super) fn new(peer: &PeerId, links: &'a Links, ctx: &Context) -> Self {
         let session = links.active_link_to(peer);
         let apart = session.map(|session| session.apart).unwrap_or_default();
         // This runs for every acknowledgement, so the clocks are compared only if a window may depend on
@@ -36,11 +39,7 @@ impl CopyJudge {
         } else {
             links.clocks(ctx.now).refresh_latest(ctx.time_bounds())
         };
-        Self {
-            holder: Holder { peer: *peer, apart },
-            is_durable: session.is_none_or(|session| session.capabilities.keeps),
-            time,
-        }
+        Self { holder: Holder { peer: *peer, apart }, session, time }
     }
 
     /// The value of a copy in the `private` register, or in an open register if that is `None`. `published`
@@ -52,30 +51,75 @@ impl CopyJudge {
         published: Option<WallTime>,
         ctx: &Context,
     ) -> CopyValue {
-        let holder = describe_holder(&self.holder.peer, self.is_durable, private, ctx);
+        let holder = describe_holder(&self.holder.peer, self.session, private, ctx);
         ctx.retention_window(private).counts_as_copy(holder, published, &self.time)
-    }
-
-    /// Whether any copy in this register can count.
-    pub(super) fn may_count(&self, private: Option<RegisterId>, ctx: &Context) -> bool {
-        self.judge(private, None, ctx) == CopyValue::Counts
     }
 }
 
 /// Whether it is worth asking a linked peer about the `private` register, or about the open registers if that
-/// is `None`, because its copies can count.
+/// is `None`, because its copies are at least second copies.
 pub(super) fn is_worth_asking(session: &Session, private: Option<RegisterId>, ctx: &Context) -> bool {
-    let holder = describe_holder(&session.peer.id, session.capabilities.keeps, private, ctx);
-    // Without a publication time, the answer does not depend on the time.
-    let value = ctx.retention_window(private).counts_as_copy(holder, None, &TimeBounds::default());
-    value == CopyValue::Counts && session.may_know(private, ctx)
+    judge_linked(session, private, ctx).is_second_copy()
 }
 
+/// Whether a linked peer is a destination of the `private` register, or of the open registers if that is
+/// `None`.
+pub(super) fn is_destination(session: &Session, private: Option<RegisterId>, ctx: &Context) -> bool {
+    judge_linked(session, private, ctx) == CopyValue::Counts
+}
+
+/// The remembered peers that outrank all others in a register, whether or not they are linked. Empty if this
+/// peer prefers no holder to another.
+pub(super) fn list_best_holders(private: Option<RegisterId>, ctx: &Context) -> Vec<(PeerId, &KnownHolder)> {
+    let best = rank_candidates(private, ctx).map(|(_, _, rank)| rank).max();
+    let all = rank_candidates(private, ctx).filter(|(_, _, rank)| Some(*rank) == best);
+    all.map(|(peer, holder, _)| (peer, holder)).collect()
+}
+
+/// The remembered peers that can be expected to confirm the transactions of a register, each with its rank.
+/// A draining peer is among them, because it will either resume or leave.
+fn rank_candidates(
+    private: Option<RegisterId>,
+    ctx: &Context,
+) -> impl Iterator<Item = (PeerId, &KnownHolder, HolderRank)> {
+    let stores_register = move |peer: &PeerId, holder: &KnownHolder| match private {
+        None => !holder.is_partial,
+        Some(id) => {
+            ctx.registers.may_disclose(private, peer) && !ctx.erasures.confirmation_of(&id, peer).has_left()
+        }
+    };
+    let staying = ctx.holders.iter().filter(|(peer, _)| !ctx.holders.leaving.contains(peer));
+    staying
+        .filter(move |(peer, holder)| !holder.is_volatile && stores_register(peer, holder))
+        .map(move |(peer, holder)| (*peer, holder, ctx.holders.rank(holder, private)))
+}
+
+fn judge_linked(session: &Session, private: Option<RegisterId>, ctx: &Context) -> CopyValue {
+    if !session.may_know(private, ctx) {
+        return CopyValue::Ignored;
+    }
+    let holder = describe_holder(&session.peer.id, Some(session), private, ctx);
+    // Without a publication time, the answer does not depend on the time.
+    ctx.retention_window(private).counts_as_copy(holder, None, &TimeBounds::default())
+}
+
+/// A peer whose link has just ended is assumed to be durable. If it is not remembered either, every
+/// remembered peer outranks it.
 fn describe_holder(
     peer: &PeerId,
-    is_durable: bool,
+    session: Option<&Session>,
     private: Option<RegisterId>,
     ctx: &Context,
 ) -> CopyHolder {
-    CopyHolder { is_durable, shares_register: ctx.registers.may_disclose(private, peer) }
+    let known = session.map(|session| &session.holder).or_else(|| ctx.holders.get(peer));
+    let is_outranked = !ctx.holders.is_empty() && {
+        let rank = known.map(|known| ctx.holders.rank(known, private));
+        rank_candidates(private, ctx).any(|(_, _, other)| Some(other) > rank)
+    };
+    CopyHolder {
+        is_durable: session.is_none_or(|session| session.capabilities.keeps),
+        shares_register: ctx.registers.may_disclose(private, peer),
+        is_draining: known.is_some_and(KnownHolder::is_draining),
+        is_outranked,
+    }
 }

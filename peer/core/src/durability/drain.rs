@@ -20,7 +20,7 @@ pub(crate) const LEAVING_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub(crate) struct Drain {
     /// Other peers that leave too, and so do not count as holders.
-    leaving: BTreeSet<PeerId>,
+    pub(super) leaving: BTreeSet<PeerId>,
     /// Whether other peers are told to forget this peer when the drain is done.
     pub(crate) leave: bool,
     /// `Event::Drained` was emitted.

@@ -7,7 +7,8 @@
 
 use std::time::Duration;
 
-use super::copies::is_worth_asking;
+use super::copies::{is_destination, is_worth_asking};
+use super::destinations::describe_wait;
 use super::drain::Drain;
 use super::partners::{choose_link, holds_all_open};
 use super::private_drain::PrivateDrain;
@@ -40,30 +41,30 @@ pub(crate) struct HandOver {
     pub(crate) questions: Vec<TxId>,
 }
 
-/// Whether the remote peer can take over this private register: it stays in the network, stores durably, and
-/// is a member that has not left the register.
+/// Whether the remote peer can take over this private register: it stays in the network, its copies count,
+/// and it is a member that has not left the register.
 fn can_take_over(session: &Session, register: RegisterId, drain: &Drain, ctx: &Context) -> bool {
     drain.is_staying(&session.peer.id)
-        && is_worth_asking(session, Some(register), ctx)
+        && is_destination(session, Some(register), ctx)
         && !ctx.erasures.confirmation_of(&register, &session.peer.id).has_left()
 }
 
-/// Whether the remote peer can take over the open registers: it stays in the network, stores durably, and
-/// holds all that this peer holds.
+/// Whether the remote peer can take over the open registers: it stays in the network, its copies count, and
+/// it holds all that this peer holds.
 fn can_take_over_open(session: &Session, drain: &Drain, ctx: &Context) -> bool {
-    drain.is_staying(&session.peer.id) && is_worth_asking(session, None, ctx) && holds_all_open(session, ctx)
+    drain.is_staying(&session.peer.id) && is_destination(session, None, ctx) && holds_all_open(session, ctx)
 }
 
-/// Advances a drain, which begins once no `submissions` are still being stored. Returns whether it is done
-/// and the other peers must now be told to forget this peer.
-pub(super) fn advance(drain: &mut Drain, submissions: usize, ctx: &mut Context) -> bool {
+/// Advances a drain, which begins once it `may_begin`. Returns whether it is done and the other peers must now
+/// be told to forget this peer.
+pub(super) fn advance(drain: &mut Drain, may_begin: bool, ctx: &mut Context) -> bool {
     if drain.is_done() {
         if !std::mem::replace(&mut drain.is_reported, true) {
             ctx.event(Event::Drained);
         }
         return drain.leave && !ctx.lifecycle.has_left && ctx.lifecycle.phase == Phase::Running;
     }
-    if submissions == 0 {
+    if may_begin {
         drain.begin(ctx.now.time);
         let held = ctx.registers.iter().filter(|(_, register)| register.has_transactions);
         let private =
@@ -118,8 +119,8 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
     asked
 }
 
-/// The progress of a drain. `outbox` is the number of transactions submitted here that no other peer is known
-/// to hold.
+/// The progress of a drain. `outbox` is the number of transactions submitted here that are not known to be
+/// delivered.
 pub(super) fn view(drain: &Drain, outbox: u64, links: &Links, ctx: &Context) -> DrainView {
     let drained = drain.is_done() && (!drain.leave || ctx.lifecycle.phase == Phase::Disconnected);
     DrainView {
@@ -144,8 +145,16 @@ fn obstacle(drain: &Drain, links: &Links, ctx: &Context) -> String {
         "all staying peers that are linked have state.durable: false, so they do not count as holders"
     } else if !drain.is_done_with_open() && !staying().any(|session| can_take_over_open(session, drain, ctx))
     {
+        if staying().any(|session| is_worth_asking(session, None, ctx) && holds_all_open(session, ctx)) {
+            return describe_wait(None, ctx);
+        }
         "no staying peer that is linked holds all open registers of this one: see their registers.hold"
-    } else if let Some(register) = stranded.and_then(|id| ctx.registers.get(id)) {
+    } else if let Some((id, register)) = stranded.and_then(|id| Some((*id, ctx.registers.get(id)?))) {
+        let is_passed_over =
+            |session| is_worth_asking(session, Some(id), ctx) && !is_destination(session, Some(id), ctx);
+        if staying().any(is_passed_over) {
+            return describe_wait(Some(id), ctx);
+        }
         let name = &register.name;
         return format!(
             "no staying member of register {name} with durable storage is linked: start or add one"

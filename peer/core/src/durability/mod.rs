@@ -1,10 +1,10 @@
 //! Keeps transactions from being lost with this peer. `peer.rs` passes acknowledgements, timers and store
 //! results to `Durability`.
 //!
-//! The *outbox* lists the transactions submitted here that no other peer is known to hold; `queries` asks
-//! peers about them. `holders` counts the peers that store a transaction, for callers that wait for a number
-//! of copies. A *drain* hands everything over before this peer leaves, and *retention* removes old
-//! transactions.
+//! The *outbox* lists the transactions submitted here that no *destination* is known to hold. A destination
+//! is a peer that is meant to keep them; in most networks every other peer is one. `queries` asks peers about
+//! the outbox. `holders` counts the peers that store a transaction, for callers that wait for a number of
+//! copies. A *drain* hands everything over before this peer leaves, and *retention* removes old transactions.
 //!
 //! A *floor* is the publication time before which a peer keeps and accepts nothing. Outbox transactions older
 //! than that are *republished*: signed again with a new time. A *round* is one reconciliation, in which two
@@ -16,6 +16,7 @@
 mod backlogs;
 mod copies;
 mod coverage;
+mod destinations;
 mod drain;
 mod first_pushes;
 mod hand_over;
@@ -29,12 +30,14 @@ mod queries;
 mod republish;
 mod retention;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::backlogs::view_backlog;
-use self::copies::{CopyJudge, is_worth_asking};
+use self::copies::{CopyJudge, is_destination, is_worth_asking};
 pub(crate) use self::coverage::Coverage;
+pub(crate) use self::destinations::{is_confined_to_lan, view_waits};
 use self::drain::Drain;
 use self::first_pushes::{Candidate, FirstPushes};
 use self::hand_over::HandOver;
@@ -51,7 +54,7 @@ use crate::data::envelope::Envelope;
 use crate::data::payload::Payload;
 use crate::data::register::{RegisterId, Scope, StoredAs};
 use crate::event::{LoadWhat, OutboxList, Output, Submit};
-use crate::links::Links;
+use crate::links::{Links, Session};
 use crate::retention::CopyValue;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, OpId, PeerId, TxId, WallTime};
@@ -111,7 +114,7 @@ fn answer_holders(answers: impl IntoIterator<Item = HoldersAnswer>, ctx: &mut Co
 }
 
 impl Durability {
-    /// `outbox` is the number of transactions in the store that no other peer is known to hold.
+    /// `outbox` is the number of transactions in the store that are not known to be delivered.
     pub(crate) fn new(outbox: u64) -> Self {
         Self { outbox: Outbox::new(outbox), ..Self::default() }
     }
@@ -151,16 +154,19 @@ impl Durability {
             .filter(|_| submit.holders_wanted > 0)
     }
 
-    /// Handles a new link. If it is the first to a holder of a register, the earliest transaction of that
-    /// register in the outbox is pushed at once. A subscriber that gets a new transaction first would not
-    /// know that it has to wait for earlier ones. The transactions that callers wait for are pushed too,
-    /// because they may have been lost with the last link.
+    /// Handles a new link. If it is the first to a holder or to a destination of a register, the earliest
+    /// transaction of that register in the outbox is pushed at once. A subscriber that gets a new transaction
+    /// first would not know that it has to wait for earlier ones. The transactions that callers wait for are
+    /// pushed too, because they may have been lost with the last link.
     pub(crate) fn link_ready(&mut self, link: LinkId, links: &Links, ctx: &mut Context) {
+        destinations::find_linked(&mut self.outbox, links, ctx);
         self.wake_for_outbox(ctx);
         let floors = |private| {
-            let holders = links.active().filter(|session| is_worth_asking(session, private, ctx));
-            let is_first = holders.map(|session| session.link).eq([link]);
-            own_cutoff(private, ctx).filter(|_| is_first)
+            let is_first = |has_role: fn(&Session, Option<RegisterId>, &Context) -> bool| {
+                let peers = links.active().filter(|session| has_role(session, private, ctx));
+                peers.map(|session| session.link).eq([link])
+            };
+            own_cutoff(private, ctx).filter(|_| is_first(is_worth_asking) || is_first(is_destination))
         };
         for (id, candidate) in self
             .outbox
@@ -198,11 +204,11 @@ impl Durability {
             if copy == CopyValue::Ignored {
                 continue;
             }
-            if copy == CopyValue::Counts {
+            if copy.is_second_copy() {
                 answer_holders(self.holders.confirmed(judge.holder, id, ctx.now.time), ctx);
             }
             self.outbox.confirmed(id, copy);
-            if let Some(drain) = &mut self.drain {
+            if let Some(drain) = self.drain.as_mut().filter(|_| copy != CopyValue::Interim) {
                 drain.confirmed(peer, id);
             }
         }
@@ -227,20 +233,25 @@ impl Durability {
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
         let Coverage { peer, began, missing_remotely, scope, registers, .. } = *coverage;
         let judge = CopyJudge::new(&peer, links, ctx);
-        // The private registers of the round in which the other peer's copies can count.
-        let is_counted = |id: &RegisterId| scope == Scope::Private && judge.may_count(Some(*id), ctx);
-        let counted: Vec<RegisterId> = registers.iter().copied().filter(is_counted).collect();
-        let may_count =
-            if scope == Scope::Private { !counted.is_empty() } else { judge.may_count(None, ctx) };
-        if !may_count {
+        // What the other peer's copies are worth in each register of the round; `None`: the open registers.
+        let compared: Vec<Option<RegisterId>> =
+            if scope == Scope::Private { registers.iter().copied().map(Some).collect() } else { vec![None] };
+        let values: BTreeMap<Option<RegisterId>, CopyValue> =
+            compared.into_iter().map(|private| (private, judge.judge(private, None, ctx))).collect();
+        if !values.values().any(|value| value.is_second_copy()) {
             return;
         }
-        // Whether the round shows a copy that counts; `None` if the round was about other registers.
+        let is_counted = |private| values.get(&private) == Some(&CopyValue::Counts);
+        let counted: Vec<RegisterId> = registers.iter().copied().filter(|id| is_counted(Some(*id))).collect();
+        // Whether the round shows a copy of a transaction; `None` if the round was about other registers.
         let proves = |Publication { private, published }: Publication, ctx: &Context| {
             let is_compared = published >= coverage.compared_from(private, ctx)?;
-            Some(is_compared && judge.judge(private, Some(published), ctx) == CopyValue::Counts)
+            Some(is_compared && judge.judge(private, Some(published), ctx).is_second_copy())
         };
-        self.outbox.covered(began, |publication| proves(publication, ctx) == Some(true), missing_remotely);
+        for (private, value) in &values {
+            let is_proven = |publication| proves(publication, ctx) == Some(true);
+            self.outbox.covered(*private, *value, began, is_proven, missing_remotely);
+        }
         self.schedule_outbox_write(ctx);
         self.count_holder(coverage, &judge, ctx);
         let session = links.active_link_to(&peer);
@@ -262,7 +273,7 @@ impl Durability {
                 if registers.iter().all(|id| ctx.registers.may_disclose(Some(*id), &peer)) {
                     drain.covered_private(&peer, began, &counted, &missing_remotely);
                 }
-            } else if session.is_none_or(|session| holds_all_open(session, ctx)) {
+            } else if is_counted(None) && session.is_none_or(|session| holds_all_open(session, ctx)) {
                 drain.covered(&peer, began, &missing_remotely);
             }
             ctx.wake_at(Timer::Drain, ctx.now.time);
@@ -271,7 +282,7 @@ impl Durability {
     }
 
     /// Counts the other peer of a round as a holder of the transactions that the round has shown it to hold.
-    fn count_holder(&mut self, coverage: &Coverage<'_>, judge: &CopyJudge, ctx: &mut Context) {
+    fn count_holder(&mut self, coverage: &Coverage<'_>, judge: &CopyJudge<'_>, ctx: &mut Context) {
         let is_proven = |id: &TxId, presence: StoredAs| {
             let private = match presence {
                 StoredAs::Absent => return false,
@@ -289,7 +300,7 @@ impl Durability {
             let may_be_void =
                 private.is_some_and(|register| !is_writer(register) || self.outbox.is_returned(id));
             let published = self.outbox.publication(id).map(|publication| publication.published);
-            !may_be_void && judge.judge(private, published, ctx) == CopyValue::Counts
+            !may_be_void && judge.judge(private, published, ctx).is_second_copy()
         };
         let answers = self.holders.covered(
             judge.holder,
@@ -326,13 +337,16 @@ impl Durability {
         // `floor` concerns only the open registers. `republish` computes the floor of each private register
         // itself.
         let floor = if scope == Scope::Private { self.republish_before } else { floor.max(own_floor) };
+        destinations::find_linked(&mut self.outbox, links, ctx);
         self.republish(floor, ctx);
     }
 
     /// Starts or updates a drain. `leaving`: other peers that leave too. `leave`: the other peers are told to
     /// forget this one afterwards.
     pub(crate) fn drain(&mut self, leaving: Vec<PeerId>, leave: bool, ctx: &mut Context) {
-        self.drain.get_or_insert_with(Drain::default).update(leaving, leave);
+        let drain = self.drain.get_or_insert_with(Drain::default);
+        drain.update(leaving, leave);
+        ctx.holders.leaving.clone_from(&drain.leaving);
         ctx.lifecycle.is_draining = true;
         ctx.wake_at(Timer::Drain, ctx.now.time);
     }
@@ -340,13 +354,14 @@ impl Durability {
     /// Cancels a drain. Returns whether there was one.
     pub(crate) fn resume(&mut self, ctx: &mut Context) -> bool {
         ctx.lifecycle.is_draining = false;
+        ctx.holders.leaving.clear();
         self.drain.take().is_some()
     }
 
     /// Advances a drain, if there is one. Returns whether other peers must now be told to forget this peer:
     /// see [`hand_over::advance`].
-    pub(crate) fn continue_drain(&mut self, submissions: usize, ctx: &mut Context) -> bool {
-        self.drain.as_mut().is_some_and(|drain| hand_over::advance(drain, submissions, ctx))
+    pub(crate) fn continue_drain(&mut self, may_begin: bool, ctx: &mut Context) -> bool {
+        self.drain.as_mut().is_some_and(|drain| hand_over::advance(drain, may_begin, ctx))
     }
 
     /// The requests that a drain makes of staying peers now; empty without a drain.
@@ -360,6 +375,13 @@ impl Durability {
 
     /// Handles a change of a private register, before it is stored.
     pub(crate) fn register_changed(&mut self, id: RegisterId, ctx: &mut Context) {
+        if ctx.registers.get(&id).is_none_or(|register| !register.is_member) {
+            self.outbox.forget_copies(id);
+        }
+        // The register may have other destinations now.
+        if self.outbox.list_copied().any(|copied| copied.private == Some(id)) {
+            ctx.wake_at(Timer::Outbox, ctx.now.time);
+        }
         let Some(register) = ctx.registers.get(&id) else { return };
         let declaration = register.declaration();
         // This peer may also have lost its right to write because the owner that granted it was removed.

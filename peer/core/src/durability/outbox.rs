@@ -1,9 +1,13 @@
-//! The outbox: transactions submitted at this peer that no other peer is known to hold durably. `Durability`
-//! uses it to decide which ids to ask other peers about, and which transactions to republish (sign again with
-//! a new publication time).
+//! The outbox: transactions submitted at this peer that no *destination* is known to hold durably. A
+//! destination is a peer that is meant to keep them. `Durability` uses the outbox to decide which ids to ask
+//! other peers about, and which transactions to republish (sign again with a new publication time).
+//!
+//! A transaction is *sole* until another peer confirms it. If that peer is no destination, the transaction is
+//! *copied*, and stays here. Users see only the sole transactions under the name "outbox". The store does not
+//! know the difference, so all transactions are sole again after a restart.
 //!
 //! Works on ids and times, not links. The store persists the full list, and the oldest entries are *tracked*
-//! here in memory. An id is removed when another peer acknowledges the transaction or reports that it holds
+//! here in memory. A peer confirms a transaction by acknowledging it or by reporting that it holds
 //! it, or when a reconciliation round (a comparison of both stores) has shown that. A peer that is asked
 //! about an id and does not report it *denies* it.
 //!
@@ -11,18 +15,23 @@
 //! the store has set it aside and put it back in the outbox, because this peer was removed as a writer of its
 //! private register.
 
+mod entry;
+mod queues;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub(crate) use self::entry::{Floors, Publication};
+use self::entry::{OutboxEntry, Republishing};
+use self::queues::{Queue, Queues};
 use super::first_pushes::Candidate;
-use super::obstacle::Obstacle;
 use crate::context::Context;
 use crate::data::envelope::SyncKey;
 use crate::data::register::RegisterId;
 use crate::event::{OutboxItem, OutboxList};
 use crate::retention::CopyValue;
-use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX};
+use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{Now, PeerId, Time, TxId, WallTime};
 use crate::view::{OutboxRoute, OutboxView, Size};
 
@@ -38,58 +47,17 @@ const TRACKED_LOW_WATERMARK: usize = TRACKED_MAX / 2;
 const ASK_AFTER: Duration = Duration::from_secs(1);
 /// Interval between unanswered queries. Guess: a few round trips and a read of a store.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
-/// A transaction counts as undeliverable after linked peers have denied holding it this many times and
-/// `UNDELIVERABLE_AFTER` has passed. Guess: a large body on a slow line gets minutes, since it is queried no
-/// more often than any other. Each republication doubles the denials needed for the next one.
-const DENIED_MIN: u32 = 10;
-/// A transaction counts as undeliverable only after it has been tracked for this long.
-const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
-
 /// Maximum number of transactions of one millisecond that `first_to_push` returns for a register. Guess: more
 /// than a peer accepts in that time.
 const EARLIEST_MAX: usize = 256;
 
-/// A transaction in the outbox.
-#[derive(Debug, Default)]
-struct OutboxEntry {
-    /// When tracking began.
-    at: Time,
-    published: WallTime,
-    /// The value of `published` when tracking began. It is part of the entry's key in `Outbox::by_register`,
-    /// which republishing does not change.
-    first_published: WallTime,
-    /// The transaction's private register; `None` for an open register. See [`OutboxItem`].
-    private: Option<RegisterId>,
-    /// The store has set the transaction aside, or may be about to. No confirmation removes such an entry.
-    is_returned: bool,
-    /// How often a peer has denied the transaction since it was last republished.
-    denied: u32,
-    /// The number of denials before the transaction was last republished.
-    denied_earlier: u32,
-    /// How often the transaction was republished.
-    republications: u32,
-    /// Other peers would refuse the certificate under which the transaction is signed.
-    is_untrusted: bool,
-    republishing: Republishing,
-}
-
-/// Whether a transaction is being republished.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Republishing {
-    #[default]
-    Idle,
-    Running,
-    /// Confirmed or discarded meanwhile. The removal waits, because the store's key includes the publication
-    /// time.
-    RemoveAfterwards,
-}
-
-/// The facts about a transaction in the outbox that decide whether a copy of it counts.
+/// The copied transactions of one private register, or of all open registers.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Publication {
-    /// The transaction's private register; `None` for an open register.
-    pub(crate) private: Option<RegisterId>,
-    pub(crate) published: WallTime,
+pub(super) struct CopiedTransactions {
+    pub(super) private: Option<RegisterId>,
+    pub(super) count: u64,
+    /// When the first of them was published, before any republishing.
+    pub(super) oldest: WallTime,
 }
 
 /// How far the store has come with the removal of this peer as a writer of a register.
@@ -107,8 +75,12 @@ enum StopStage {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     tracked: BTreeMap<TxId, OutboxEntry>,
-    /// The entries of each private register, oldest first; `None`: all open registers.
-    by_register: BTreeMap<Option<RegisterId>, BTreeSet<(Time, SyncKey)>>,
+    /// Each tracked entry is in one of these two.
+    sole: Queues,
+    copied: Queues,
+    /// The registers that have copied transactions and a linked destination; `None` stands for the open
+    /// registers. The copied transactions of other registers are neither asked about nor given a new date.
+    pub(super) with_destination: BTreeSet<Option<RegisterId>>,
     /// The number of entries in the store's list that are not tracked in memory.
     untracked: u64,
     /// A request for the store's list is pending.
@@ -138,58 +110,6 @@ pub(crate) struct Outbox {
     questions: BTreeMap<PeerId, Vec<TxId>>,
 }
 
-/// Maps a private register, or `None` for the open registers, to its floor. Returns `None` for a register
-/// whose entries are to be ignored.
-pub(crate) trait Floors: Fn(Option<RegisterId>) -> Option<WallTime> {}
-
-impl<F: Fn(Option<RegisterId>) -> Option<WallTime>> Floors for F {}
-
-impl OutboxEntry {
-    /// The register and the publication time; `None` if the transaction was returned.
-    fn publication(&self) -> Option<Publication> {
-        (!self.is_returned).then_some(Publication { private: self.private, published: self.published })
-    }
-
-    /// Whether the transaction was published at or after its floor. `None` if `floors` ignores its register,
-    /// or it was returned.
-    fn is_above(&self, floors: &impl Floors) -> Option<bool> {
-        floors(self.private).filter(|_| !self.is_returned).map(|floor| self.published >= floor)
-    }
-
-    /// Why no other peer will take the transaction; `None` while it merely waits for links or is in flight.
-    fn obstacle(&self, now: Now, ctx: &Context) -> Option<Obstacle> {
-        let refusal = if self.held_back_for(now.wall).is_zero() {
-            Obstacle::Denied { times: self.denied }
-        } else {
-            Obstacle::DatedAhead
-        };
-        let of_register = self.private.and_then(|id| Obstacle::of_register(id, self.is_returned, ctx));
-        of_register.or(self.is_stuck(now.time).then_some(refusal))
-    }
-
-    /// How long peers with the same clock will still refuse the transaction because it is dated in the
-    /// future. Republishing cannot give it an earlier date.
-    fn held_back_for(&self, now: WallTime) -> Duration {
-        let ahead_ms = self.published.as_unix_ms().saturating_sub(now.as_unix_ms());
-        Duration::from_millis(ahead_ms.saturating_sub(PUBLISHED_AHEAD_MS_MAX))
-    }
-
-    /// Whether linked peers keep denying that they hold the transaction.
-    fn is_stuck(&self, now: Time) -> bool {
-        self.denied >= DENIED_MIN && now.since(self.at) >= UNDELIVERABLE_AFTER
-    }
-
-    /// Whether republishing may get the transaction accepted, because the certificate or a clock may have
-    /// changed since it was signed. A transaction that is only dated in the future keeps its signature,
-    /// because the present certificate may have expired by that date.
-    fn may_republishing_help(&self, now: Now) -> bool {
-        self.is_untrusted
-            || self.is_stuck(now.time)
-                && self.held_back_for(now.wall).is_zero()
-                && self.denied >= DENIED_MIN.saturating_mul(1 << self.republications.min(20))
-    }
-}
-
 impl Outbox {
     /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 2] {
@@ -213,14 +133,40 @@ impl Outbox {
         self.tracked.len() as u64 + self.untracked
     }
 
-    /// Number of tracked transactions of open registers.
+    /// Number of sole transactions. Those that are not tracked count as sole.
+    pub(crate) fn len_sole(&self) -> u64 {
+        self.len() - self.list_copied().map(|copied| copied.count).sum::<u64>()
+    }
+
+    /// Number of tracked sole transactions of open registers.
     pub(crate) fn len_open(&self) -> u64 {
-        self.by_register.get(&None).map_or(0, |ids| ids.len() as u64)
+        self.sole.count(None) as u64
+    }
+
+    /// The registers that have copied transactions, the open registers first.
+    pub(super) fn list_copied(&self) -> impl Iterator<Item = CopiedTransactions> {
+        self.copied.iter().filter_map(|(private, queue)| {
+            let (_, first) = queue.first()?;
+            Some(CopiedTransactions { private, count: queue.len() as u64, oldest: first.published })
+        })
+    }
+
+    /// Whether a comparison with a linked peer may confirm a transaction.
+    pub(crate) fn can_be_confirmed(&self) -> bool {
+        self.untracked > 0 || self.active_queues().next().is_some()
+    }
+
+    /// The queues of sole transactions, and those of copied ones that have a linked destination. The copied
+    /// ones come first, because they are usually older.
+    fn active_queues(&self) -> impl Iterator<Item = (Option<RegisterId>, &Queue)> {
+        let copied = self.copied.iter().filter(|(private, _)| self.with_destination.contains(private));
+        copied.chain(self.sole.iter())
     }
 
     /// The tracked transactions of a private register.
     pub(crate) fn ids_in(&self, register: RegisterId) -> Vec<TxId> {
-        self.by_register.get(&Some(register)).into_iter().flatten().map(|(_, key)| key.id).collect()
+        let private = Some(register);
+        self.copied.of(private).chain(self.sole.of(private)).map(|(_, key)| key.id).collect()
     }
 
     /// Adds a transaction of this peer that is durable and in the store's list.
@@ -245,8 +191,7 @@ impl Outbox {
                 is_returned,
                 ..OutboxEntry::default()
             });
-
-            self.by_register.entry(private).or_default().insert((now, key));
+            self.sole.insert(private, (now, key));
         }
         true
     }
@@ -271,6 +216,7 @@ impl Outbox {
     /// seen yet are undone, because they may be among those.
     pub(crate) fn stop_confirming(&mut self, register: RegisterId) {
         self.stopped.insert(register, StopStage::Saving);
+        self.forget_copies(register);
         for tracked in self.tracked.values_mut().filter(|tracked| tracked.private == Some(register)) {
             tracked.is_returned = true;
         }
@@ -278,10 +224,36 @@ impl Outbox {
         self.confirmed_before.extend(self.delivered.drain(..).map(|key| key.id));
     }
 
+    /// Makes the copied transactions of a register sole again. Once this peer can no longer deliver them, the
+    /// user must see them and decide.
+    pub(crate) fn forget_copies(&mut self, register: RegisterId) {
+        let ids: Vec<TxId> = self.copied.of(Some(register)).map(|(_, key)| key.id).collect();
+        for id in ids {
+            self.set_copied(id, false);
+        }
+    }
+
+    fn set_copied(&mut self, id: TxId, is_copied: bool) {
+        let Some(tracked) = self.tracked.get_mut(&id).filter(|tracked| tracked.is_copied != is_copied) else {
+            return;
+        };
+        tracked.is_copied = is_copied;
+        // The denials of other peers say nothing about the destinations, which are asked from now on.
+        tracked.denied = 0;
+        let key = tracked.queue_key(id);
+        if is_copied {
+            self.sole.remove(tracked.private, &key);
+            self.copied.insert(tracked.private, key);
+        } else {
+            self.copied.remove(tracked.private, &key);
+            self.sole.insert(tracked.private, key);
+        }
+    }
+
     /// Whether a saved change of a register may have returned transactions to the outbox, or restored
     /// returned ones.
     pub(crate) fn waits_for_store(&self, register: RegisterId) -> bool {
-        let mut tracked = self.by_register.get(&Some(register)).into_iter().flatten();
+        let mut tracked = self.sole.of(Some(register));
         self.stopped.contains_key(&register)
             || self.is_listing
             || tracked.any(|(_, key)| self.is_returned(&key.id))
@@ -308,6 +280,9 @@ impl Outbox {
                 self.is_relisting && item.private.is_none_or(|id| !self.stopped.contains_key(&id));
             if let Some(tracked) = self.tracked.get_mut(&item.key.id).filter(|_| is_settled) {
                 tracked.is_returned = item.is_returned;
+                if item.is_returned {
+                    self.set_copied(item.key.id, false);
+                }
             }
         }
         self.untracked = len.saturating_sub(self.tracked.len() as u64);
@@ -329,13 +304,12 @@ impl Outbox {
     /// spread. Such a copy counts only while the transaction is being republished, which gives all peers time
     /// to get it. Otherwise retention would delete the transaction at once.
     pub(crate) fn confirmed(&mut self, id: &TxId, copy: CopyValue) {
-        let is_delivered = |tracked: &OutboxEntry| match copy {
-            CopyValue::Counts => true,
-            CopyValue::Expiring => tracked.republishing != Republishing::Idle,
-            CopyValue::Ignored => false,
-        };
-        if self.tracked.get(id).is_some_and(|tracked| !tracked.is_returned && is_delivered(tracked)) {
-            self.discarded(id);
+        let Some(tracked) = self.tracked.get(id).filter(|tracked| !tracked.is_returned) else { return };
+        match copy {
+            CopyValue::Counts => self.discarded(id),
+            CopyValue::Interim => self.set_copied(*id, true),
+            CopyValue::Expiring if tracked.republishing != Republishing::Idle => self.discarded(id),
+            CopyValue::Expiring | CopyValue::Ignored => {}
         }
     }
 
@@ -346,12 +320,8 @@ impl Outbox {
         {
             tracked.republishing = Republishing::RemoveAfterwards;
         } else if let Some(tracked) = self.tracked.remove(id) {
-            if let Entry::Occupied(mut ids) = self.by_register.entry(tracked.private) {
-                ids.get_mut().remove(&(tracked.at, SyncKey { published: tracked.first_published, id: *id }));
-                if ids.get().is_empty() {
-                    ids.remove();
-                }
-            }
+            let queues = if tracked.is_copied { &mut self.copied } else { &mut self.sole };
+            queues.remove(tracked.private, &tracked.queue_key(*id));
             self.delivered.push(SyncKey { published: tracked.published, id: *id });
         }
     }
@@ -361,24 +331,28 @@ impl Outbox {
         std::mem::take(&mut self.delivered)
     }
 
-    /// Records that another peer holds everything that was stored here when a round began, except
-    /// `missing_remotely` and the transactions for which `is_proven` is false.
+    /// Records that another peer holds everything of a register that was stored here when a round began,
+    /// except `missing_remotely` and the transactions for which `is_proven` is false. `copy` is the value of
+    /// that peer's copies.
     pub(crate) fn covered(
         &mut self,
+        private: Option<RegisterId>,
+        copy: CopyValue,
         began: Time,
         is_proven: impl Fn(Publication) -> bool,
         missing_remotely: &[TxId],
     ) {
+        if self.sole.count(private) + self.copied.count(private) == 0 {
+            return;
+        }
         let kept: BTreeSet<&TxId> = missing_remotely.iter().collect();
-        let old = self
-            .by_register
-            .values()
-            .flat_map(|keys| keys.iter().take_while(|(at, _)| *at < began))
-            .map(|(_, key)| key.id);
+        let copied = self.copied.of(private).take_while(|(at, _)| copy == CopyValue::Counts && *at < began);
+        let sole = self.sole.of(private).take_while(|(at, _)| *at < began);
+        let old = copied.chain(sole).map(|(_, key)| key.id);
         let is_held = |id: &TxId| !kept.contains(id) && self.publication(id).is_some_and(&is_proven);
         let held: Vec<TxId> = old.filter(is_held).collect();
         for id in held {
-            self.discarded(&id);
+            self.confirmed(&id, copy);
         }
     }
 
@@ -387,11 +361,14 @@ impl Outbox {
         if self.next().is_none_or(|next| next > now) {
             return Vec::new();
         }
-        let due = |ids: &BTreeSet<(Time, SyncKey)>| -> Vec<TxId> {
-            let old = ids.iter().take_while(|(at, _)| *at + ASK_AFTER <= now).take(IDS_PER_FRAME_MAX);
-            old.map(|(_, key)| key.id).filter(|id| !self.is_returned(id)).collect()
-        };
-        self.by_register.iter().map(|(private, ids)| (*private, due(ids))).collect()
+        let mut due: BTreeMap<Option<RegisterId>, Vec<TxId>> = BTreeMap::new();
+        for (private, queue) in self.active_queues() {
+            let ids = due.entry(private).or_default();
+            let old = queue.iter().take_while(|(at, _)| *at + ASK_AFTER <= now);
+            let old = old.take(IDS_PER_FRAME_MAX - ids.len());
+            ids.extend(old.map(|(_, key)| key.id).filter(|id| !self.is_returned(id)));
+        }
+        due.into_iter().collect()
     }
 
     /// The candidates to send first on a new link: the transactions of `awaited` that are in the outbox, and
@@ -402,7 +379,7 @@ impl Outbox {
         awaited: impl Iterator<Item = TxId>,
         floors: impl Floors,
     ) -> Vec<(TxId, Candidate)> {
-        let firsts = self.by_register.values().flat_map(|keys| {
+        let firsts = self.active_queues().flat_map(|(_, keys)| {
             let first = keys.first().map(|(_, key)| key.published);
             keys.iter()
                 .map(|(_, key)| key)
@@ -427,17 +404,15 @@ impl Outbox {
         self.tracked.get(id).is_some_and(|tracked| tracked.is_returned)
     }
 
-    /// How many tracked transactions `peer` may take.
+    /// How many tracked transactions `peer` may take. Copied ones count while a destination is linked.
     pub(crate) fn count_for(&self, peer: &PeerId, ctx: &Context) -> u64 {
-        let shared =
-            self.by_register.iter().filter(|(private, _)| ctx.registers.may_disclose(**private, peer));
+        let shared = self.active_queues().filter(|(private, _)| ctx.registers.may_disclose(*private, peer));
         shared.map(|(_, keys)| keys.len() as u64).sum()
     }
 
-    /// Whether there is a transaction that `peer` may take.
+    /// Whether there is a sole transaction that `peer` may take.
     pub(crate) fn has_any_for(&self, peer: &PeerId, ctx: &Context) -> bool {
-        let mut shared =
-            self.by_register.iter().filter(|(private, _)| ctx.registers.may_disclose(**private, peer));
+        let mut shared = self.sole.iter().filter(|(private, _)| ctx.registers.may_disclose(*private, peer));
         self.untracked > 0 || shared.any(|(_, ids)| ids.iter().any(|(_, key)| !self.is_returned(&key.id)))
     }
 
@@ -479,14 +454,20 @@ impl Outbox {
 
     /// Picks the next batch to republish: transactions older than their floor, and undeliverable ones. Empty
     /// while a batch is in progress.
+    ///
+    /// A copied transaction gets a new date only once a destination is linked. Until then, it would be sent
+    /// to the same neighbour again each time that it expires there.
     pub(crate) fn renew(&mut self, floors: impl Floors, now: Now) -> Vec<TxId> {
         if self.republishing > 0 {
             return Vec::new();
         }
         let needs_new_date = |tracked: &OutboxEntry| {
-            tracked.is_above(&floors).is_some_and(|is_above| !is_above || tracked.may_republishing_help(now))
+            let can_be_sent = !tracked.is_copied || self.with_destination.contains(&tracked.private);
+            let is_due = |is_above: bool| !is_above && can_be_sent || tracked.may_republishing_help(now);
+            tracked.is_above(&floors).is_some_and(is_due)
         };
-        let all = self.by_register.values().flatten().map(|(_, key)| key.id);
+        let all =
+            self.copied.iter().chain(self.sole.iter()).flat_map(|(_, queue)| queue).map(|(_, key)| key.id);
         let due = all.filter(|id| needs_new_date(&self.tracked[id]));
         let ids: Vec<TxId> = due.take(IDS_PER_FRAME_MAX).collect();
         for id in &ids {
@@ -538,7 +519,7 @@ impl Outbox {
         true
     }
 
-    /// The oldest entries, for display. `receivers`: the linked peers that store transactions.
+    /// The oldest sole transactions, for display. `receivers`: the linked peers that store transactions.
     pub(crate) fn views(
         &self,
         limit: usize,
@@ -574,7 +555,7 @@ impl Outbox {
         };
         // Users see entries of the same moment in the order of their ids. So all entries of the last moment
         // within the limit are candidates.
-        let candidates = self.by_register.values().flat_map(|keys| {
+        let candidates = self.sole.iter().flat_map(|(_, keys)| {
             let latest = keys.iter().nth(limit).or(keys.last()).map(|(at, _)| *at);
             keys.iter().take_while(move |(at, _)| Some(*at) <= latest)
         });
@@ -589,7 +570,7 @@ impl Outbox {
 
     /// When a peer is to be asked next.
     pub(crate) fn next(&self) -> Option<Time> {
-        let (oldest, _) = self.by_register.values().filter_map(BTreeSet::first).min()?;
+        let (oldest, _) = self.active_queues().filter_map(|(_, queue)| queue.first()).min()?;
         let next_query_at = self.asked.map_or(Time::ZERO, |asked| asked + ASK_AGAIN_AFTER);
         Some((*oldest + ASK_AFTER).max(next_query_at))
     }

@@ -1,6 +1,7 @@
 //! Asks linked peers whether they hold transactions, if no acknowledgement has said so: those that callers
-//! wait for, and those in the *outbox*, which lists the transactions submitted here that no other peer is
-//! known to hold. The answers arrive in `Durability::receive_holds`.
+//! wait for, and those in the *outbox*, which lists the transactions submitted here that are not known to be
+//! delivered. A transaction that already has a second copy is asked for only at a *destination*, a peer that
+//! is meant to keep it. The answers arrive in `Durability::receive_holds`.
 //!
 //! To *push* a transaction is to send it without a request. A *floor* is the publication time before which a
 //! peer accepts nothing. A *round* is one reconciliation, in which two peers compare their stores.
@@ -10,9 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::seq::SliceRandom;
 
-use super::copies::is_worth_asking;
+use super::copies::{is_destination, is_worth_asking};
 use super::partners::{choose_link, holds_all_open};
-use super::{Durability, answer_holders, own_cutoff};
+use super::{Durability, answer_holders, destinations, own_cutoff};
 use crate::clock_trust::DateVerdict;
 use crate::context::Context;
 use crate::context::timers::Timer;
@@ -99,6 +100,7 @@ impl Durability {
     /// answer would not count. `members` is the checksum of the member list, in case a ping is sent (see
     /// [`Message::Ping`]).
     pub(crate) fn ask_about_outbox(&mut self, members: u64, links: &mut Links, ctx: &mut Context) {
+        destinations::find_linked(&mut self.outbox, links, ctx);
         let is_due = self.outbox.next().is_some_and(|next| next <= ctx.now.time);
         if is_due && ctx.registers.is_empty() && !links.active().any(|session| session.capabilities.keeps) {
             // No linked peer can be asked. Return early, because offline every submission gets here. The
@@ -113,8 +115,10 @@ impl Durability {
         let has_full_holder =
             links.active().any(|session| is_worth_asking(session, None, ctx) && holds_all_open(session, ctx));
         for (private, ids) in due.iter().filter(|(_, ids)| !ids.is_empty()) {
+            let can_confirm =
+                if self.outbox.with_destination.contains(private) { is_destination } else { is_worth_asking };
             let may_hold = |session: &Session, ctx: &Context| {
-                is_worth_asking(session, *private, ctx)
+                can_confirm(session, *private, ctx)
                     && (private.is_some() || !has_full_holder || holds_all_open(session, ctx))
             };
             // Only idle links are asked. On a busy link the transaction may merely be queued, and its

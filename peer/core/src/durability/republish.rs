@@ -1,6 +1,6 @@
 //! Republishes transactions of the outbox: loads each, signs it again with a new time, and writes it back.
 //!
-//! The outbox lists the transactions submitted here that no other peer is known to hold. Other peers refuse
+//! The outbox lists the transactions submitted here that are not known to be delivered. Other peers refuse
 //! such a transaction if it was published before their *floor* (the age limit of their retention), or if they
 //! do not trust its certificate. Republishing cures both.
 

@@ -30,6 +30,7 @@ use crate::data::tree::Body;
 use crate::message::Frame;
 use crate::network::ban::Ban;
 use crate::network::path::Punch;
+use crate::retention::KnownHolder;
 use crate::retention::RetentionLimits;
 use crate::types::{Address, LinkId, OpId, PeerId, TxId, WallTime};
 
@@ -81,6 +82,9 @@ pub enum Output {
     /// Replace the stored neighbours (the peers on this machine's LANs), for
     /// [`Start::neighbours`](crate::Start::neighbours); not answered.
     SaveNeighbours(Vec<(PeerId, SocketAddr)>),
+    /// Replace the stored facts about the peers that this peer's transactions may have to wait for, for
+    /// [`Start::holders`](crate::Start::holders); not answered.
+    SaveHolders(Vec<KnownHolder>),
     /// Send the frames that are queued on a link, then close it.
     Close {
         /// The link; `LinkDown` follows.
@@ -369,6 +373,8 @@ pub struct Accepted {
     /// Whether the transaction might not reach any other member of that private register, because of a name
     /// conflict or a removal from the network.
     pub may_be_isolated: bool,
+    /// This peer's clock is so far ahead that all linked peers hold the transaction back until its date.
+    pub is_dated_ahead: bool,
 }
 
 /// Why a submission was not accepted. Nothing was stored; [`Self::is_temporary`] says whether trying again

@@ -57,6 +57,7 @@ use crate::failure_domain::FailureDomains;
 use crate::message::{Frame, LinkPeer, Message, Push};
 use crate::network::path::{LinkEnds, LinkPath};
 use crate::network::site::Location;
+use crate::retention::KnownHolder;
 use crate::types::{Address, LinkId, Now, Time, TxId};
 use crate::view::{LinkView, Size};
 
@@ -152,6 +153,8 @@ pub(crate) struct Session {
     /// The kinds of failure domain, such as the site, in which the remote peer differs from this peer,
     /// according to its record.
     pub(crate) apart: FailureDomains,
+    /// The facts that decide whether the remote peer's copies of transactions count as a delivery.
+    pub(crate) holder: KnownHolder,
     /// This link is or was the active link to its peer.
     pub(crate) was_active: bool,
     /// The link was opened to a bootstrap address, as a shortcut, or to check that its peer is alive or near.

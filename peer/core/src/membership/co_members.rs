@@ -4,6 +4,7 @@
 //!
 //! - the other members of this peer's private registers (its *co-members*);
 //! - the peers with which it replicates cursors for failover;
+//! - peers that keep transactions for longer, and must confirm this peer's (its *destinations*);
 //! - other sites, which are groups of nearby peers such as one cluster (`site_links.rs`);
 //! - other failure domains, if applications wait for a copy there;
 //! - peers that hold all open registers, if some peers are *partial* (hold only some).
@@ -40,6 +41,8 @@ const FULL_HOLDERS: usize = 3;
 /// Peers outside a failure domain that this peer links to, so that they can hold copies: one may be down, and
 /// one behind.
 const OUTSIDE_HOLDERS: usize = 3;
+/// Destinations that this peer links to: one may be down.
+const DESTINATIONS: usize = 2;
 
 /// A peer to which a link is wanted.
 #[derive(Debug, Default)]
@@ -74,6 +77,8 @@ pub(crate) struct CoMembers {
     computed_from: Option<TargetInputs>,
     /// The peers with which this peer replicates cursors.
     cursor_keepers: Vec<PeerId>,
+    /// The peers that this peer's transactions have last waited for.
+    destinations: Vec<PeerId>,
     /// The failure domains outside which an application has waited for a copy.
     wanted_outside: FailureDomains,
     /// The pending dials, each with its target.
@@ -140,6 +145,15 @@ fn outside_holders<'a>(
     ranked.into_iter().take(OUTSIDE_HOLDERS).map(|(_, (_, peer))| peer).collect()
 }
 
+/// Chooses up to `DESTINATIONS` of `peers` that are members now. Peers that can be dialled come first.
+fn choose_destinations(peers: &[PeerId], directory: &Directory, ctx: &Context) -> Vec<PeerId> {
+    let mut members: Vec<PeerId> =
+        peers.iter().copied().filter(|peer| directory.members.get(peer).is_some()).collect();
+    members.sort_by_key(|peer| (!directory.is_dialable(peer, &ctx.sites), grid::preference(&ctx.me, peer)));
+    members.truncate(DESTINATIONS);
+    members
+}
+
 /// The links to the peers that may relay to `peer`, best first. Relays in the row of `peer` come first,
 /// because `peer` is linked to every peer of its row that can be dialled. A relay in this peer's site is
 /// preferred to one in another site, which may be lost.
@@ -168,6 +182,16 @@ impl CoMembers {
     pub(super) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>) {
         self.cursor_keepers = keepers;
         self.computed_from = None;
+    }
+
+    /// Returns whether the destinations have changed.
+    pub(super) fn set_destinations(&mut self, destinations: Vec<PeerId>) -> bool {
+        let is_new = self.destinations != destinations;
+        if is_new {
+            self.destinations = destinations;
+            self.computed_from = None;
+        }
+        is_new
     }
 
     /// Recomputes the targets at the next check, because a member has moved to another site or zone.
@@ -234,6 +258,7 @@ impl CoMembers {
         // `assigned_peers` are the peers of other sites that this peer links to on behalf of its own site.
         let mut ranked: Vec<(usize, PeerId)> = sets
             .chain([full_holders(directory, ctx), keepers.copied().collect(), assigned_peers(directory, ctx)])
+            .chain([choose_destinations(&self.destinations, directory, ctx)])
             .chain(outside)
             .flat_map(|peers| peers.into_iter().enumerate())
             .collect();

@@ -74,6 +74,13 @@ impl Connector {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
+    /// Keeps links to some of the peers that this peer's transactions wait for.
+    pub(crate) fn want_destinations(&mut self, peers: Vec<PeerId>, ctx: &mut Context) {
+        if self.co_members.set_destinations(peers) {
+            ctx.wake_at(Timer::Dial, ctx.now.time);
+        }
+    }
+
     /// Keeps links to some peers outside this peer's failure domain from now on. The grid may have none, or
     /// only to a site that is lost.
     pub(crate) fn want_links_outside(&mut self, domain: FailureDomain, ctx: &mut Context) {

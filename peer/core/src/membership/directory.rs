@@ -128,6 +128,11 @@ impl Directory {
         self.members.known.sum.wrapping_add(self.me.prefix())
     }
 
+    /// The latest record of a member.
+    pub(crate) fn record_of(&self, peer: &PeerId) -> Option<&SignedRecord> {
+        self.members.get(peer).map(|member| &*member.record)
+    }
+
     /// SPIFFE URI of another peer, if known.
     pub(crate) fn uri_of(&self, peer: &PeerId) -> Option<&str> {
         self.members.get(peer).map(|member| member.record.record.uri.as_str())
@@ -139,7 +144,7 @@ impl Directory {
     }
 
     /// This peer's record, once signed.
-    pub(super) fn own(&self) -> Option<&Arc<SignedRecord>> {
+    pub(crate) fn own(&self) -> Option<&Arc<SignedRecord>> {
         self.own.as_ref().map(|(own, _)| own)
     }
 

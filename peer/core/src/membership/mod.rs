@@ -62,7 +62,7 @@ use self::own_record::OwnRecord;
 use self::search::Search;
 use self::verification::RecordVerifications;
 use crate::context::timers::Timer;
-use crate::context::{Context, Phase};
+use crate::context::{Context, Phase, Signal};
 use crate::data::envelope::{Record, SignedRecord};
 use crate::event::{Event, EvidenceKind, Output, SendPriority, Verdict};
 use crate::failure_domain::FailureDomains;
@@ -272,6 +272,7 @@ impl Membership {
         }
         self.make_room(record, &from, links, ctx);
         let change = self.directory.members.apply(record.clone(), &from, now);
+        ctx.signal(Signal::RecordVerified(record.clone()));
         if change == Change::Joined && !news && !from_itself {
             self.exchange.note_found_record(&self.directory, ctx);
         }

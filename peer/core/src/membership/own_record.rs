@@ -10,6 +10,7 @@ use super::directory::Directory;
 use super::duplicates::Duplicates;
 use crate::context::{Context, Operations, Phase};
 use crate::data::envelope::{Record, SignedRecord};
+use crate::data::keeping::Keeping;
 use crate::event::Output;
 use crate::message::Missing;
 use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
@@ -65,6 +66,7 @@ impl OwnRecord {
         // process that has used the same identity.
         let incarnation = duplicates.choose_incarnation(leaving, ctx);
         let Some(sequence) = self.begin_signing(ctx.now.wall) else { return };
+        let keeping = Keeping { is_draining: ctx.lifecycle.is_draining, ..ctx.config.keeping() };
         let record = Record {
             uri: ctx.uri.clone(),
             incarnation,
@@ -76,6 +78,7 @@ impl OwnRecord {
             software: ctx.config.software.clone(),
             is_partial: ctx.config.holds.is_partial(),
             knows_sites: ctx.config.knows_sites,
+            keeping: ctx.config.announces_keeping.then_some(keeping),
         };
         self.members_forgotten = 0;
         let op = self.operations.begin(reason, ctx);

@@ -2,7 +2,7 @@
 //! it. When the ban is lifted, the peer may be dialled again. The list of bans itself is in `Trust`.
 
 use super::Peer;
-use crate::context::Context;
+use crate::context::{Context, Signal};
 use crate::event::Event;
 use crate::links::{Links, handshake};
 use crate::membership::Membership;
@@ -85,5 +85,6 @@ impl<'a> BanEnforcer<'a> {
         handshake::close_banned(links, |peer, address| trust.refusal(peer, address, now), ctx);
         trust.save_bans(ctx);
         membership.connector.dial_scheduler.set_banned(trust.bans.peers(), ctx);
+        ctx.signal(Signal::ShutOut);
     }
 }

@@ -3,6 +3,7 @@
 //! connection ends.
 
 use super::Peer;
+use super::holders::HolderTracker;
 use crate::context::timers::Timer;
 use crate::dissemination;
 use crate::event::{Event, LinkOrigin, LinkUp};
@@ -65,6 +66,7 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     }
     links.begin_bulk(link, ctx.now.time);
     membership.connector.dial_scheduler.bootstrap.linked(&peer, hello.incarnation);
+    HolderTracker { trust: &local.trust, membership, links, ctx }.link_ready(link, hello.record.as_deref());
     membership.link_ready(link, hello, links, ctx);
     local.traversal.link_ready(link, links, ctx);
     // The first link starts the wait in which other peers tell this peer of their private registers. Until

@@ -1,5 +1,6 @@
 //! Dispatches each frame that arrives on a link to the subsystem that handles its message.
 
+use super::holders::note_draining;
 use super::{Peer, link_events};
 use crate::data::register::Scope;
 use crate::dissemination::{self, ReceivedChunk};
@@ -89,6 +90,9 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             // request, are gossip (`news`), or are periodic renewals that are relayed row by row (`routed`).
             let source = RecordSource::of(news, routed);
             for record in records {
+                if let Some(session) = links.get_mut(link) {
+                    note_draining(&record, session);
+                }
                 membership.receive_record(ReceivedRecord { record, from: peer, source }, ctx);
             }
         }

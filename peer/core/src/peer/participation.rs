@@ -66,7 +66,7 @@ fn decide(local: &Peer, id: RegisterId, change: ParticipationChange) -> Result<P
             if local.submissions.has_any_for(name) || !local.durability.outbox.ids_in(id).is_empty() =>
         {
             Err(format!(
-                "a submission to register {name} has not reached another member yet: stop the applications that submit to it, and try again"
+                "a submission to register {name} has not reached another member yet, or none that is meant to keep it: stop the applications that submit to it, and try again"
             ))
         }
         (ParticipationChange::Leave | ParticipationChange::ForceLeave, _) => Ok(Participation::Left),

@@ -1,7 +1,7 @@
 //! `Rounds`: starts and ends *rounds* of reconciliation, in which two peers compare their transactions and
 //! exchange the difference, and applies their results to the other subsystems.
 //!
-//! The *outbox* lists the transactions submitted here that no other peer is known to hold. A *sweep* is a
+//! The *outbox* lists the transactions submitted here that are not known to be delivered. A *sweep* is a
 //! series of rounds that compares the whole store range by range. A peer's *floor* is the publication time
 //! before which it accepts nothing.
 
@@ -39,15 +39,16 @@ impl<'a> Rounds<'a> {
         // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this
         // peer has caught up, or that another peer holds the transactions in the outbox. `is_deferring`: this
         // peer expects missing transactions from its own site, and needs rounds to get them.
-        let is_needed =
-            !sync.catch_up.is_caught_up || durability.outbox.len() > 0 || sync.crossing.is_deferring();
+        let is_needed = !sync.catch_up.is_caught_up
+            || durability.outbox.can_be_confirmed()
+            || sync.crossing.is_deferring();
         if !sync.agreement.skip_round(&ctx.store) || is_needed {
             sync.enqueue_random(links, ctx);
         }
         sync.enqueue_awaited(links, ctx);
         // Rounds about private registers may be skipped only if nothing hints at a missing transaction: no
         // undelivered one, no store fault, no lost pushes and no refusals.
-        let may_skip = durability.outbox.len() == 0
+        let may_skip = !durability.outbox.can_be_confirmed()
             && ctx.store.fault.is_none()
             && !dissemination.misses.is_lossy()
             && !dissemination.seen.has_refused();

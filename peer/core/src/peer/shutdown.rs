@@ -3,20 +3,59 @@
 //! A *drain* hands this peer's transactions over to other peers. To *leave*, the peer signs a last record
 //! (its description for other peers) that tells them to forget it. A peer that only stops closes its links,
 //! and the other peers expect it back.
+//!
+//! A draining peer says so in its record, and begins to hand over only after it has sent that record on all
+//! links. Of two linked peers that drain at the same time, at least one therefore knows of the other.
+
+use std::sync::Arc;
 
 use super::Peer;
 use super::rounds::Rounds;
 use crate::context::Phase;
 use crate::context::timers::Timer;
+use crate::data::envelope::SignedRecord;
 use crate::event::SendPriority;
 use crate::links::handshake;
 use crate::membership::SignReason;
 use crate::message::Message;
+use crate::types::{OpId, PeerId};
+
+/// Starts or updates a drain. `leaving`: other peers that leave too. `leave`: the other peers are told to
+/// forget this one afterwards.
+pub(super) fn begin_drain(local: &mut Peer, leaving: Vec<PeerId>, leave: bool) {
+    let Peer { context: ctx, links, membership, durability, .. } = local;
+    let is_new = !ctx.lifecycle.is_draining;
+    durability.drain(leaving, leave, ctx);
+    membership.note_state(links, ctx);
+    if is_new && ctx.lifecycle.phase == Phase::Running {
+        membership.sign_record(SignReason::Update, ctx);
+    }
+}
+
+/// Handles the result of signing this peer's record, which may announce a drain or that the peer leaves.
+pub(super) fn record_signed(local: &mut Peer, op: OpId, record: Option<Arc<SignedRecord>>) {
+    let Peer { context: ctx, links, membership, .. } = local;
+    let was_draining = membership.directory.own().is_some_and(|own| own.record.is_draining());
+    if let Some(signed) = record.as_ref().filter(|signed| signed.record.is_draining() != was_draining) {
+        // Gossip would reach some of the linked peers only later.
+        for (_, link) in links.active_links().to_vec() {
+            let message = Message::Records { records: vec![signed.clone()], news: true, routed: false };
+            links.send(link, SendPriority::Control, message, ctx);
+        }
+        ctx.wake_at(Timer::Drain, ctx.now.time);
+    }
+    if membership.record_signed(op, record, links, ctx) {
+        // The signed record has told the other peers that this peer leaves.
+        disconnect(local);
+    }
+}
 
 /// Hands over the next transactions, or announces that this peer leaves once all are handed over.
 pub(super) fn continue_drain(local: &mut Peer) {
     let Peer { context: ctx, links, membership, durability, submissions, .. } = local;
-    if durability.continue_drain(submissions.waiting.len(), ctx) {
+    let keeping = membership.directory.own().and_then(|own| own.record.keeping);
+    let is_announced = keeping.is_none_or(|keeping| keeping.is_draining);
+    if durability.continue_drain(is_announced && submissions.waiting.len() == 0, ctx) {
         ctx.lifecycle.has_left = true;
         ctx.lifecycle.phase = Phase::Leaving;
         membership.sign_record(SignReason::Leaving, ctx);
@@ -44,12 +83,15 @@ pub(super) fn resume(local: &mut Peer) {
     }
     let had_left = std::mem::take(&mut ctx.lifecycle.has_left);
     membership.note_state(links, ctx);
-    // The other peers were told to forget this peer, so they need a newer record.
-    if had_left && !ctx.lifecycle.is_stopping {
+    if ctx.lifecycle.is_stopping {
+        return;
+    }
+    if had_left {
         ctx.lifecycle.phase = Phase::Running;
-        membership.sign_record(SignReason::Update, ctx);
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
+    // The other peers were told that this peer drains, or even to forget it.
+    membership.sign_record(SignReason::Update, ctx);
 }
 
 /// Stops the peer. If it is `leaving`, it first signs the record that tells other peers to forget it.

@@ -7,6 +7,7 @@
 //! peer in *rounds*. The *quarantine* holds transactions whose signer is not trusted.
 
 use super::Peer;
+use super::holders::HolderTracker;
 use crate::context::Signal;
 use crate::context::timers::Timer;
 use crate::data::register::RegisterKind;
@@ -37,6 +38,11 @@ pub(super) fn deliver(peer: &mut Peer) {
                 ctx.event(Event::Unresolved { from });
             }
             Signal::Untrusted { push, from, reason } => trust.quarantine(push, from, reason, ctx),
+            Signal::RecordVerified(record) => {
+                HolderTracker { trust, membership, links, ctx }.record_verified(&record);
+            }
+            Signal::ShutOut => HolderTracker { trust, membership, links, ctx }.forget_shut_out(),
+            Signal::DestinationsWanted(peers) => membership.connector.want_destinations(peers, ctx),
             Signal::Erased(signed) => dissemination.erase(&signed, ctx),
             Signal::PushesDropped { peer } => {
                 // The link had no room for some transactions. Rounds with that peer deliver them instead.

@@ -7,6 +7,7 @@ use crate::data::erasure::StoredErasures;
 use crate::data::register::StoredRegister;
 use crate::membership::KnownRecords;
 use crate::network::ban::Ban;
+use crate::retention::KnownHolder;
 use crate::types::{PeerId, WallTime};
 
 /// The inputs that differ from one start to the next.
@@ -20,9 +21,11 @@ pub struct Start {
     pub known: KnownRecords,
     /// The last [`Output::SaveNeighbours`](crate::Output::SaveNeighbours) of an earlier run.
     pub neighbours: Vec<(PeerId, SocketAddr)>,
+    /// The last [`Output::SaveHolders`](crate::Output::SaveHolders) of an earlier run.
+    pub holders: Vec<KnownHolder>,
     /// Number of transactions in the store.
     pub held: u64,
-    /// Number of stored transactions that no other peer is known to hold, see
+    /// Number of stored transactions that are not known to be delivered, see
     /// [`Output::ListOutbox`](crate::Output::ListOutbox).
     pub outbox: u64,
     /// Retention has removed the open transactions that were published before this time.

@@ -11,7 +11,7 @@ use crate::data::erasure::ErasuresView;
 use crate::data::register::{OpenRegisters, RegisterId};
 use crate::delivery::Series;
 use crate::dissemination::PENDING_MAX;
-use crate::durability::view_backlog;
+use crate::durability::{is_confined_to_lan, view_backlog, view_waits};
 use crate::event::TransportKind;
 use crate::failover::{Numbered, SILENCE_MAX};
 use crate::failure_domain::FailureDomain;
@@ -53,8 +53,11 @@ impl Views<'_> {
             fetches_pending: dissemination.bodies.len(),
             store_fault: ctx.store.fault.as_ref().map(ToString::to_string),
             unfetched_body_bytes: ctx.store.unfetched_bytes,
-            outbox: durability.outbox.len(),
+            outbox: durability.outbox.len_sole(),
             outbox_open: durability.outbox.len_open(),
+            undelivered: durability.outbox.len(),
+            delivery_waits: view_waits(&durability.outbox, links, ctx),
+            is_confined_to_lan: is_confined_to_lan(links, ctx),
             backlogs: links
                 .active()
                 .filter_map(|session| view_backlog(session, &durability.outbox, ctx))
@@ -289,6 +292,7 @@ impl Views<'_> {
         sizes.extend([
             self.peer.context.reputation.size(),
             self.peer.trust.bans.size(),
+            self.peer.context.holders.size(),
             self.peer.context.registers.size(),
             self.peer.context.erasures.size(&self.peer.context.registers),
             self.peer.erasures.size(),

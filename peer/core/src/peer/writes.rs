@@ -71,7 +71,9 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
                 // The id was marked as arriving when the transaction was signed. Remove that mark.
                 dissemination.seen.release(&id);
             }
-        } else if let Some((envelope, submit)) = submissions.persisted(op, ctx) {
+        } else if let Some((envelope, submit)) =
+            submissions.persisted(op, links.clocks(ctx.now).judge_own_date(), ctx)
+        {
             // Other peers learn of an own transaction only now that it is durable.
             dissemination.own_persisted(&envelope, ctx);
             durability.accepted(&envelope, submit.holders_wanted, ctx);

@@ -1,6 +1,6 @@
 //! What the core tells the store to delete of the open registers in one run of retention.
 //!
-//! The *outbox* lists the transactions submitted here that no other peer is known to hold.
+//! The *outbox* lists the transactions submitted here that are not known to be delivered.
 
 use crate::types::WallTime;
 

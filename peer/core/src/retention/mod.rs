@@ -10,13 +10,15 @@
 //! | What may this peer delete? | `may_delete_before` | a trusted time |
 //! | Can this peer rely on another peer's copy? | `counts_as_copy` | the latest possible time |
 //!
-//! A transaction that was submitted here is never deleted before a copy of it has counted.
+//! A transaction that was submitted here is never deleted before a copy of it has counted. `holder.rs` says
+//! at which peers a copy counts.
 //!
 //! The two kinds of register differ in what remembers an earlier expiry. The open registers share a floor in
 //! the local store (`stored_floor.rs`). A private register has a date in its signed member list
 //! (`declared.rs`).
 
 mod declared;
+mod holder;
 mod limits;
 mod stored_floor;
 #[cfg(test)]
@@ -26,9 +28,11 @@ mod window;
 use std::time::Duration;
 
 pub(crate) use self::declared::DeclaredRetention;
+pub(crate) use self::holder::{CopyHolder, HolderRank};
+pub use self::holder::{Distance, KnownHolder};
 pub use self::limits::RetentionLimits;
 pub(crate) use self::stored_floor::{RunKind, StoredFloor};
-pub(crate) use self::window::{CopyHolder, CopyValue, ExpiryCause, RetentionWindow};
+pub(crate) use self::window::{CopyValue, ExpiryCause, RetentionWindow};
 
 /// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need
 /// not be exact to the second.

@@ -8,7 +8,8 @@ use crate::clock_trust::{STEADY_AFTER, TimeBounds};
 use crate::types::{Now, Time, WallTime};
 
 const HOUR: Option<Duration> = Some(Duration::from_secs(3_600));
-const MEMBER: CopyHolder = CopyHolder { is_durable: true, shares_register: true };
+const MEMBER: CopyHolder =
+    CopyHolder { is_durable: true, shares_register: true, is_draining: false, is_outranked: false };
 
 fn minute(number: u64) -> WallTime {
     WallTime::from_unix_ms(number * 60_000)
@@ -49,6 +50,16 @@ fn a_copy_counts_only_at_a_durable_member() {
     assert_eq!(value(MEMBER), CopyValue::Counts);
     assert_eq!(value(CopyHolder { is_durable: false, ..MEMBER }), CopyValue::Ignored);
     assert_eq!(value(CopyHolder { shares_register: false, ..MEMBER }), CopyValue::Ignored);
+}
+
+#[test]
+fn a_copy_at_a_draining_or_outranked_holder_is_only_a_second_copy_while_it_lasts() {
+    for holder in [CopyHolder { is_draining: true, ..MEMBER }, CopyHolder { is_outranked: true, ..MEMBER }] {
+        let value = |published| private(HOUR, 0).counts_as_copy(holder, published, &steady(1_000));
+        assert_eq!(value(None), CopyValue::Interim);
+        assert_eq!(value(Some(minute(940))), CopyValue::Interim);
+        assert_eq!(value(Some(minute(939))), CopyValue::Ignored);
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use sorcha_registers::RETENTION_AGE_MS_MIN;
 
+use super::holder::CopyHolder;
 use crate::clock_trust::{TimeBounds, TrustedTime};
 use crate::types::WallTime;
 
@@ -38,25 +39,26 @@ pub(crate) enum ExpiryCause {
     EarlierRetention,
 }
 
-/// What is known of another peer that holds a copy of a transaction.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct CopyHolder {
-    /// The peer has not reported that its store is lost with its machine.
-    pub(crate) is_durable: bool,
-    /// The register is open, or both peers are its members.
-    pub(crate) shares_register: bool,
-}
-
 /// How far this peer can rely on another peer's copy of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CopyValue {
     /// The transaction is delivered, and this peer may let go of it.
     Counts,
+    /// The transaction has a second copy, which is enough for a submitter that waits for holders. But the
+    /// holder is not the peer that is meant to keep it, so this peer must not let go of it.
+    Interim,
     /// The holder has the transaction, but it is too old to spread, and retention here would delete it at
     /// once. The copy is enough for a drain, and for a transaction that is just getting a new date.
     Expiring,
     /// The copy proves nothing.
     Ignored,
+}
+
+impl CopyValue {
+    /// Whether the holder counts for a submitter that waits for holders.
+    pub(crate) fn is_second_copy(self) -> bool {
+        matches!(self, Self::Counts | Self::Interim)
+    }
 }
 
 impl RetentionWindow {
@@ -75,7 +77,8 @@ impl RetentionWindow {
     }
 
     /// Decides whether another peer's copy counts. The outbox (and thereby retention), the holders that a
-    /// submitter waits for, a drain, and leaving a register all rely on this answer.
+    /// submitter waits for, a drain, and leaving a register all rely on this answer. A copy counts only at a
+    /// *destination*: a holder that is not draining, and that no other known holder outranks.
     ///
     /// `published` is known for a transaction that waits in the outbox. With `None`, the answer is about the
     /// holder alone.
@@ -90,18 +93,21 @@ impl RetentionWindow {
         if !holder.is_durable || !holder.shares_register {
             return CopyValue::Ignored;
         }
-        let Some(published) = published else { return CopyValue::Counts };
+        let is_destination = !holder.is_draining && !holder.is_outranked;
+        let value = if is_destination { CopyValue::Counts } else { CopyValue::Interim };
+        let Some(published) = published else { return value };
         // The latest time is used, because a clock that is behind makes new transactions too old for other
         // peers. The cutoff is used instead of the floor, because a peer that has just started still stores
         // older transactions, but is about to delete them.
         let cutoff = self.cutoff(time.latest);
         if published >= cutoff {
-            CopyValue::Counts
-        } else if cutoff > time.wall {
-            // The local clock is so far behind that even a new date would be too old.
-            CopyValue::Ignored
-        } else {
+            value
+        } else if is_destination && cutoff <= time.wall {
             CopyValue::Expiring
+        } else {
+            // Either the holder is no destination, or the local clock is so far behind that even a new date
+            // would be too old.
+            CopyValue::Ignored
         }
     }
 

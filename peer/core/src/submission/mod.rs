@@ -27,6 +27,7 @@ use self::domain_knowledge::DomainKnowledge;
 use self::flow_control::FlowControl;
 use self::numbers::{Numbering, Numbers};
 use self::permission::Permissions;
+use crate::clock_trust::DateVerdict;
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Phase};
 use crate::data::envelope::{Envelope, Header, SyncKey};
@@ -272,8 +273,14 @@ impl Submissions {
             Ok(Some(id)) => {
                 let is_private = ctx.registers.named(&submission.submit.register).is_some();
                 let may_be_isolated = may_be_isolated(&submission, ctx);
-                let accepted =
-                    Accepted { id, duplicate: true, published_unix_ms: 0, is_private, may_be_isolated };
+                let accepted = Accepted {
+                    id,
+                    duplicate: true,
+                    published_unix_ms: 0,
+                    is_private,
+                    may_be_isolated,
+                    is_dated_ahead: false,
+                };
                 answer(&submission, Ok(accepted), ctx);
             }
             Ok(None) => self.sign(submission, ctx),
@@ -347,8 +354,13 @@ impl Submissions {
     }
 
     /// Answers the submission of a transaction that has become durable. Returns the transaction, to be
-    /// published.
-    pub(crate) fn persisted(&mut self, op: OpId, ctx: &mut Context) -> Option<(Arc<Envelope>, Submit)> {
+    /// published. `date` is what the linked peers would make of its date.
+    pub(crate) fn persisted(
+        &mut self,
+        op: OpId,
+        date: DateVerdict,
+        ctx: &mut Context,
+    ) -> Option<(Arc<Envelope>, Submit)> {
         let submission = self.take(op)?;
         let envelope = submission.envelope.clone()?;
         let published_unix_ms = envelope.header().published.as_unix_ms();
@@ -362,6 +374,7 @@ impl Submissions {
                 published_unix_ms,
                 is_private,
                 may_be_isolated,
+                is_dated_ahead: date == DateVerdict::TooFarAhead,
             }),
             ctx,
         );

@@ -77,6 +77,13 @@ pub struct StatusView {
     pub outbox: u64,
     /// The part of `outbox` that is in open registers, as far as it is tracked in memory.
     pub outbox_open: u64,
+    /// Transactions accepted here that no peer which is meant to keep them is known to hold. They include
+    /// `outbox`.
+    pub undelivered: u64,
+    /// The part of `undelivered` that is not in `outbox`, by register.
+    pub delivery_waits: Vec<DeliveryWait>,
+    /// This peer reaches its network by dialling out of its LAN, and now has links only within that LAN.
+    pub is_confined_to_lan: bool,
     /// The backlogs that this peer is sending.
     pub backlogs: Vec<BacklogView>,
     /// See [`SyncState::is_caught_up`].
@@ -121,6 +128,22 @@ impl fmt::Display for DuplicateView {
         };
         write!(formatter, "{}. {advice}", self.fact)
     }
+}
+
+/// Transactions that another peer has confirmed, but none that is meant to keep them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeliveryWait {
+    /// The full name of their private register; `None` for all open registers.
+    pub private: Option<String>,
+    pub transactions: u64,
+    /// The time since the oldest was published.
+    pub age: Duration,
+    /// Retention would have deleted the oldest by now.
+    pub is_past_retention: bool,
+    /// SPIFFE URIs of a few peers, of which one must confirm them. Empty: any peer that is not draining.
+    pub peers: Vec<String>,
+    /// Whether a peer that can confirm them is linked.
+    pub is_linked: bool,
 }
 
 /// The transactions that wait to be sent to one peer.

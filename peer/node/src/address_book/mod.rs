@@ -3,13 +3,15 @@
 //! - The store has the *records*, in which the peers advertise their addresses. With them, this peer finds
 //!   its network while its bootstrap peers are away.
 //! - `neighbours.json` has the local addresses of the peers on this LAN.
+//! - `holders.json` says of some peers whether they are outside this LAN, and how long they keep transactions.
 //! - `members/fallback-addresses` has a few addresses that this peer has dialled. They are outside the store,
 //!   so that they survive its loss.
 //!
 //! The core decides which addresses to dial. It starts from `SavedAddresses`, and reports each change of
-//! the records and the neighbours to the book.
+//! the records, the neighbours and the holders to the book.
 
 mod fallback;
+mod holders;
 mod neighbours;
 
 use std::path::Path;
@@ -23,6 +25,7 @@ use sorcha_state_file::StateFile;
 use tokio::sync::watch;
 
 use self::fallback::{FallbackAddresses, KnownMember};
+use self::holders::{Holders, SavedHolder};
 use self::neighbours::{Neighbours, SavedNeighbour};
 
 /// The addresses from earlier runs with which the core starts.
@@ -30,6 +33,7 @@ use self::neighbours::{Neighbours, SavedNeighbour};
 pub(crate) struct SavedAddresses {
     pub(crate) records: Vec<Arc<SignedRecord>>,
     pub(crate) neighbours: Neighbours,
+    pub(crate) holders: Holders,
 }
 
 /// Loads and saves the addresses of other peers. Clones share one book. No change waits for the disk, because
@@ -39,6 +43,8 @@ pub struct AddressBook {
     store: Store,
     neighbours: watch::Sender<Neighbours>,
     neighbours_file: StateFile<Vec<SavedNeighbour>>,
+    holders: watch::Sender<Holders>,
+    holders_file: StateFile<Vec<SavedHolder>>,
     fallback: watch::Sender<FallbackAddresses>,
     fallback_file: StateFile<FallbackAddresses>,
 }
@@ -53,15 +59,19 @@ impl AddressBook {
     ) -> (Self, SavedAddresses) {
         let neighbours_file = neighbours::open_file(state_directory);
         let neighbours = neighbours::load(&neighbours_file);
+        let holders_file = holders::open_file(state_directory);
+        let holders = holders::load(&holders_file);
         let fallback_file = fallback::open_file(members_directory);
         let book = Self {
             store,
             neighbours: watch::Sender::new(neighbours.clone()),
             neighbours_file,
+            holders: watch::Sender::new(holders.clone()),
+            holders_file,
             fallback: watch::Sender::new(fallback_file.load().unwrap_or_default()),
             fallback_file,
         };
-        (book, SavedAddresses { records, neighbours })
+        (book, SavedAddresses { records, neighbours, holders })
     }
 
     /// Returns a task that writes the book's files after each later change. It ends when all clones of the
@@ -69,10 +79,11 @@ impl AddressBook {
     pub(crate) fn save_changes(&self) -> impl Future<Output = ()> + use<> {
         let neighbours =
             self.neighbours_file.clone().save_changes(self.neighbours.subscribe(), neighbours::to_saved);
+        let holders = self.holders_file.clone().save_changes(self.holders.subscribe(), holders::to_saved);
         let fallback =
             self.fallback_file.clone().save_changes(self.fallback.subscribe(), FallbackAddresses::clone);
         async move {
-            tokio::join!(neighbours, fallback);
+            tokio::join!(neighbours, holders, fallback);
         }
     }
 
@@ -89,6 +100,11 @@ impl AddressBook {
     /// Replaces the addresses of the peers on this LAN.
     pub(crate) fn set_neighbours(&self, neighbours: Neighbours) {
         self.neighbours.send_replace(neighbours);
+    }
+
+    /// Replaces the peers that this peer's transactions may have to wait for.
+    pub(crate) fn set_holders(&self, holders: Holders) {
+        self.holders.send_replace(holders);
     }
 
     /// Remembers the addresses at which this peer has dialled its linked `peers`, except the `configured`

@@ -269,6 +269,7 @@ impl Parts {
                 floor: recovered.floor,
                 bans,
                 neighbours: addresses.neighbours,
+                holders: addresses.holders,
                 registers: recovered.registers,
                 erasures: recovered.erasures,
                 accepts_expired_before: recovered.accepts_expired_before,

@@ -90,6 +90,7 @@ impl Effects {
             Output::Punch(punch) => self.transport.punch(punch),
             Output::SetPacking { link, is_on } => self.transport.set_packing(link, is_on),
             Output::SendBeacon => self.lan.send_beacon(),
+            Output::SaveHolders(holders) => self.address_book.set_holders(holders),
             Output::SaveNeighbours(neighbours) => self.address_book.set_neighbours(neighbours),
             Output::Close { link, reason } => self.transport.close(link, reason),
             Output::RenewLink { link, certificate } => self.transport.certificate_seen(link, &certificate),

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use sorcha_peer_core::KnownHolder;
 use sorcha_peer_core::envelope::{Envelope, Header, SignedRecord, SyncKey};
 use sorcha_peer_core::erasure::{SignedErasure, erased_ids};
 use sorcha_peer_core::event::{
@@ -72,7 +73,7 @@ pub struct Store {
     pub is_partial: bool,
     /// The transactions of open registers in the order of reconciliation.
     pub index: Index,
-    /// Submitted here and not known to be held elsewhere.
+    /// Submitted here and not known to be delivered.
     pub outbox: BTreeSet<SyncKey>,
     /// Transactions accepted here, by idempotency key.
     pub accepted: BTreeMap<String, TxId>,
@@ -80,6 +81,8 @@ pub struct Store {
     pub records: BTreeMap<PeerId, Arc<SignedRecord>>,
     /// The neighbours in the LAN, which a real peer keeps in a file beside its store.
     pub neighbours: Vec<(PeerId, SocketAddr)>,
+    /// The peers that its transactions may have to wait for, which are in such a file too.
+    pub holders: Vec<KnownHolder>,
     /// Since when the peer expects the transactions of each register, which is in such a file too.
     pub expected_times: Option<ExpectedTimes>,
     /// The retention floor: transactions published before it are removed, except those in the outbox.

@@ -33,6 +33,7 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         }
         Output::Punch(request) => shortcuts::punch(state, peer, request),
         Output::SendBeacon => shortcuts::send_beacon(state, peer),
+        Output::SaveHolders(all) => state.machines[peer].disk.store.holders = all,
         Output::SaveNeighbours(all) => state.machines[peer].disk.store.neighbours = all,
         Output::Close { link, reason } => transport::close(state, peer, link, reason),
         Output::Sign { op, header } => {

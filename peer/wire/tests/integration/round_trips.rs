@@ -9,6 +9,7 @@ use prost::Message as _;
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, Referring, SignedRecord};
 use sorcha_peer_core::headers::Headers;
+use sorcha_peer_core::keeping::Keeping;
 use sorcha_peer_core::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, PingNotice, Push, Sync, SyncBound,
     SyncContent, SyncRange,
@@ -138,6 +139,12 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
             let software = "sorcha-peer/0.1".to_owned();
             let is_partial = sequence.is_multiple_of(2);
             let knows_sites = incarnation.is_multiple_of(2);
+            let keeping = (!sequence.is_multiple_of(3)).then(|| Keeping {
+                age: is_partial.then(|| std::time::Duration::from_secs(incarnation)),
+                bytes: knows_sites.then_some(sequence),
+                is_volatile: leaving,
+                is_draining: is_partial,
+            });
             let zone = site.chars().rev().collect();
             let record = Record {
                 uri,
@@ -150,6 +157,7 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
                 software,
                 is_partial,
                 knows_sites,
+                keeping,
             };
             let signed = encode_record(&record);
             Arc::new(SignedRecord { peer: record.peer(), record, signed, signature, certificate })
@@ -449,6 +457,7 @@ fn record_at(address: &str) -> SignedRecord {
         software: String::new(),
         is_partial: false,
         knows_sites: false,
+        keeping: None,
         zone: String::new(),
     };
     let signed = encode_record(&record);

@@ -79,6 +79,17 @@ fn wait_in_outbox(facts: &mut Facts, register: Option<&str>, seconds: u64) {
     });
 }
 
+fn await_delivery(facts: &mut Facts, register: &str) {
+    facts.status.delivery_waits.push(v1::DeliveryWait {
+        register: register.to_owned(),
+        transactions: 10,
+        age_ms: 8 * DAY_MS,
+        past_retention: true,
+        peers: vec!["office".to_owned()],
+        linked: false,
+    });
+}
+
 fn add_register(facts: &mut Facts, condition: RegisterCondition) {
     let name = SECRET.to_owned();
     let other_members = vec![uri("paris")];
@@ -169,6 +180,8 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::DiskDamaged, "berlin", |it| it.status.disk_warning = SECRET.into(), |it| it.status.disk_warning.clear()),
     (Code::TransactionsNotDelivered, "berlin", |it| wait_in_outbox(it, None, 60), |it| { it.outbox.clear(); wait_in_outbox(it, None, 59); }),
     (Code::TransactionsNotDelivered, "berlin", |it| wait_in_outbox(it, None, 900), |it| it.outbox[0].route = OutboxRoute::Moving),
+    (Code::DeliveryAwaited, "berlin", |it| await_delivery(it, ""), |it| it.status.delivery_waits[0].past_retention = false),
+    (Code::DeliveryAwaited, SECRET, |it| await_delivery(it, SECRET), |it| it.status.delivery_waits[0].linked = true),
     (Code::TransactionsNotDelivered, SECRET, |it| wait_in_outbox(it, Some(SECRET), 60), |it| it.outbox.clear()),
     (Code::TransactionsQuarantined, "acme.org",
         |it| it.quarantine.push(QuarantinedTransaction { signer: uri("stolen"), since_unix_ms: 1, is_private: false }),

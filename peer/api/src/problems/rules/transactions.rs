@@ -7,6 +7,7 @@ use std::time::Duration;
 use sorcha_peer_core::view::{OutboxRoute, OutboxView};
 use sorcha_problems::wording::{count, span};
 use sorcha_problems::{Code, Command, Problem};
+use sorcha_proto::v1::DeliveryWait;
 use sorcha_registers::trust_domain_of;
 
 use crate::problems::facts::{Facts, QuarantinedTransaction};
@@ -32,6 +33,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     }
     let mut problems: Vec<Problem> = oldest.into_values().map(|entry| not_delivered(facts, entry)).collect();
     problems.extend(quarantine.into_values().map(|(first, number)| quarantined(facts, first, number)));
+    problems.extend(facts.status.delivery_waits.iter().filter_map(|wait| delivery_awaited(facts, wait)));
     problems.extend(missed(facts));
     problems
 }
@@ -92,6 +94,29 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
         .since(facts.now_unix_ms.saturating_sub(age_ms))
         // A transaction of a register that was replaced has no register's name any more.
         .private_if(oldest.private.is_some() || facts.outbox_open == 0)
+}
+
+/// A short absence of the awaited peer is reported as such. The wait itself matters once it takes disk space.
+fn delivery_awaited(facts: &Facts, wait: &DeliveryWait) -> Option<Problem> {
+    let is_disk_needed = wait.past_retention
+        || facts.status.room.as_ref().is_some_and(|room| room.measured && room.free_bytes == 0);
+    if wait.linked || wait.peers.is_empty() || !is_disk_needed {
+        return None;
+    }
+    let name = &facts.status.name;
+    let is_private = !wait.register.is_empty();
+    let subject = if is_private { &wait.register } else { name };
+    let transactions = count(wait.transactions, "transaction");
+    let what = if is_private { format!("{transactions} in {subject}") } else { transactions };
+    let peers = wait.peers.join(" or ");
+    let message = format!(
+        "{name} cannot delete {what} until {peers} has a copy, and has waited for {}.",
+        span(wait.age_ms)
+    );
+    let step =
+        "If that peer is gone for good, remove it from the network. Otherwise, see why it is not linked:";
+    let problem = Problem::new(Code::DeliveryAwaited, subject, message);
+    Some(problem.with_command(step, Command::peer(["peers"])).private_if(is_private))
 }
 
 fn quarantined(facts: &Facts, first: &QuarantinedTransaction, number: u64) -> Problem {

@@ -1,5 +1,6 @@
 //! Tests of the outbox.
 
+use super::entry::DENIED_MIN;
 use super::*;
 use crate::config::{Identity, ProtocolConfig};
 use crate::context::StoreStatus;
@@ -59,7 +60,7 @@ fn confirmed_or_covered_ids_are_removed_and_the_rest_are_queried() {
         outbox.accepted(key(number), None, at(number * 100));
     }
     outbox.confirmed(&id(0), CopyValue::Counts);
-    outbox.covered(at(300), published_from(0), &[id(2)]);
+    outbox.covered(None, CopyValue::Counts, at(300), published_from(0), &[id(2)]);
     assert_eq!(outbox.len(), 3, "1 is covered; 3 and 4 are younger than the round");
     assert_eq!(outbox.take_delivered(), [key(0), key(1)]);
     assert_eq!(outbox.delivered.len(), 0);
@@ -88,7 +89,7 @@ fn only_an_answer_that_confirms_half_of_a_query_is_followed_by_the_next_at_once(
 #[test]
 fn a_transaction_below_the_floor_of_a_round_stays_until_it_is_republished() {
     let mut outbox = outbox(3);
-    outbox.covered(at(9), published_from(20), &[id(3)]);
+    outbox.covered(None, CopyValue::Counts, at(9), published_from(20), &[id(3)]);
     assert_eq!(outbox.len(), 2, "10 was not compared, 30 is not held there");
     outbox.confirmed(&id(1), CopyValue::Expiring);
     assert_eq!(outbox.len(), 2, "one that says that it holds it may lie");
@@ -154,7 +155,7 @@ fn after_a_start_the_outbox_is_listed_from_the_store() {
     assert!(outbox.wants_list(), "it could not be read");
     outbox.listed(Some(OutboxList { oldest: (1..=3).map(item).collect(), len: 3 }), at(2));
     assert_eq!((outbox.len(), outbox.wants_list()), (3, false));
-    outbox.covered(at(3), published_from(0), &[id(2)]);
+    outbox.covered(None, CopyValue::Counts, at(3), published_from(0), &[id(2)]);
     assert_eq!(outbox.len(), 1);
 }
 
@@ -172,11 +173,11 @@ fn no_transaction_of_a_removed_writer_is_confirmed_before_the_store_is_listed() 
     assert!(outbox.wants_list());
     outbox.list_again(register);
     outbox.listed(list(0), at(2));
-    outbox.covered(at(3), published_from(0), &[]);
+    outbox.covered(None, CopyValue::Counts, at(3), published_from(0), &[]);
     assert_eq!(outbox.len(), 2, "that list is from before the declaration was saved");
     assert!(outbox.wants_list());
     outbox.listed(list(2), at(4));
-    outbox.covered(at(5), published_from(0), &[]);
+    outbox.covered(None, CopyValue::Counts, at(5), published_from(0), &[]);
     assert_eq!(outbox.take_delivered(), [key(1)]);
 }
 
@@ -186,14 +187,14 @@ fn ids_beyond_the_bound_wait_in_the_store() {
     let mut outbox = outbox(count);
     assert_eq!((outbox.tracked.len(), outbox.len()), (TRACKED_MAX, count));
     assert!(!outbox.wants_list(), "enough are followed");
-    outbox.covered(at(count + 1), published_from(0), &[]);
+    outbox.covered(None, CopyValue::Counts, at(count + 1), published_from(0), &[]);
     assert_eq!((outbox.len(), outbox.take_delivered().len()), (10, TRACKED_MAX));
     assert!(outbox.wants_list());
     let oldest = (count - 9..=count).map(item).collect();
     outbox.listed(Some(OutboxList { oldest, len: 10 }), at(count + 2));
-    outbox.covered(at(count + 3), published_from(0), &[]);
+    outbox.covered(None, CopyValue::Counts, at(count + 3), published_from(0), &[]);
     assert_eq!(outbox.len(), 0);
-    assert!(outbox.by_register.is_empty());
+    assert!(outbox.sole.iter().next().is_none());
 }
 
 #[test]
@@ -240,4 +241,21 @@ fn republishing_keeps_the_total_of_denials() {
     assert_eq!((view.denied, view.denied_in_all), (0, 1));
     outbox.retry(&id(1));
     assert_eq!(outbox.views(1, &[], clocks(3_000), &context())[0].denied_in_all, 0);
+}
+
+#[test]
+fn a_copied_transaction_rests_until_a_destination_is_linked() {
+    let mut outbox = outbox(3);
+    outbox.confirmed(&id(1), CopyValue::Interim);
+    outbox.covered(None, CopyValue::Interim, at(9), published_from(0), &[id(3)]);
+    assert_eq!((outbox.len(), outbox.len_sole(), outbox.take_delivered()), (3, 1, vec![]));
+    assert_eq!(due(&outbox, at(5_000)), [id(3)]);
+    assert_eq!(outbox.renew(floor(25), clocks(9)), []);
+
+    outbox.with_destination.insert(None);
+    assert_eq!(due(&outbox, at(5_000)), [id(1), id(2), id(3)]);
+    assert_eq!(outbox.renew(floor(15), clocks(9)), [id(1)]);
+    outbox.renewed(&id(1), Some(wall(50)));
+    outbox.covered(None, CopyValue::Counts, at(9), published_from(0), &[]);
+    assert_eq!((outbox.len(), outbox.can_be_confirmed()), (0, false));
 }

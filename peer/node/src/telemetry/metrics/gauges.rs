@@ -90,6 +90,8 @@ const GAUGES: &[(&str, &str, ReadValue)] = &[
         |snapshot| Some(snapshot.status?.submissions_pending as f64)),
     ("outbox_transactions", "Transactions in the outbox. These were submitted to this peer, and no other peer has confirmed storing them yet.",
         |snapshot| Some(snapshot.status?.outbox as f64)),
+    ("undelivered_transactions", "Transactions that were submitted to this peer, and have not reached a peer that is meant to keep them. They include the outbox.",
+        |snapshot| Some(snapshot.status?.undelivered as f64)),
     ("outbox_oldest_age_seconds", "How long the oldest transaction has waited in the outbox. The time resets when the peer restarts. 0 if the outbox is empty.",
         |snapshot| snapshot.status.map(|_| snapshot.outbox_age.as_secs_f64())),
     ("caught_up", "1 if this peer has caught up with its connected peers. The value can be 1 even if this peer has refused some of their transactions.",

@@ -97,6 +97,7 @@ impl Script {
             software: String::new(),
             is_partial: false,
             knows_sites: false,
+            keeping: None,
             zone: String::new(),
         };
         let signed = Bytes::from(format!("{record:?}"));

@@ -345,6 +345,7 @@ impl History {
             software: String::new(),
             is_partial: false,
             knows_sites: true,
+            keeping: None,
         };
         self.pair.write(Write::Remember(seal::record(record, &self.certificate)));
     }

@@ -5,4 +5,5 @@ mod introducers;
 mod nats;
 mod neighbours;
 mod outages;
+mod sales;
 mod whole_runs;

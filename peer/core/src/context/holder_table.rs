@@ -1,0 +1,193 @@
+//! The other peers that this peer may have to wait for before it lets go of its transactions. They are
+//! remembered while they are away, and across restarts.
+//!
+//! A *holder* is a peer that may store copies of this peer's transactions. Holders have a *rank*, and only a
+//! copy at a holder of the best rank counts as a delivery (`crate::retention::HolderRank`). If all holders
+//! have the same rank, as in a cluster with one retention, the table is empty.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use sorcha_registers::trust_domain_of;
+
+use crate::config::ProtocolConfig;
+use crate::data::keeping::Keeping;
+use crate::data::register::RegisterId;
+use crate::retention::{Distance, HolderRank, KnownHolder};
+use crate::types::PeerId;
+use crate::view::Size;
+
+/// Most holders that are remembered. One of the best rank is enough to keep this peer waiting. Guess: more
+/// than a till is ever linked to.
+const HOLDERS_MAX: usize = 64;
+
+/// The remembered holders, and the facts about this peer that their ranks depend on.
+#[derive(Debug)]
+pub(crate) struct HolderTable {
+    holders: BTreeMap<PeerId, KnownHolder>,
+    /// The peers that the administrator has named as leaving together with this peer's drain.
+    pub(crate) leaving: BTreeSet<PeerId>,
+    own_keeping: Keeping,
+    own_trust_domain: String,
+    /// This peer has a configured address, so other peers are expected to come to it.
+    has_own_address: bool,
+    /// Whether one of `holders` is an uplink. Cached, because every acknowledgement needs it.
+    has_uplink: bool,
+}
+
+impl HolderTable {
+    /// Call before a detected address is added to `config`.
+    pub(crate) fn new(config: &ProtocolConfig, own_uri: &str) -> Self {
+        Self {
+            holders: BTreeMap::new(),
+            leaving: BTreeSet::new(),
+            own_keeping: config.keeping(),
+            own_trust_domain: trust_domain_of(own_uri).to_owned(),
+            has_own_address: !config.advertise.is_empty(),
+            has_uplink: false,
+        }
+    }
+
+    pub(crate) fn size(&self) -> Size {
+        Size { name: "remembered holders", len: self.holders.len(), max: HOLDERS_MAX }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.holders.is_empty()
+    }
+
+    pub(crate) fn get(&self, peer: &PeerId) -> Option<&KnownHolder> {
+        self.holders.get(peer)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&PeerId, &KnownHolder)> {
+        self.holders.iter()
+    }
+
+    /// Whether another peer can keep a register for longer than this peer.
+    pub(crate) fn can_be_outlasted(&self) -> bool {
+        self.own_keeping.limits_open()
+    }
+
+    /// Whether this peer reaches the peers outside its LAN only by dialling out.
+    pub(crate) fn dials_out(&self) -> bool {
+        self.has_uplink && !self.has_own_address
+    }
+
+    /// The rank of a holder in the `private` register, or in the open registers if that is `None`.
+    pub(crate) fn rank(&self, holder: &KnownHolder, private: Option<RegisterId>) -> HolderRank {
+        HolderRank {
+            keeps_longer: private.is_none() && self.keeps_open_longer(holder),
+            distance: if self.dials_out() { holder.distance } else { Distance::Outside },
+        }
+    }
+
+    /// A partial holder may lack the register of a transaction. The retention of another organisation's peer
+    /// is not this peer's concern.
+    fn keeps_open_longer(&self, holder: &KnownHolder) -> bool {
+        holder.keeping.is_some_and(|keeping| keeping.may_outlast_in_open(&self.own_keeping))
+            && !holder.is_partial
+            && trust_domain_of(&holder.uri) == self.own_trust_domain
+    }
+
+    /// How important it is to remember a holder; `None` if it can never outrank another one.
+    fn importance(&self, holder: &KnownHolder) -> Option<(bool, bool, Distance)> {
+        let keeps_longer = !holder.is_volatile && self.keeps_open_longer(holder);
+        let is_distance_relevant = !self.has_own_address && holder.distance != Distance::Unknown;
+        (keeps_longer || is_distance_relevant).then_some((keeps_longer, holder.is_uplink, holder.distance))
+    }
+
+    /// Stores the latest facts about a holder. Returns whether the table has changed.
+    pub(crate) fn update(&mut self, peer: PeerId, holder: &KnownHolder) -> bool {
+        let Some(importance) = self.importance(holder) else { return self.retain(|other| *other != peer) };
+        match self.holders.get(&peer) {
+            Some(known) if known == holder => return false,
+            None if self.holders.len() >= HOLDERS_MAX => {
+                let all = self.holders.iter().map(|(peer, known)| (self.importance(known), *peer));
+                let Some((_, evicted)) = all.min().filter(|(least, _)| *least < Some(importance)) else {
+                    return false;
+                };
+                self.holders.remove(&evicted);
+            }
+            _ => {}
+        }
+        self.holders.insert(peer, holder.clone());
+        self.find_uplink();
+        true
+    }
+
+    /// Forgets the holders for which `is_kept` is false. Returns whether there were any.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&PeerId) -> bool) -> bool {
+        let len = self.holders.len();
+        self.holders.retain(|peer, _| is_kept(peer));
+        self.find_uplink();
+        self.holders.len() < len
+    }
+
+    fn find_uplink(&mut self) {
+        self.has_uplink = self.holders.values().any(|holder| holder.is_uplink);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::config::RetentionSection;
+    use crate::types::Address;
+
+    const OWN: &str = "spiffe://acme/acme/till";
+
+    fn config_with_retention() -> ProtocolConfig {
+        let age = Some(Duration::from_secs(60));
+        ProtocolConfig {
+            retention: RetentionSection { age, ..RetentionSection::default() },
+            ..ProtocolConfig::default()
+        }
+    }
+
+    fn holder(name: &str, distance: Distance) -> KnownHolder {
+        KnownHolder { uri: format!("spiffe://acme/acme/{name}"), distance, ..KnownHolder::default() }
+    }
+
+    fn update(table: &mut HolderTable, holder: &KnownHolder) -> bool {
+        table.update(PeerId::of_uri(&holder.uri), holder)
+    }
+
+    #[test]
+    fn only_a_peer_that_dials_out_ranks_its_neighbours_lower() {
+        let uplink = KnownHolder { is_uplink: true, ..holder("office", Distance::Outside) };
+        let neighbour = holder("neighbour", Distance::Lan);
+        for (advertise, expected) in
+            [(vec![], Distance::Lan), (vec![Address::new("till:7450")], Distance::Outside)]
+        {
+            let mut table = HolderTable::new(&ProtocolConfig { advertise, ..ProtocolConfig::default() }, OWN);
+            update(&mut table, &holder("laptop", Distance::Outside));
+            assert_eq!(table.rank(&neighbour, None).distance, Distance::Outside, "the laptop has dialled in");
+            update(&mut table, &uplink);
+            assert_eq!(table.rank(&neighbour, None).distance, expected);
+        }
+    }
+
+    #[test]
+    fn neither_a_partner_nor_a_partial_peer_is_awaited_for_its_longer_retention() {
+        let table = HolderTable::new(&config_with_retention(), OWN);
+        let office = KnownHolder { keeping: Some(Keeping::default()), ..holder("office", Distance::Unknown) };
+        let keeps_longer = |holder| table.rank(&holder, None).keeps_longer;
+        assert!(keeps_longer(office.clone()));
+        assert!(!keeps_longer(KnownHolder { is_partial: true, ..office.clone() }));
+        assert!(!keeps_longer(KnownHolder { uri: "spiffe://partner/acme/office".into(), ..office }));
+    }
+
+    #[test]
+    fn a_full_table_makes_room_only_for_a_more_important_holder() {
+        let mut table = HolderTable::new(&config_with_retention(), OWN);
+        for number in 0..HOLDERS_MAX {
+            assert!(update(&mut table, &holder(&format!("shop-{number}"), Distance::Outside)));
+        }
+        assert!(!update(&mut table, &holder("further-shop", Distance::Outside)));
+        let office = KnownHolder { keeping: Some(Keeping::default()), ..holder("office", Distance::Unknown) };
+        assert!(update(&mut table, &office));
+        assert_eq!(table.size().len, HOLDERS_MAX);
+    }
+}
