@@ -12,8 +12,7 @@ use sorcha_peer_core::failover::{Numbered, Selection, Stream};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::WallTime;
 
-/// The limit on ranges in all streams together, about 700 kB in a snapshot. The progress that peers exchange
-/// for a cursor is limited to the same number of streams.
+/// The limit on ranges in all streams together, about 700 kB in a snapshot.
 const RANGES_MAX: usize = 8_192;
 /// How many adjacent ranges of a stream are left unjoined, so that recent removals can be told from old ones.
 /// Guess.

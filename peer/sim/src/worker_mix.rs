@@ -78,14 +78,14 @@ pub enum Backlog {
     Small,
     /// They have more series of sequence numbers than fit into a message between keepers.
     SeveralMessages,
-    /// They have more series than a cursor remembers.
+    /// They have more series than the plain encoding of a cursor takes, and fill many messages.
     TooManyStreams,
     /// They have more separate ranges in one series than a cursor remembers.
     TooManyRanges,
 }
 
 impl Backlog {
-    /// Whether a cursor forgets some of its progress in this backlog.
+    /// Whether a cursor forgets some of its progress in this backlog, or needs long to share it.
     pub fn exceeds_bounds(self) -> bool {
         matches!(self, Self::TooManyStreams | Self::TooManyRanges)
     }

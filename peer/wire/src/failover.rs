@@ -21,6 +21,9 @@ use crate::fields::{at_most, exactly};
 
 /// The names of an application and of its cursor, and a separator.
 const NAME_BYTES_MAX: usize = 127;
+/// How many streams (series of numbers of one start of a peer) of a cursor the peers before 0.4.0 remember.
+/// They would take minutes to load many more, so older streams go into a denser field that they ignore.
+const PLAIN_STREAMS_MAX: usize = 8_192;
 
 /// The message for a frame, without the hash of the settings.
 pub fn exchange_to_proto(message: &ExchangeMessage) -> v1::CursorExchange {
@@ -93,6 +96,8 @@ fn update_to_proto(name: &str, replica: &CursorReplica) -> v1::CursorUpdate {
         attempts: entry.attempts,
         reason: entry.reason.clone(),
     });
+    let (acknowledged, earlier_acknowledged) = numbers_to_proto(&replica.acknowledged);
+    let (missed, earlier_missed) = numbers_to_proto(&replica.missed);
     v1::CursorUpdate {
         name: name.to_owned(),
         life: replica.identity.life,
@@ -109,8 +114,10 @@ fn update_to_proto(name: &str, replica: &CursorReplica) -> v1::CursorUpdate {
         history: replica.history.uses.iter().map(|(id, filter)| filter_use_to_proto(*id, filter)).collect(),
         history_creator: replica.history.creator,
         parked: parked.collect(),
-        acknowledged: numbers_to_proto(&replica.acknowledged),
-        missed: numbers_to_proto(&replica.missed),
+        acknowledged,
+        missed,
+        earlier_acknowledged,
+        earlier_missed,
     }
 }
 
@@ -131,34 +138,83 @@ fn update_from_proto(update: v1::CursorUpdate) -> Result<(String, CursorReplica)
     replica.history.creator = update.history_creator;
     replica.history.uses = update.history.into_iter().map(read_filter_use).collect::<Result<_, _>>()?;
     replica.parked = update.parked.iter().map(read_parked).collect::<Result<_, _>>()?;
-    replica.acknowledged = read_numbers(&update.acknowledged)?;
-    replica.missed = read_numbers(&update.missed)?;
+    replica.acknowledged = read_numbers(&update.acknowledged, &update.earlier_acknowledged)?;
+    replica.missed = read_numbers(&update.missed, &update.earlier_missed)?;
     Ok((update.name, replica))
 }
 
-fn numbers_to_proto(numbers: &AcknowledgedNumbers) -> Vec<v1::AcknowledgedNumbers> {
-    let streams = numbers.iter().map(|(stream, ranges)| v1::AcknowledgedNumbers {
+fn series_bytes(series: Series) -> Bytes {
+    match series {
+        Series::AllOpen => Bytes::new(),
+        Series::Open(id) | Series::Private(id) => register_bytes(Some(id)),
+    }
+}
+
+fn read_series(register_id: &[u8], is_private: bool) -> Result<Series, FrameError> {
+    match (read_register("numbers.register_id", register_id)?, is_private) {
+        (None, false) => Ok(Series::AllOpen),
+        (Some(id), false) => Ok(Series::Open(id)),
+        (Some(id), true) => Ok(Series::Private(id)),
+        (None, true) => Err(FrameError::missing("numbers.register_id")),
+    }
+}
+
+/// Returns the latest `PLAIN_STREAMS_MAX` streams, and the earlier ones.
+fn numbers_to_proto(
+    numbers: &AcknowledgedNumbers,
+) -> (Vec<v1::AcknowledgedNumbers>, Vec<v1::EarlierNumbers>) {
+    let mut latest = numbers.clone();
+    let earlier = latest.split_off_oldest(PLAIN_STREAMS_MAX);
+    let streams = latest.iter().map(|(stream, ranges)| v1::AcknowledgedNumbers {
         origin: Bytes::copy_from_slice(stream.origin.as_bytes()),
         incarnation: stream.incarnation,
-        register_id: match stream.series {
-            Series::AllOpen => Bytes::new(),
-            Series::Open(id) | Series::Private(id) => register_bytes(Some(id)),
-        },
+        register_id: series_bytes(stream.series),
         is_private: stream.private().is_some(),
         bounds: ranges.iter().flat_map(|(from, to)| [*from, *to]).collect(),
     });
-    streams.collect()
+    (streams.collect(), earlier_to_proto(&earlier))
 }
 
-fn read_numbers(streams: &[v1::AcknowledgedNumbers]) -> Result<AcknowledgedNumbers, FrameError> {
+fn earlier_to_proto(numbers: &AcknowledgedNumbers) -> Vec<v1::EarlierNumbers> {
+    let mut encoded = Vec::new();
+    let mut streams = numbers.iter().peekable();
+    while let Some(&(first, _)) = streams.peek() {
+        let mut values = Vec::new();
+        let mut previous = 0;
+        while let Some((stream, ranges)) =
+            streams.next_if(|(stream, _)| stream.origin == first.origin && stream.series == first.series)
+        {
+            for (from, to) in ranges {
+                values.extend([stream.incarnation - previous, *from, *to]);
+                previous = stream.incarnation;
+            }
+        }
+        encoded.push(v1::EarlierNumbers {
+            origin: Bytes::copy_from_slice(first.origin.as_bytes()),
+            register_id: series_bytes(first.series),
+            is_private: first.private().is_some(),
+            ranges: values,
+        });
+    }
+    encoded
+}
+
+fn read_numbers(
+    latest: &[v1::AcknowledgedNumbers],
+    earlier: &[v1::EarlierNumbers],
+) -> Result<AcknowledgedNumbers, FrameError> {
     let mut read = AcknowledgedNumbers::default();
-    for numbers in streams {
-        let series = match (read_register("numbers.register_id", &numbers.register_id)?, numbers.is_private) {
-            (None, false) => Series::AllOpen,
-            (Some(id), false) => Series::Open(id),
-            (Some(id), true) => Series::Private(id),
-            (None, true) => return Err(FrameError::missing("numbers.register_id")),
-        };
+    for numbers in earlier {
+        let series = read_series(&numbers.register_id, numbers.is_private)?;
+        let origin = PeerId::from_bytes(exactly("numbers.origin", &numbers.origin)?);
+        let mut incarnation = 0_u64;
+        for [step, from, to] in numbers.ranges.as_chunks::<3>().0 {
+            incarnation = incarnation.saturating_add(*step);
+            read.add(Stream { incarnation, origin, series }, &[(*from, *to)]);
+        }
+    }
+    for numbers in latest {
+        let series = read_series(&numbers.register_id, numbers.is_private)?;
         let origin = PeerId::from_bytes(exactly("numbers.origin", &numbers.origin)?);
         let ranges: Vec<_> = numbers.bounds.as_chunks().0.iter().map(|[from, to]| (*from, *to)).collect();
         read.add(Stream { incarnation: numbers.incarnation, origin, series }, &ranges);

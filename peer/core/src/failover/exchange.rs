@@ -211,9 +211,11 @@ impl CursorExchange {
     /// for the same replicas.
     pub fn set_shared(&mut self, keeper: &PeerId, shared: BTreeSet<RegisterId>) {
         let Some(remote) = self.remotes.get_mut(keeper) else { return };
-        // Earlier updates have left out the newly shared registers, so everything is sent again.
+        // Earlier updates have left out the newly shared registers, so the remote keeper has only the rest.
         if !shared.is_subset(&remote.shared) {
-            remote.known = Replicas::new();
+            for known in remote.known.values_mut() {
+                *known = Arc::new(known.limited_to(&remote.shared));
+            }
             remote.in_flight = Vec::new();
         }
         remote.shared = shared;

@@ -6,16 +6,18 @@
 //! a transaction is the same everywhere. So a peer converts acknowledged positions to sequence numbers for
 //! other peers, and converts the numbers that it receives back to positions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
 
 use crate::data::envelope::Header;
 use crate::data::register::RegisterId;
 use crate::delivery::{Run, RunSet, Series};
 use crate::types::PeerId;
 
-/// The limit on streams of one cursor, about 1 MB. Beyond it, the streams of the earliest incarnations are
-/// forgotten.
-const STREAMS_MAX: usize = 8_192;
+/// The limit on streams of one cursor, about 25 MB: enough for 800 origins that restart daily for three
+/// years. Beyond it, the streams of the earliest incarnations are forgotten.
+const STREAMS_MAX: usize = 1 << 20;
 /// The limit on ranges of one stream, which then fill a third of a message. Beyond it, the earliest ranges
 /// are forgotten, except the first, which is usually long.
 const RANGES_MAX: usize = 1_024;
@@ -36,10 +38,31 @@ pub struct Stream {
 impl Stream {
     /// The private register of its transactions, if they have one.
     pub fn private(&self) -> Option<RegisterId> {
+        self.counter().private()
+    }
+
+    fn counter(&self) -> Counter {
+        Counter { origin: self.origin, series: self.series }
+    }
+}
+
+/// One of an origin's counters. It begins a new stream with each start of the origin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Counter {
+    origin: PeerId,
+    series: Series,
+}
+
+impl Counter {
+    fn private(&self) -> Option<RegisterId> {
         match self.series {
             Series::Private(id) => Some(id),
             Series::AllOpen | Series::Open(_) => None,
         }
+    }
+
+    fn stream(&self, incarnation: u64) -> Stream {
+        Stream { incarnation, origin: self.origin, series: self.series }
     }
 }
 
@@ -68,24 +91,111 @@ impl Numbered {
     }
 }
 
+/// The acknowledged ranges of all streams of one counter, by incarnation and then by number. Most streams
+/// have a single range, so flat lists take a fraction of the memory of a map.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct CounterRanges {
+    /// The incarnation of each of the `ranges`.
+    incarnations: Vec<u64>,
+    ranges: Vec<Run>,
+}
+
+impl CounterRanges {
+    /// The indexes of an incarnation's ranges.
+    fn locate(&self, incarnation: u64) -> Range<usize> {
+        let from = self.incarnations.partition_point(|other| *other < incarnation);
+        from..self.incarnations.partition_point(|other| *other <= incarnation)
+    }
+
+    fn get(&self, incarnation: u64) -> &[Run] {
+        &self.ranges[self.locate(incarnation)]
+    }
+
+    /// Each incarnation with its ranges.
+    fn iter(&self) -> impl Iterator<Item = (u64, &[Run])> {
+        let mut end = 0;
+        self.incarnations.chunk_by(|one, next| one == next).map(move |equal| {
+            end += equal.len();
+            (equal[0], &self.ranges[end - equal.len()..end])
+        })
+    }
+
+    /// Removes and returns the ranges of the incarnations up to `last`.
+    fn split_off_through(&mut self, last: u64) -> Self {
+        let end = self.locate(last).end;
+        Self {
+            incarnations: self.incarnations.drain(..end).collect(),
+            ranges: self.ranges.drain(..end).collect(),
+        }
+    }
+}
+
 /// The acknowledged sequence numbers of each stream. At its size limits the set forgets numbers, whose
 /// transactions may then be delivered again.
+///
+/// A copy shares the ranges of every counter that has not changed. So the time to copy, change or compare a
+/// set grows with the number of counters, and hardly with the number of starts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AcknowledgedNumbers(BTreeMap<Stream, RunSet>);
+pub struct AcknowledgedNumbers {
+    /// No entry is empty.
+    counters: BTreeMap<Counter, Arc<CounterRanges>>,
+    stream_count: usize,
+}
 
 impl AcknowledgedNumbers {
-    /// Each stream with its ranges: ascending, neither touching nor overlapping.
-    pub fn iter(&self) -> impl Iterator<Item = (&Stream, &[Run])> {
-        self.0.iter().map(|(stream, ranges)| (stream, &**ranges))
+    /// Each stream with its ranges, which are ascending, and neither touch nor overlap. The streams are
+    /// sorted by origin, series and incarnation.
+    pub fn iter(&self) -> impl Iterator<Item = (Stream, &[Run])> {
+        self.counters.iter().flat_map(|(counter, all)| {
+            all.iter().map(move |(incarnation, ranges)| (counter.stream(incarnation), ranges))
+        })
     }
 
     /// Whether no number is acknowledged.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.counters.is_empty()
     }
 
-    pub(super) fn ranges(&self, stream: &Stream) -> &[Run] {
-        self.0.get(stream).map_or(&[], |ranges| ranges)
+    /// The acknowledged ranges of a stream, ascending.
+    pub fn ranges(&self, stream: &Stream) -> &[Run] {
+        self.counters.get(&stream.counter()).map_or(&[], |all| all.get(stream.incarnation))
+    }
+
+    /// The private registers of the streams. An id may occur several times.
+    pub(super) fn private_registers(&self) -> impl Iterator<Item = RegisterId> {
+        self.counters.keys().filter_map(Counter::private)
+    }
+
+    /// A copy without the private registers that are not in `shared`.
+    pub(super) fn limited_to(&self, shared: &BTreeSet<RegisterId>) -> Self {
+        let mut limited = self.clone();
+        let is_hidden = |counter: &Counter| counter.private().is_some_and(|id| !shared.contains(&id));
+        for (_, all) in limited.counters.extract_if(.., |counter, _| is_hidden(counter)) {
+            limited.stream_count -= all.iter().count();
+        }
+        limited
+    }
+
+    /// The streams whose ranges differ from those in `known`, without the private registers that are not in
+    /// `shared`.
+    pub(super) fn find_changes<'a>(
+        &'a self,
+        known: Option<&'a Self>,
+        shared: &'a BTreeSet<RegisterId>,
+    ) -> impl Iterator<Item = (Stream, &'a [Run])> {
+        let changed = self.counters.iter().filter_map(move |(counter, all)| {
+            let known = known.and_then(|known| known.counters.get(counter));
+            let is_shared = counter.private().is_none_or(|id| shared.contains(&id));
+            // `Arc` compares the addresses first.
+            (is_shared && known != Some(all)).then_some((counter, all, known))
+        });
+        changed.flat_map(|(counter, all, known)| {
+            all.iter()
+                .filter(move |(incarnation, ranges)| {
+                    known.is_none_or(|known| known.get(*incarnation) != *ranges)
+                })
+                .map(move |(incarnation, ranges)| (counter.stream(incarnation), ranges))
+        })
     }
 
     /// Adds ranges, in any order.
@@ -94,50 +204,94 @@ impl AcknowledgedNumbers {
         self.forget_excess();
     }
 
+    fn forget_excess(&mut self) {
+        drop(self.split_off_oldest(STREAMS_MAX));
+    }
+
     fn add_ranges(&mut self, stream: Stream, new: &[Run]) {
-        let mut ranges = self.0.remove(&stream).unwrap_or_default();
-        ranges.extend(new.iter().copied());
+        let known = self.ranges(&stream);
+        let mut ranges: RunSet = known.iter().chain(new).copied().collect();
         if let Some(excess) = ranges.len().checked_sub(RANGES_MAX) {
             ranges.remove_runs(1..=excess);
         }
-        self.replace(stream, ranges);
-    }
-
-    /// Replaces the ranges of a stream, unless `ranges` is empty.
-    pub(super) fn replace(&mut self, stream: Stream, ranges: RunSet) {
-        if !ranges.is_empty() {
-            self.0.insert(stream, ranges);
+        if *ranges != *known {
+            self.replace(stream, &ranges);
         }
     }
 
-    /// Forgets the streams beyond `STREAMS_MAX`, the earliest first. Streams of ended incarnations go before
-    /// those of running ones, which may publish more. No more than the excess is removed, so that replicas
-    /// keep the same streams in whatever order they merge.
-    fn forget_excess(&mut self) {
-        let excess = self.0.len().saturating_sub(STREAMS_MAX);
-        if excess == 0 {
+    /// Replaces the ranges of a stream with those of another set, unless `ranges` is empty.
+    pub(super) fn replace(&mut self, stream: Stream, ranges: &[Run]) {
+        if ranges.is_empty() {
             return;
         }
-        let latest: BTreeMap<PeerId, u64> =
-            self.0.keys().map(|stream| (stream.origin, stream.incarnation)).collect();
-        let (ended, running): (Vec<Stream>, Vec<Stream>) =
-            self.0.keys().partition(|stream| stream.incarnation < latest[&stream.origin]);
-        for stream in ended.iter().chain(&running).take(excess) {
-            self.0.remove(stream);
+        let all = Arc::make_mut(self.counters.entry(stream.counter()).or_default());
+        let indexes = all.locate(stream.incarnation);
+        self.stream_count += usize::from(indexes.is_empty());
+        all.incarnations.splice(indexes.clone(), std::iter::repeat_n(stream.incarnation, ranges.len()));
+        all.ranges.splice(indexes, ranges.iter().copied());
+    }
+
+    /// Removes and returns the streams beyond the number `kept`, the earliest first. Streams of ended
+    /// incarnations go before those of running ones, which may publish more. No more than the excess is
+    /// removed, so that replicas keep the same streams in whatever order they merge.
+    #[must_use]
+    pub fn split_off_oldest(&mut self, kept: usize) -> Self {
+        let excess = self.stream_count.saturating_sub(kept);
+        let mut oldest = Self { counters: BTreeMap::new(), stream_count: excess };
+        if excess == 0 {
+            return oldest;
         }
+        let mut running: BTreeMap<PeerId, u64> = BTreeMap::new();
+        for (counter, all) in &self.counters {
+            let latest = running.entry(counter.origin).or_default();
+            *latest = all.incarnations.last().copied().unwrap_or(0).max(*latest);
+        }
+        // Whether the stream is running, its incarnation, and the index of its counter.
+        let mut candidates: Vec<(bool, u64, usize)> = Vec::new();
+        for (index, (counter, all)) in self.counters.iter().enumerate() {
+            let latest = running[&counter.origin];
+            let earliest = all.iter().take(excess);
+            candidates.extend(earliest.map(|(incarnation, _)| (incarnation == latest, incarnation, index)));
+        }
+        candidates.select_nth_unstable(excess - 1);
+        let mut last_removed: Vec<Option<u64>> = vec![None; self.counters.len()];
+        for &(_, incarnation, index) in &candidates[..excess] {
+            last_removed[index] = last_removed[index].max(Some(incarnation));
+        }
+        for ((counter, all), last) in self.counters.iter_mut().zip(last_removed) {
+            if let Some(last) = last {
+                oldest.counters.insert(*counter, Arc::new(Arc::make_mut(all).split_off_through(last)));
+            }
+        }
+        self.counters.retain(|_, all| !all.ranges.is_empty());
+        self.stream_count = kept;
+        oldest
     }
 
     /// Adds all numbers of `other`.
     pub fn merge(&mut self, other: &Self) {
-        for (stream, ranges) in other.iter() {
-            self.add_ranges(*stream, ranges);
+        for (counter, theirs) in &other.counters {
+            match self.counters.get(counter) {
+                Some(own) if own == theirs => {}
+                Some(_) => {
+                    for (incarnation, ranges) in theirs.iter() {
+                        self.add_ranges(counter.stream(incarnation), ranges);
+                    }
+                }
+                None => {
+                    self.stream_count += theirs.iter().count();
+                    self.counters.insert(*counter, Arc::clone(theirs));
+                }
+            }
         }
         self.forget_excess();
     }
 
     /// The last number of the range that contains `sequence`.
     pub(super) fn find_range_end(&self, stream: &Stream, sequence: u64) -> Option<u64> {
-        self.0.get(stream)?.find_run(sequence).map(|(_, last)| last)
+        let ranges = self.ranges(stream);
+        let &(first, last) = ranges.get(ranges.partition_point(|(_, last)| *last < sequence))?;
+        (first <= sequence).then_some(last)
     }
 
     fn contains(&self, numbered: &Numbered) -> bool {
@@ -154,14 +308,16 @@ impl AcknowledgedNumbers {
     }
 
     /// Whether all of these numbers are acknowledged in a stream.
-    pub fn covers_range(&self, stream: &Stream, run: Run) -> bool {
-        self.0.get(stream).is_some_and(|ranges| ranges.covers(run))
+    pub fn covers_range(&self, stream: &Stream, (from, to): Run) -> bool {
+        self.find_range_end(stream, from).is_some_and(|last| to <= last)
     }
 
     /// The highest acknowledged number below that of a transaction, in one of its series.
     pub fn last_before(&self, header: &Header, series: Series) -> Option<u64> {
         let Numbered { stream, sequence, .. } = Numbered::new(0, header, matches!(series, Series::Open(_)));
-        self.0.get(&stream)?.last_before(sequence)
+        let ranges = self.ranges(&stream);
+        let (_, last) = ranges[..ranges.partition_point(|(first, _)| *first < sequence)].last()?;
+        Some((*last).min(sequence - 1))
     }
 
     /// Converts these numbers to the positions that this peer can acknowledge. `unacknowledged` must list the
@@ -237,6 +393,59 @@ mod tests {
         assert_eq!(numbers.ranges(&never_restarted), [(1, 5)]);
         assert_eq!(numbers.iter().count(), STREAMS_MAX);
         assert_eq!(numbers.ranges(&stream(1)), []);
+    }
+
+    #[test]
+    fn the_oldest_streams_of_all_counters_are_split_off_and_a_running_one_last() {
+        let private =
+            |incarnation| Stream { series: Series::Private(RegisterId([7; 16])), ..stream(incarnation) };
+        let never_restarted = Stream { origin: PeerId::from_bytes([77; 32]), ..stream(0) };
+        let collect = |streams: &[Stream]| {
+            let mut numbers = AcknowledgedNumbers::default();
+            for stream in streams {
+                numbers.add(*stream, &[(1, 2), (4, 5)]);
+            }
+            numbers
+        };
+        let mut numbers = collect(&[stream(4), private(2), stream(1), never_restarted, stream(3), stream(5)]);
+        assert_eq!(numbers.split_off_oldest(3), collect(&[stream(1), private(2), stream(3)]));
+        assert_eq!(numbers, collect(&[never_restarted, stream(4), stream(5)]));
+    }
+
+    #[test]
+    fn a_change_copies_only_the_ranges_of_its_counter() {
+        let other = Stream { origin: PeerId::from_bytes([77; 32]), ..stream(1) };
+        let mut known = AcknowledgedNumbers::default();
+        for stream in [stream(1), stream(2), other] {
+            known.add(stream, &[(1, 5)]);
+        }
+        let mut changed = known.clone();
+        changed.add(stream(2), &[(6, 6)]);
+        changed.add(other, &[(2, 3)]);
+        assert!(Arc::ptr_eq(&known.counters[&other.counter()], &changed.counters[&other.counter()]));
+        let shared = BTreeSet::new();
+        let changes: Vec<_> = changed.find_changes(Some(&known), &shared).collect();
+        assert_eq!(changes, [(stream(2), [(1, 6)].as_slice())]);
+    }
+
+    #[test]
+    fn a_year_of_daily_starts_in_400_registers_is_remembered_exactly() {
+        let of_till = |till: u16, day: u64| {
+            let mut id = [0; 16];
+            id[..2].copy_from_slice(&(till / 2).to_be_bytes());
+            let origin = PeerId::from_bytes([(till % 2) as u8; 32]);
+            Stream { incarnation: day, origin, series: Series::Private(RegisterId(id)) }
+        };
+        let mut numbers = AcknowledgedNumbers::default();
+        for day in 1..=365 {
+            let mut update = AcknowledgedNumbers::default();
+            for till in 0..800 {
+                update.add(of_till(till, day), &[(1, day)]);
+            }
+            numbers.merge(&update);
+        }
+        assert_eq!((numbers.stream_count, numbers.iter().count()), (292_000, 292_000));
+        assert!(numbers.iter().all(|(stream, ranges)| ranges == [(1, stream.incarnation)]));
     }
 
     #[test]

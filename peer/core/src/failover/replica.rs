@@ -165,16 +165,29 @@ impl CursorReplica {
     pub fn private_registers(&self) -> impl Iterator<Item = RegisterId> {
         let of_filter = self.filter.iter().flat_map(|filter| filter.private.iter().copied());
         let of_parked = self.parked.iter().filter_map(|(_, entry)| entry.private);
-        of_filter.chain(self.history.private_registers()).chain(of_parked).chain(
-            self.acknowledged.iter().chain(self.missed.iter()).filter_map(|(stream, _)| stream.private()),
-        )
+        let of_numbers = self.acknowledged.private_registers().chain(self.missed.private_registers());
+        of_filter.chain(self.history.private_registers()).chain(of_parked).chain(of_numbers)
     }
 
     /// The replica for a peer that may learn of only these private registers.
     #[must_use]
     pub fn limited_to(&self, shared: &BTreeSet<RegisterId>) -> Self {
-        let mut room = usize::MAX;
-        self.diff_for(None, shared, &mut room).update.unwrap_or_default()
+        let parked =
+            self.parked.iter().filter(|(_, entry)| entry.private.is_none_or(|id| shared.contains(&id)));
+        Self {
+            identity: self.identity,
+            claim: self.claim,
+            filter: self.filter_for(shared).cloned(),
+            history: self.history.limited_to(shared),
+            parked: parked.map(|(id, entry)| (*id, entry.clone())).collect(),
+            acknowledged: self.acknowledged.limited_to(shared),
+            missed: self.missed.limited_to(shared),
+        }
+    }
+
+    /// The filter, unless it names a private register that is not in `shared`.
+    fn filter_for(&self, shared: &BTreeSet<RegisterId>) -> Option<&SharedFilter> {
+        self.filter.as_ref().filter(|filter| filter.private.iter().all(|id| shared.contains(id)))
     }
 
     /// Computes the update for a remote peer that already has `known`, and is a member of the private
@@ -191,8 +204,7 @@ impl CursorReplica {
     ) -> ReplicaDiff {
         let known = known.filter(|known| known.identity == self.identity);
         let is_shared = |private: Option<RegisterId>| private.is_none_or(|id| shared.contains(&id));
-        let filter =
-            self.filter.as_ref().filter(|filter| filter.private.iter().all(|id| shared.contains(id)));
+        let filter = self.filter_for(shared);
         let has_new_history = known.is_none_or(|known| {
             known.history != self.history
                 && known.history.limited_to(shared) != self.history.limited_to(shared)
@@ -231,14 +243,13 @@ impl CursorReplica {
             (&self.acknowledged, known.map(|known| &known.acknowledged), &mut update.acknowledged),
             (&self.missed, known.map(|known| &known.missed), &mut update.missed),
         ] {
-            for (stream, ranges) in own.iter().filter(|(stream, _)| is_shared(stream.private())) {
-                if sent.is_none_or(|sent| sent.ranges(stream) != ranges) {
-                    has_changes = true;
-                    is_complete = fits(ENTRY_BYTES + RANGE_BYTES * ranges.len());
-                    if is_complete {
-                        new.replace(*stream, ranges.iter().copied().collect());
-                    }
+            for (stream, ranges) in own.find_changes(sent, shared) {
+                has_changes = true;
+                is_complete = fits(ENTRY_BYTES + RANGE_BYTES * ranges.len());
+                if !is_complete {
+                    break;
                 }
+                new.replace(stream, ranges);
             }
         }
         if !has_changes {
@@ -263,10 +274,10 @@ impl CursorReplica {
         }
         self.parked.extend(update.parked.iter().map(|(id, entry)| (*id, entry.clone())));
         for (stream, ranges) in update.acknowledged.iter() {
-            self.acknowledged.replace(*stream, ranges.iter().copied().collect());
+            self.acknowledged.replace(stream, ranges);
         }
         for (stream, ranges) in update.missed.iter() {
-            self.missed.replace(*stream, ranges.iter().copied().collect());
+            self.missed.replace(stream, ranges);
         }
     }
 }

@@ -186,3 +186,15 @@ fn progress_in_a_private_register_is_sent_once_the_keeper_is_a_member() {
     pair.talk(1);
     assert_eq!(pair.replicas[0], pair.replicas[1]);
 }
+
+#[test]
+fn a_newly_shared_register_does_not_make_a_keeper_send_the_other_progress_again() {
+    let mut pair = Pair::serving();
+    let register = RegisterId([7; 16]);
+    pair.store(0, &progress(100, Series::AllOpen));
+    pair.store(0, &progress(1, Series::Private(register)));
+    pair.talk(2);
+    pair.exchanges[0].set_shared(&IDS[1], BTreeSet::from([register]));
+    let updates = pair.talk(2).into_iter().flat_map(|message| message.updates);
+    assert_eq!(updates.map(|(_, update)| update.acknowledged.iter().count()).sum::<usize>(), 1);
+}

@@ -79,6 +79,31 @@ fn a_stored_replica_is_the_same_after_encoding_and_decoding() {
 }
 
 #[test]
+fn a_year_of_daily_starts_is_stored_densely_and_an_earlier_release_reads_the_latest() {
+    const DAY_MS: u64 = 86_400_000;
+    let mut replica = replica();
+    for till in 10..50 {
+        let origin = PeerId::from_bytes([till; 32]);
+        let series = Series::Private(RegisterId([till / 2; 16]));
+        for day in 0..365 {
+            let stream = Stream { incarnation: (20_000 + day) * DAY_MS, origin, series };
+            replica.acknowledged.add(stream, &[(1, 200 + day)]);
+            replica.missed.add(stream, &[(1_000, 1_001), (1_003, 1_003)]);
+        }
+    }
+    let encoded = encode_replica("shop/orders", &replica);
+    assert!(decode_replica(&encoded).expect("valid").1 == replica);
+    let fields = v1::CursorUpdate::decode(encoded.as_slice()).expect("protobuf");
+    assert_eq!(fields.acknowledged.len(), 8_192);
+    assert_eq!(
+        fields.acknowledged.iter().filter(|numbers| numbers.incarnation == 20_364 * DAY_MS).count(),
+        40
+    );
+    let earlier_bytes: usize = fields.earlier_acknowledged.iter().map(prost::Message::encoded_len).sum();
+    assert!(earlier_bytes < 10 * (40 * 365 - 8_192), "{earlier_bytes}");
+}
+
+#[test]
 fn an_unknown_phase_serves_nothing_and_an_unknown_state_stays_parked() {
     let mut encoded = exchange_to_proto(&message(Phase::Serving));
     encoded.phase = 99;

@@ -220,18 +220,15 @@ impl ProgressCheck<'_> {
         (new, old): (&AcknowledgedNumbers, Option<&AcknowledgedNumbers>),
         exempt: &BTreeSet<usize>,
     ) -> Option<String> {
-        let mut old_streams = old.into_iter().flat_map(AcknowledgedNumbers::iter).peekable();
         for (stream, ranges) in new.iter().filter(|(stream, _)| stream.origin != START_TIMES_ORIGIN) {
-            while old_streams.next_if(|(other, _)| *other < stream).is_some() {}
-            let checked: &[Run] =
-                old_streams.next_if(|(other, _)| *other == stream).map_or(&[], |(_, runs)| runs);
+            let checked: &[Run] = old.map_or(&[], |old| old.ranges(&stream));
             let is_new = |number: &u64| {
                 let next_run = checked.get(checked.partition_point(|(_, to)| to < number));
                 next_run.is_none_or(|(from, _)| from > number)
             };
             let changed = ranges.iter().filter(|range| checked.binary_search(range).is_err());
             for number in changed.flat_map(|(from, to)| *from..=*to).filter(is_new) {
-                let index = self.catalog.find_number(*stream, number);
+                let index = self.catalog.find_number(stream, number);
                 let is_admitted =
                     |index| exempt.contains(&index) || self.admit_passing(identity, replica, index);
                 if !index.is_some_and(is_admitted) {

@@ -64,10 +64,10 @@ fn open_part(replica: &CursorReplica) -> CursorReplica {
     let parked = parked.map(|(id, entry)| (*id, entry.clone())).collect();
     let mut open = CursorReplica { claim: replica.claim, parked, ..CursorReplica::empty(replica.identity) };
     for (stream, ranges) in replica.acknowledged.iter().filter(|(stream, _)| stream.private().is_none()) {
-        open.acknowledged.add(*stream, ranges);
+        open.acknowledged.add(stream, ranges);
     }
     for (stream, ranges) in replica.missed.iter().filter(|(stream, _)| stream.private().is_none()) {
-        open.missed.add(*stream, ranges);
+        open.missed.add(stream, ranges);
     }
     open
 }
