@@ -15,9 +15,12 @@ use sorcha_proto::v1::{
 };
 
 use crate::client::Client;
+use crate::patterns::accepts_patterns;
 
 /// Transactions that are counted for a move. Guess: reading their headers takes less than a second.
 const COUNTED_MAX: u64 = 10_000;
+/// The registers, and the patterns, that a peer accepts in one subscription.
+const FILTER_MAX: usize = 64;
 /// How long a peer may take to notice that the previous command of a script has disconnected (guess).
 const DISCONNECT_DELAY: Duration = Duration::from_millis(500);
 
@@ -34,9 +37,23 @@ pub(crate) async fn get_cursor(client: &Client, name: &str) -> Result<Cursor, Fa
     find_cursor(client, name).await?.ok_or_else(missing)
 }
 
-/// The registers to read in place of the cursor; none means all. A request cannot name patterns, so they
-/// widen the selection to all.
-pub(crate) fn select_registers(cursor: &Cursor) -> Vec<String> {
+/// The registers and patterns to read in place of the cursor; none means all.
+pub(crate) async fn select_filter(client: &Client, cursor: &Cursor) -> SubscribeOpen {
+    let has_patterns = (1..=FILTER_MAX).contains(&cursor.register_patterns.len());
+    if has_patterns && cursor.registers.len() <= FILTER_MAX && accepts_patterns(client).await.unwrap_or(false)
+    {
+        SubscribeOpen {
+            registers: cursor.registers.clone(),
+            register_patterns: cursor.register_patterns.clone(),
+            ..SubscribeOpen::default()
+        }
+    } else {
+        SubscribeOpen { registers: select_registers(cursor), ..SubscribeOpen::default() }
+    }
+}
+
+/// The registers of a cursor that reads only named ones; otherwise none.
+fn select_registers(cursor: &Cursor) -> Vec<String> {
     if cursor.all_registers || !cursor.register_patterns.is_empty() {
         Vec::new()
     } else {
@@ -80,8 +97,8 @@ pub(crate) async fn describe_reading(client: &Client, name: &str) -> Result<Effe
         .with_doubts(doubt))
 }
 
-/// The warning for a reader that names a register which the cursor has passed over so far, as after a
-/// mistyped name.
+/// The warning for a reader that asks for a register or pattern which the cursor has passed over so far, as
+/// after a mistyped name.
 pub(crate) fn describe_added_register(cursor: &Cursor, registers: &[String]) -> Option<String> {
     let earlier = select_registers(cursor);
     if earlier.is_empty() || cursor.position == 0 {
@@ -128,11 +145,7 @@ pub(crate) async fn describe_move(client: &Client, request: &MoveCursorRequest) 
     if request.to() == Start::Latest {
         return Ok(skip(&text::count(cursor.behind, "transaction")));
     }
-    let filter = SubscribeOpen {
-        registers: select_registers(&cursor),
-        headers_only: true,
-        ..SubscribeOpen::default()
-    };
+    let filter = SubscribeOpen { headers_only: true, ..select_filter(client, &cursor).await };
     if request.to() == Start::Time && cursor.behind > 0 {
         let waiting =
             SubscribeOpen { start: Start::Position.into(), position: cursor.position, ..filter.clone() };

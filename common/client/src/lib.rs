@@ -22,6 +22,7 @@ pub mod members;
 pub mod name_hints;
 pub mod outbox;
 pub mod participation;
+mod patterns;
 pub mod ping;
 pub mod problems;
 mod register_effects;

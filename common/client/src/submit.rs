@@ -252,7 +252,7 @@ async fn doubt_bare_label(client: &Client, label: &str) -> Result<Option<String>
     };
     // The peer has no warning about a listed label. It has none either if the caller may not read the label,
     // but then warns in its answer.
-    let request = CheckLabelsRequest { registers: vec![label.to_owned()] };
+    let request = CheckLabelsRequest { registers: vec![label.to_owned()], ..CheckLabelsRequest::default() };
     let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
     if checked.is_ok_and(|answer| answer.into_inner().warnings.is_empty()) {
         return Ok(None);

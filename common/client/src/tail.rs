@@ -29,6 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 use crate::client::{Client, PeerConnector};
+use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer};
 use crate::tail_warnings::{warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers};
 use crate::{cursor_effects, headers, wait_until};
 
@@ -69,6 +70,10 @@ pub struct TailArgs {
     /// Print only transactions in these registers
     #[arg(long = "register", value_name = "R")]
     pub registers: Vec<String>,
+    /// Print only transactions in the registers that match, also in later ones, and in those of `--register`.
+    /// `*` stands for any text, as in 'example.org/sales.*'
+    #[arg(long = "register-pattern", value_name = "PATTERN")]
+    pub register_patterns: Vec<String>,
     /// Print only transactions published by these peers, given as names, ids or SPIFFE URIs
     /// (spiffe://TRUST-DOMAIN/NETWORK/PEER). A partner's peer needs its URI or id
     #[arg(long = "origin", value_name = "PEER")]
@@ -159,9 +164,10 @@ pub async fn tail(
         if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
             return Ok(());
         }
-        if !args.registers.is_empty()
+        let wanted = [args.registers.as_slice(), args.register_patterns.as_slice()].concat();
+        if !wanted.is_empty()
             && let Ok(Some(cursor)) = cursor_effects::find_cursor(&client, &args.cursor).await
-            && let Some(warning) = cursor_effects::describe_added_register(&cursor, &args.registers)
+            && let Some(warning) = cursor_effects::describe_added_register(&cursor, &wanted)
         {
             console.warn(&warning);
         }
@@ -181,14 +187,16 @@ async fn start_at_cursor(
         let ahead = text::count(cursor.ahead, "transaction");
         console.warn(&format!("the output includes {ahead} that the cursor has acknowledged out of order"));
     }
-    let mut registers = args.registers.clone();
-    if registers.is_empty() {
-        registers = cursor_effects::select_registers(&cursor);
-        if !cursor.all_registers && registers.is_empty() {
+    let mut args = TailArgs { cursor: String::new(), from: after(cursor.position), ..args.clone() };
+    if args.registers.is_empty() && args.register_patterns.is_empty() {
+        let filter = cursor_effects::select_filter(client, &cursor).await;
+        args.registers = filter.registers;
+        args.register_patterns = filter.register_patterns;
+        if !cursor.all_registers && args.registers.is_empty() && args.register_patterns.is_empty() {
             console.warn("the output includes all registers, although the cursor may read only some: name them with --register");
         }
     }
-    Ok(TailArgs { cursor: String::new(), from: after(cursor.position), registers, ..args.clone() })
+    Ok(args)
 }
 
 async fn print_transactions(
@@ -198,6 +206,9 @@ async fn print_transactions(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let end = connector.timeout().map(|timeout| Instant::now() + timeout);
+    for warning in check_patterns(&client, &args.register_patterns).await? {
+        console.warn(&warning);
+    }
     let mut are_names_checked = warn_of_unknown_registers(&client, &args.registers, console).await?;
     let own = client.own_uri().await?;
     let mut tail = Subscription::open(client, args, end).await?;
@@ -375,10 +386,18 @@ async fn reopen(
         }
         tokio::time::sleep_until(at).await;
         // Resolves the address again, which may have changed.
-        if let Ok(client) = connector.connect().await
-            && let Ok(tail) = Subscription::open(client, args, end).await
-        {
-            return Ok(Some(tail));
+        if let Ok(client) = connector.connect().await {
+            // The peer may have returned with an earlier version.
+            let accepts =
+                if args.register_patterns.is_empty() { Ok(true) } else { accepts_patterns(&client).await };
+            let opened = match accepts {
+                Ok(true) => Subscription::open(client, args, end).await.ok(),
+                Ok(false) => return Err(refuse_old_peer()),
+                Err(_) => None,
+            };
+            if opened.is_some() {
+                return Ok(opened);
+            }
         }
         pause = (2 * pause).min(AGAIN_MAX);
     }
@@ -453,6 +472,7 @@ impl Subscription {
         let open = SubscribeOpen {
             cursor: args.cursor.clone(),
             registers: args.registers.clone(),
+            register_patterns: args.register_patterns.clone(),
             origins: args.origins.clone(),
             erasures: args.erasures,
             ..args.start()

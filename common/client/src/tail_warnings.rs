@@ -24,7 +24,7 @@ pub(crate) async fn warn_of_unknown_registers(
     if registers.is_empty() {
         return Ok(false);
     }
-    let request = CheckLabelsRequest { registers: registers.to_vec() };
+    let request = CheckLabelsRequest { registers: registers.to_vec(), ..CheckLabelsRequest::default() };
     let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
     let warnings = checked.map(|answer| answer.into_inner().warnings).unwrap_or_default();
     for warning in &warnings {

@@ -71,6 +71,10 @@ pub enum Input {
     /// The answer to [`Output::CheckDisclosure`]: the private registers that each keeper may learn of, in the
     /// order in which the keepers were listed.
     Disclosable(Vec<BTreeSet<RegisterId>>),
+    /// All cursors whose pattern selects unacknowledged transactions at this peer, in a private register of
+    /// which the cursor's server is no member. Each comes with that server. The caller sends this every few
+    /// seconds while there are other keepers.
+    Unserved(Vec<(Arc<str>, PeerId)>),
     /// The peer is about to stop serving. [`Output::HandedOver`] follows.
     HandOver,
     /// The peer serves again after a hand-over.

@@ -5,11 +5,12 @@
 //!
 //! An *erasure* is an owner's signed order to delete the bodies of some transactions of a private register.
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use bytes::Bytes;
 use sorcha_peer_core::delivery::StoredTransaction;
-use sorcha_peer_core::failover::Selection;
+use sorcha_peer_core::failover::{RegisterLabel, Selection};
 use sorcha_peer_core::types::WallTime;
 
 /// Decides which registers a subscriber gets. It may exclude more than the [`Selection`], such as an open
@@ -30,8 +31,9 @@ pub trait RegisterRule: Debug + Send + Sync {
 pub struct Filter {
     /// The registers and origins, in a form that can be compared with other filters.
     pub selection: Selection,
-    /// `false`: the subscriber has named no register, so its rights have decided the selection.
-    pub names_registers: bool,
+    /// The names and patterns that the subscriber has asked for; empty: all that it may read. Its rights may
+    /// have narrowed the selection.
+    pub requested: BTreeSet<RegisterLabel>,
     /// The selection in the store's encoding. The store keeps it with the cursor, to count the cursor's lag.
     pub encoded: Bytes,
     pub registers: Box<dyn RegisterRule>,
@@ -51,16 +53,22 @@ impl Filter {
         stored.envelope.header().body_bytes <= self.body_bytes_max
     }
 
-    /// Whether two consumers get the same events.
+    fn requested_patterns(&self) -> impl Iterator<Item = &RegisterLabel> {
+        self.requested.iter().filter(|label| matches!(label, RegisterLabel::Pattern(_)))
+    }
+
+    /// Whether two consumers get the same events. A requested pattern may exclude open transactions that the
+    /// same pattern in the subscriber's rights selects.
     pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
-        self.body_bytes_max == other.body_bytes_max && self.selection.is_equivalent(&other.selection)
+        self.body_bytes_max == other.body_bytes_max
+            && self.selection.is_equivalent(&other.selection)
+            && self.requested_patterns().eq(other.requested_patterns())
     }
 
     /// Whether both subscribers ask for the same, so that only a change of their rights can make the filters
     /// differ.
     pub(crate) fn differs_only_by_rights(&self, other: &Self) -> bool {
-        !self.names_registers
-            && !other.names_registers
+        self.requested == other.requested
             && self.body_bytes_max == other.body_bytes_max
             && self.selection.origins == other.selection.origins
     }

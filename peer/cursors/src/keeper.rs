@@ -108,6 +108,12 @@ impl Keeper {
             && self.exchange.as_ref().is_some_and(|exchange| !exchange.is_leaving())
     }
 
+    /// Whether this keeper has caught up, and is neither handing over nor stepping back.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.hand_over == HandOver::NotBegun
+            && self.exchange.as_ref().is_some_and(|exchange| exchange.is_settled() && !exchange.is_leaving())
+    }
+
     /// Fails if this peer is not a keeper. The error redirects the client to a keeper, if one is known.
     pub(crate) fn check_keeps(&mut self) -> Result<(), CursorError> {
         if self.exchange.is_some() {

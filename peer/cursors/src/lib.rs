@@ -20,7 +20,7 @@
 //! | `hidden_registers` | protects the private registers that are missing from this peer's copy of a filter |
 //! | `reader`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
 //! | `group`, `work_queue`, `parking` | lease batches to the consumers of a cursor, count attempts, and park what keeps failing |
-//! | `keeper`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
+//! | `keeper`, `unserved`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
 //! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
 //! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
 //! | [`ledger`] | a state machine of its own, which tells what the whole peer has missed |
@@ -52,6 +52,7 @@ mod start_times;
 mod storage;
 mod transition;
 mod translation;
+mod unserved;
 mod work_queue;
 
 pub use diagnosis::{GroupStatus, LeaseStatus};

@@ -36,6 +36,7 @@ use crate::session::Session;
 use crate::sessions::{OpenStream, Sessions};
 use crate::storage::{LogData, StoreView};
 use crate::transition::{Goal, Subscriber, Transition};
+use crate::unserved::UnservedCursors;
 
 /// What only the peer that serves a cursor knows about it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,6 +64,7 @@ struct Parts {
     transitions: BTreeMap<Arc<str>, Transition>,
     replication: Replication,
     inbox: Inbox,
+    unserved: UnservedCursors,
     time_bounds: TimeBounds,
 }
 
@@ -75,6 +77,7 @@ impl CursorService {
             transitions: BTreeMap::new(),
             replication: Replication::default(),
             inbox: Inbox::default(),
+            unserved: UnservedCursors::default(),
             time_bounds: TimeBounds::default(),
         };
         Self { effects: Effects::default(), parts }
@@ -194,6 +197,7 @@ impl Parts {
             Input::Disclosable(registers) => {
                 self.replication.send_messages(cx, &mut self.keeper, &self.sessions, registers);
             }
+            Input::Unserved(cursors) => self.unserved.update(cx, &self.keeper, cursors),
             Input::HandOver => {
                 self.replication.begin_hand_over(cx, &mut self.keeper);
                 self.sessions.end_lost_claims(cx, &mut self.keeper);

@@ -80,11 +80,11 @@ impl CursorHost {
 
 /// A machine's store as its cursor service sees it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct CursorStorage<'a> {
-    pub(crate) disk: &'a Disk,
+pub struct CursorStorage<'a> {
+    pub disk: &'a Disk,
     /// Knows from which origins further transactions are on their way.
-    pub(crate) core: Option<&'a Peer>,
-    pub(crate) now: Now,
+    pub core: Option<&'a Peer>,
+    pub now: Now,
 }
 
 impl StoreView for CursorStorage<'_> {

@@ -1,5 +1,7 @@
 //! The registers that a simulated subscriber reads, and the form of that choice for the cursor service.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sorcha_peer_core::failover::{RegisterLabel, Selection};
@@ -53,9 +55,14 @@ impl RegisterSet {
     pub fn to_filter(self, names_registers: bool, store: &Store) -> Filter {
         let labels = if self == Self::ANY { vec![WILDCARD] } else { self.names().collect() };
         let encoded = Bytes::from(labels.join(" "));
+        let selection = decode_selection(&encoded, store);
         Filter {
-            selection: decode_selection(&encoded, store),
-            names_registers,
+            requested: if names_registers {
+                selection.labels.keys().cloned().collect()
+            } else {
+                BTreeSet::new()
+            },
+            selection,
             encoded,
             registers: Box::new(self),
             body_bytes_max: 0,
@@ -80,7 +87,7 @@ fn split_labels(encoded: &[u8]) -> impl Iterator<Item = &str> {
 /// Reads [`Filter::encoded`] at the peer with this store.
 pub fn decode_selection(encoded: &[u8], store: &Store) -> Selection {
     let to_label = |text: &str| match text {
-        WILDCARD => (RegisterLabel::all(), None),
+        _ if text.contains(WILDCARD) => (RegisterLabel::Pattern(text.to_owned()), None),
         PRIVATE_NAME => (RegisterLabel::Name(text.to_owned()), store.private_id(text).or(Some(UNKNOWN_ID))),
         _ => (RegisterLabel::Name(text.to_owned()), None),
     };

@@ -18,6 +18,10 @@ pub struct CursorFilter {
     /// Further registers, with `*` for any text.
     #[prost(string, repeated, tag = "3")]
     pub patterns: Vec<String>,
+    /// The subscriber has asked for the patterns, whereas otherwise they are its rights. Peers before 0.4.0
+    /// ignore this field, which selects nothing.
+    #[prost(bool, tag = "4")]
+    pub has_requested_patterns: bool,
 }
 
 impl CursorFilter {
@@ -52,7 +56,7 @@ mod tests {
     fn filter(registers: &[&str], origins: &[&str]) -> CursorFilter {
         let id = |uri: &&str| Bytes::copy_from_slice(PeerId::of_uri(uri).as_bytes());
         let registers = registers.iter().map(|register| (*register).to_owned()).collect();
-        CursorFilter { registers, origins: origins.iter().map(id).collect(), patterns: Vec::new() }
+        CursorFilter { registers, origins: origins.iter().map(id).collect(), ..CursorFilter::default() }
     }
 
     #[test]

@@ -719,6 +719,11 @@ impl Store {
         Ok(lags)
     }
 
+    /// How far a cursor is behind in the transactions that match a filter; 0 if there is no such cursor.
+    pub fn count_unacknowledged(&self, cursor: &str, filter: &CursorFilter) -> Result<u64, StoreFault> {
+        self.shared.read(|| summaries::count_unacknowledged(&self.shared, cursor, filter))
+    }
+
     /// Runs `read` under the lock of the store's contents. Fails if the store is closed.
     fn read_contents<T>(&self, read: impl Fn(&Contents) -> T) -> Result<T, StoreFault> {
         self.shared.read(|| Ok(read(&self.shared.contents.lock())))

@@ -8,4 +8,5 @@ mod cursors;
 mod filters;
 mod group;
 mod keys;
+mod patterns;
 mod released;

@@ -13,6 +13,7 @@ mod membership;
 mod mistakes;
 mod old_labels;
 mod partners;
+mod patterns;
 mod privacy;
 mod private_or_refused;
 mod recovery;

@@ -14,7 +14,7 @@ use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::types::bounds::IDEMPOTENCY_KEY_BYTES_MAX;
 use sorcha_peer_node::handle::SubmissionKey;
 use sorcha_peer_store::CursorFilter;
-use sorcha_registers::wildcard::matches_any;
+use sorcha_registers::wildcard::{matches_any, matches_pattern, patterns_overlap};
 use sorcha_text::excerpt;
 
 use crate::auth::applications::Application;
@@ -132,8 +132,26 @@ impl Access {
         self.readable().is_none_or(|readable| {
             !filter.matches_all_registers()
                 && filter.registers.iter().all(|register| matches_any(readable, register))
-                && filter.patterns.iter().all(|pattern| readable.contains(pattern))
+                && filter.patterns.iter().all(|pattern| matches_any(readable, pattern))
         })
+    }
+
+    /// The patterns that select exactly what the caller may read of a pattern: the pattern itself, or the
+    /// rights that lie within it. Fails if there are none, or if a right overlaps the pattern only in part.
+    pub(crate) fn narrow_pattern(&self, pattern: &str) -> Result<Vec<String>, ApiError> {
+        let Some(rights) = self.readable().filter(|rights| !matches_any(rights, pattern)) else {
+            return Ok(vec![pattern.to_owned()]);
+        };
+        let overlapping: Vec<String> =
+            rights.iter().filter(|right| patterns_overlap(pattern, right)).cloned().collect();
+        if let Some(right) = overlapping.iter().find(|right| !matches_pattern(pattern, right)) {
+            return Err(self.refuse(&format!(
+                "read all of '{}', which overlaps its right '{}' only in part: ask for a pattern within that right",
+                excerpt(pattern),
+                excerpt(right)
+            )));
+        }
+        if overlapping.is_empty() { Err(self.refuse_register("read", pattern)) } else { Ok(overlapping) }
     }
 
     pub(crate) fn may_write(&self, register: &str) -> bool {

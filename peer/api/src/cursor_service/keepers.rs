@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 
 use super::driver::CursorDriver;
 use super::reports::name_keeper;
+use super::unserved::report_unserved;
 
 /// How often the service learns of the peer's health, and how often while it waits for the peer to catch up.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,6 +29,7 @@ pub(crate) async fn connect(driver: &Arc<CursorDriver>, transport: Transport) {
     let (inbox, messages) = mpsc::channel(MESSAGES_MAX);
     tokio::select! {
         _ = report_health(driver, transport, inbox) => {}
+        _ = Box::pin(report_unserved(driver)) => {}
         () = receive(driver, messages) => {}
     }
 }

@@ -156,15 +156,19 @@ impl Node for NodeService {
         request: Request<v1::CheckLabelsRequest>,
     ) -> GrpcResult<v1::CheckLabelsResponse> {
         let context = self.context(&request);
-        let labels = request.into_inner().registers.into_iter().take(filter::FILTER_MAX);
+        let v1::CheckLabelsRequest { registers, register_patterns } = request.into_inner();
         // Each label may be compared with thousands of names.
         let check = move || {
-            let readable =
-                labels.filter(|label| label.len() <= REGISTER_BYTES_MAX && context.access.may_read(label));
-            readable.filter_map(|label| label_warnings::for_reader(&context, &label)).collect()
+            let [labels, patterns] = [registers, register_patterns].map(|texts| {
+                texts.into_iter().take(filter::FILTER_MAX).filter(|text| text.len() <= REGISTER_BYTES_MAX)
+            });
+            let readable = labels.filter(|label| context.access.may_read(label));
+            let of_labels = readable.filter_map(|label| label_warnings::for_reader(&context, &label));
+            let of_patterns = patterns.filter_map(|pattern| label_warnings::for_pattern(&context, &pattern));
+            of_labels.chain(of_patterns).collect::<Vec<String>>()
         };
         let warnings = tokio::task::spawn_blocking(check).await.map_err(|_| ApiError::draining())?;
-        Ok(Response::new(v1::CheckLabelsResponse { warnings }))
+        Ok(Response::new(v1::CheckLabelsResponse { warnings, accepts_patterns: true }))
     }
 
     async fn subscribe(

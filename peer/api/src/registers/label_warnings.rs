@@ -1,8 +1,10 @@
-//! Warns a caller whose open label may be meant as the name of a private register. A warning names only
-//! private registers that the caller may read or write.
+//! Warns a caller whose open label may be meant as the name of a private register, or as a pattern. A warning
+//! names only private registers that the caller may read or write.
 
 use sorcha_peer_core::label::{Spelling, has_private_form};
-use sorcha_text::excerpt;
+use sorcha_proto::v1::SubscribeOpen;
+use sorcha_registers::wildcard::matches_pattern;
+use sorcha_text::{excerpt, origin_warning};
 
 use crate::context::RequestContext;
 
@@ -31,8 +33,45 @@ pub(crate) fn for_submission(context: &RequestContext, label: &str) -> Option<St
     })
 }
 
-/// The warning for a reader that would wait in vain for the transactions of a private register.
+/// The warning for a subscription with an origin that no peer can have, or with a `*` in a register's name.
+pub(crate) fn for_subscription(context: &RequestContext, open: &SubscribeOpen) -> Option<String> {
+    let of_origin = open.origins.iter().find_map(|origin| origin_warning(origin));
+    of_origin.or_else(|| open.registers.iter().find_map(|label| for_literal_star(context, label)))
+}
+
+fn for_literal_star(context: &RequestContext, label: &str) -> Option<String> {
+    (label.contains('*') && !context.node.registers().is_listed_as_open(label)).then(|| {
+        format!(
+            "'{}' is read as the name of one register: to match several, give it as a pattern (--register-pattern, or registerPattern in the API)",
+            excerpt(label)
+        )
+    })
+}
+
+/// The warning for a pattern that seems to be meant for private registers, and matches none.
+pub(crate) fn for_pattern(context: &RequestContext, pattern: &str) -> Option<String> {
+    let mut names = context.node.store().private_names().list();
+    names.retain(|name| context.access.may_know(name));
+    if names.iter().any(|name| matches_pattern(pattern, name)) {
+        return None;
+    }
+    let shown = excerpt(pattern);
+    if context.node.registers().is_private_pattern(pattern) {
+        return Some(format!(
+            "no private register of this peer matches '{shown}' yet: check the pattern, and that this peer is a member"
+        ));
+    }
+    let mut parts = names.iter().filter_map(|name| name.split_once('/'));
+    let (domain, _) = parts.find(|(_, short)| matches_pattern(pattern, short))?;
+    Some(format!("'{shown}' matches no private register: did you mean '{domain}/{shown}'?"))
+}
+
+/// The warning for a reader that would wait in vain for the transactions of a private register, or of the
+/// registers that a pattern would match.
 pub(crate) fn for_reader(context: &RequestContext, label: &str) -> Option<String> {
+    if label.contains('*') {
+        return for_literal_star(context, label);
+    }
     let node = &context.node;
     let names = context.node.store().private_names();
     if names.founded(label).is_some() || node.registers().is_listed_as_open(label) {

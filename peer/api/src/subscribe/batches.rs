@@ -8,12 +8,13 @@ use sorcha_peer_cursors::{
 };
 use sorcha_peer_net::transport::printable;
 use sorcha_proto::v1;
-use sorcha_text::{excerpt, origin_warning};
+use sorcha_text::excerpt;
 
 use crate::context::RequestContext;
 use crate::cursor_service::driver::PendingRequest;
 use crate::cursor_service::storage::decode_filter;
 use crate::error::ApiError;
+use crate::registers::label_warnings;
 use crate::subscribe::events::{Encoded, encode, gap_at};
 use crate::subscribe::filter::read_subscription;
 use crate::subscribe::subscription::wait_for_shutdown;
@@ -157,12 +158,13 @@ fn count_deliveries(context: &RequestContext, events: &[Event]) {
     }
 }
 
-/// Names an origin that no peer can have, or a private register that the application may read and cannot get
-/// at this peer.
+/// Names an origin that no peer can have, a name that may be meant as a pattern, or a private register that
+/// the application may read and cannot get at this peer.
 fn warn_of_filter(context: &RequestContext, open: &v1::SubscribeOpen) -> Option<String> {
-    open.origins.iter().find_map(|origin| origin_warning(origin)).or_else(|| {
+    label_warnings::for_subscription(context, open).or_else(|| {
         let node = &context.node;
-        let is_unnamed = context.access.is_on_application_port() && open.registers.is_empty();
+        let is_unfiltered = open.registers.is_empty() && open.register_patterns.is_empty();
+        let is_unnamed = context.access.is_on_application_port() && is_unfiltered;
         let register = context.access.readable().filter(|_| is_unnamed)?.iter().find(|register| {
             !register.contains('*') && node.registers().is_private_name(register) && node.store().private_id(register).is_none()
         })?;

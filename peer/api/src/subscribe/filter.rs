@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::ban::Subject;
 use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::failover::RegisterLabel;
 use sorcha_peer_core::register::Role;
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_cursors::{Filter, Members, Start, Subscription};
@@ -23,7 +24,7 @@ use crate::error::ApiError;
 use crate::store_reads::read_store;
 use crate::transactions::register_filter::RegisterFilter;
 
-/// Registers, or origins, in one filter.
+/// Registers, patterns or origins in one filter.
 pub(crate) const FILTER_MAX: usize = 64;
 /// Characters of a cursor's name.
 pub(crate) const CURSOR_CHARS_MAX: usize = 63;
@@ -43,8 +44,9 @@ pub(super) async fn read_subscription(
     let id = |text: &String| Ok(Bytes::copy_from_slice(parse_origin(&own, text)?.as_bytes()));
     let origins = open.origins.iter().map(id).collect::<Result<_, ApiError>>()?;
     // The filter may serve later requests too, each of which brings its own token.
+    let access = context.access.without_expiry();
     let registers =
-        RegisterFilter::new(&context.node, &context.access.without_expiry(), open.registers.clone())?;
+        RegisterFilter::new(&context.node, &access, open.registers.clone(), &open.register_patterns)?;
     registers.check_subscription()?;
     let stored = CursorFilter { origins, ..registers.for_store() };
     let start = if open.start() == subscribe_open::Start::Last && open.last > 0 {
@@ -56,18 +58,20 @@ pub(super) async fn read_subscription(
     } else {
         read_start(open)
     };
+    let members = if context.access.is_on_application_port() {
+        find_members(&context.node, registers.names()).await?
+    } else {
+        Members::All
+    };
+    let names = open.registers.iter().cloned().map(RegisterLabel::Name);
+    let patterns = open.register_patterns.iter().cloned().map(RegisterLabel::Pattern);
     let filter = Arc::new(Filter {
         selection: context.cursors.storage.to_selection(&stored),
-        names_registers: !open.registers.is_empty(),
+        requested: names.chain(patterns).collect(),
         encoded: stored.encode_to_vec().into(),
         registers: Box::new(registers),
         body_bytes_max: if open.headers_only { 0 } else { body_bytes_max },
     });
-    let members = if context.access.is_on_application_port() {
-        find_members(&context.node, &open.registers).await?
-    } else {
-        Members::All
-    };
     Ok(Subscription { filter, start, takes_over: open.take_over, members, wants_erasures: open.erasures })
 }
 
@@ -131,7 +135,11 @@ fn check_open(open: &SubscribeOpen) -> Result<(), ApiError> {
         );
         return Err(ApiError::invalid("cursor", message));
     }
-    for (field, given) in [("registers", open.registers.len()), ("origins", open.origins.len())] {
+    for (field, given) in [
+        ("registers", open.registers.len()),
+        ("register_patterns", open.register_patterns.len()),
+        ("origins", open.origins.len()),
+    ] {
         if given > FILTER_MAX {
             let message = format!("{given} {field} are named; a filter takes at most {FILTER_MAX}");
             return Err(ApiError::invalid(field, message));

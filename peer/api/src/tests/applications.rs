@@ -131,6 +131,59 @@ async fn an_application_reads_and_writes_only_its_registers() {
 }
 
 #[tokio::test]
+async fn a_pattern_selects_only_what_the_application_may_read() {
+    let fixture = PeerWithApplications::start().await;
+    for register in ["orders", "news-1", "news-2", "newsletter", "salaries"] {
+        fixture.peer.submit(register, "a").await;
+    }
+    let registers = |list: &serde_json::Value| -> Vec<String> {
+        let transactions = list.as_array().expect("a list").iter();
+        transactions.map(|transaction| transaction["register"].as_str().expect("a name").to_owned()).collect()
+    };
+    for (number, (token, query, expected)) in [
+        ("admin", "registerPattern=news*", vec!["news-1", "news-2", "newsletter"]),
+        ("admin", "register=news*", vec![]),
+        ("shop", "registerPattern=news*", vec!["news-1", "news-2"]),
+        ("shop", "registerPattern=*", vec!["orders", "news-1", "news-2"]),
+        ("shop", "registerPattern=news-*2&register=orders", vec!["orders", "news-2"]),
+        ("shop", "registerPattern=news-1&registerPattern=ord*", vec!["orders", "news-1"]),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let page =
+            fixture.call(token, Method::GET, &format!("/v1/transactions?latest=9&{query}")).await.json();
+        assert_eq!(registers(&page["transactions"]), expected, "{token} {query}");
+        let mut taken = Vec::new();
+        while taken.len() < expected.len() {
+            let path = format!("/v1/cursors/c{number}/take?wait=60s&{query}");
+            let batch = fixture.call(token, Method::POST, &path).await.json();
+            assert_ne!(batch["batch"], "", "{token} {query}");
+            taken.extend(registers(&batch["events"]));
+        }
+        assert_eq!(taken, expected, "{token} {query}");
+    }
+    for (name, patterns) in [("c2", ["news-*"]), ("c4", ["news-*2"])] {
+        let cursor = fixture.call("shop", Method::GET, &format!("/v1/cursors/{name}")).await.json();
+        assert!(
+            cursor["registerPatterns"] == serde_json::json!(patterns) && cursor["behind"] == 2,
+            "{cursor}"
+        );
+    }
+    for (pattern, reason) in [
+        ("sal*", "may not read register 'sal*'"),
+        ("salaries", "may not read"),
+        ("*-1", "its right 'news-*'"),
+    ] {
+        let refused =
+            fixture.call("shop", Method::GET, &format!("/v1/subscribe?registerPattern={pattern}")).await;
+        assert!(refused.code == 403 && refused.text().contains(reason), "{}", refused.text());
+    }
+    let literal = fixture.call("admin", Method::POST, "/v1/cursors/literal/take?register=news*").await.text();
+    assert!(literal.contains("give it as a pattern"), "{literal}");
+}
+
+#[tokio::test]
 async fn an_application_sees_only_the_open_registers_that_it_may_read() {
     let fixture = PeerWithApplications::start().await;
     for register in ["orders", "orders", "Orders", "salaries"] {

@@ -36,7 +36,7 @@ pub(crate) async fn list(
             format!("sort '{}' is not known: use {}", excerpt(&request.sort), SORT_ORDERS.join(", "));
         return Err(ApiError::invalid("sort", message));
     }
-    let readable = RegisterFilter::new(&context.node, &context.access, Vec::new())?;
+    let readable = RegisterFilter::new(&context.node, &context.access, Vec::new(), &[])?;
     read_store(context.node.store(), move |store| {
         let mut list = store.open_registers()?;
         list.registers.retain(|(name, total)| readable.matches(name, false, total.last_published));

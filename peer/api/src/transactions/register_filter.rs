@@ -1,13 +1,18 @@
 //! Selects transactions by register (a named series of transactions) for subscriptions and reads: the
-//! registers that the request names, or else all that the caller may read.
+//! registers that the request names or matches by a pattern, or else all that the caller may read.
 //!
 //! An open register is a free label that any peer may use. A private register is named
 //! `<trust domain>/<name>`, and only its members get it.
 
+use std::collections::BTreeSet;
+
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_peer_cursors::RegisterRule;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{CursorFilter, StoredTransaction};
+use sorcha_registers::wildcard::matches_pattern;
+use sorcha_text::excerpt;
 
 use crate::auth::access::Access;
 use crate::error::{ApiError, ErrorKind};
@@ -17,15 +22,48 @@ use crate::error::{ApiError, ErrorKind};
 pub(crate) struct RegisterFilter {
     node: NodeHandle,
     pub(crate) access: Access,
-    /// Empty: all that the caller may read.
+    /// Without names and patterns, the filter selects all that the caller may read.
     named: Vec<String>,
+    patterns: Vec<RequestedPattern>,
+    /// The same selection for the store, within the caller's rights. It does not tell open from private
+    /// registers.
+    stored: CursorFilter,
+}
+
+/// A pattern of a request.
+#[derive(Debug, Clone)]
+struct RequestedPattern {
+    text: String,
+    matches_open: bool,
 }
 
 impl RegisterFilter {
-    /// Fails if the caller may not read one of the named registers.
-    pub(crate) fn new(node: &NodeHandle, access: &Access, named: Vec<String>) -> Result<Self, ApiError> {
-        named.iter().try_for_each(|register| access.check_read(register))?;
-        Ok(Self { node: node.clone(), access: access.clone(), named })
+    /// Fails if the caller may not read one of the named registers, or if a pattern cannot be narrowed to the
+    /// caller's rights. In a name, `*` is an ordinary character.
+    pub(crate) fn new(
+        node: &NodeHandle,
+        access: &Access,
+        named: Vec<String>,
+        patterns: &[String],
+    ) -> Result<Self, ApiError> {
+        if let Some(pattern) = patterns.iter().find(|pattern| pattern.len() > REGISTER_BYTES_MAX) {
+            let message =
+                format!("pattern '{}' is too long: use at most {REGISTER_BYTES_MAX} bytes", excerpt(pattern));
+            return Err(ApiError::invalid("registerPattern", message));
+        }
+        let stored = if named.is_empty() && patterns.is_empty() {
+            let rights = access.readable().unwrap_or_default().iter().cloned();
+            let (patterns, registers) = rights.partition(|right| right.contains('*'));
+            CursorFilter { registers, patterns, ..CursorFilter::default() }
+        } else {
+            narrow_request(access, &named, patterns)?
+        };
+        let to_requested = |text: &String| RequestedPattern {
+            text: text.clone(),
+            matches_open: !node.registers().is_private_pattern(text),
+        };
+        let patterns = patterns.iter().map(to_requested).collect();
+        Ok(Self { node: node.clone(), access: access.clone(), named, patterns, stored })
     }
 
     /// Fails where a subscriber would wait for ever: for an open register that this peer does not hold, or
@@ -42,21 +80,25 @@ impl RegisterFilter {
                 && !node.registers().settings().configured.hold.contains(*label)
                 && !node.registers().is_private_name(label)
         };
-        let Some(label) = self.named.iter().find(is_missing) else { return Ok(()) };
+        let Some(label) = self.names().iter().find(is_missing) else { return Ok(()) };
         let message = format!(
             "this peer does not hold register '{}': subscribe at another peer, or add it to registers.hold",
-            sorcha_text::excerpt(label)
+            excerpt(label)
         );
         Err(ApiError { field: Some("register"), ..ApiError::new(ErrorKind::Conflict, message) })
     }
 
-    /// The labels or patterns that it selects; empty: all.
-    fn labels(&self) -> &[String] {
-        if self.named.is_empty() { self.access.readable().unwrap_or_default() } else { &self.named }
+    fn is_by_rights(&self) -> bool {
+        self.named.is_empty() && self.patterns.is_empty()
+    }
+
+    /// The registers that the request names, also by a pattern without `*`.
+    pub(crate) fn names(&self) -> &[String] {
+        if self.is_by_rights() { &[] } else { &self.stored.registers }
     }
 
     pub(crate) fn matches_all(&self) -> bool {
-        self.named.is_empty() && self.access.readable().is_none()
+        self.is_by_rights() && self.access.readable().is_none()
     }
 
     pub(crate) fn matches_stored(&self, stored: &StoredTransaction) -> bool {
@@ -64,8 +106,13 @@ impl RegisterFilter {
         self.matches(&header.register, header.private.is_some(), stored.received)
     }
 
-    fn selects(&self, register: &str) -> bool {
-        (self.named.is_empty() || self.named.iter().any(|named| named == register))
+    fn selects(&self, register: &str, is_private: bool) -> bool {
+        let is_match = |pattern: &RequestedPattern| {
+            (is_private || pattern.matches_open) && matches_pattern(&pattern.text, register)
+        };
+        (self.is_by_rights()
+            || self.named.iter().any(|named| named == register)
+            || self.patterns.iter().any(is_match))
             && self.access.may_read(register)
     }
 
@@ -75,10 +122,10 @@ impl RegisterFilter {
         self.private_since(label).is_some_and(|founded| founded <= received)
     }
 
-    /// Whether a label, or a pattern of the caller's rights, may select new open transactions.
+    /// Whether a label or a pattern may select new open transactions.
     fn may_be_open(&self, label: &str) -> bool {
-        let is_private_pattern = label.contains('*') && self.node.registers().is_private_name(label);
-        !is_private_pattern && self.private_since(label).is_none()
+        let is_private = label.contains('*') && self.node.registers().is_private_pattern(label);
+        !is_private && self.private_since(label).is_none()
     }
 
     fn private_since(&self, label: &str) -> Option<WallTime> {
@@ -89,25 +136,47 @@ impl RegisterFilter {
             .filter(|_| !self.node.registers().is_listed_as_open(label))
     }
 
-    /// The filter for the store. `*` is a wildcard in rights, and an ordinary character in a label that a
-    /// request names.
+    /// The filter for the store.
     pub(crate) fn for_store(&self) -> CursorFilter {
-        let is_pattern = |label: &String| self.named.is_empty() && label.contains('*');
-        let (patterns, registers) = self.labels().iter().cloned().partition(is_pattern);
-        CursorFilter { registers, patterns, ..CursorFilter::default() }
+        self.stored.clone()
     }
+}
+
+/// The store's filter for a request with names or patterns. It is never empty, which would select everything.
+fn narrow_request(access: &Access, named: &[String], patterns: &[String]) -> Result<CursorFilter, ApiError> {
+    let mut registers = named.to_vec();
+    let mut narrowed = BTreeSet::<String>::new();
+    for pattern in patterns {
+        if pattern.contains('*') {
+            narrowed.extend(access.narrow_pattern(pattern)?);
+        } else {
+            // Only a name is hidden from the serving peers that are not members of its register.
+            registers.push(pattern.clone());
+        }
+    }
+    registers.iter().try_for_each(|register| access.check_read(register))?;
+    Ok(CursorFilter {
+        registers,
+        has_requested_patterns: !narrowed.is_empty(),
+        patterns: narrowed.into_iter().collect(),
+        ..CursorFilter::default()
+    })
 }
 
 impl RegisterRule for RegisterFilter {
     fn matches(&self, register: &str, is_private: bool, received: WallTime) -> bool {
         self.matches_all()
-            || self.selects(register) && (is_private || !self.has_private_name(register, received))
+            || self.selects(register, is_private)
+                && (is_private || !self.has_private_name(register, received))
     }
 
     fn matches_gap(&self, register: Option<&str>) -> bool {
         match register {
-            Some(register) => self.selects(register),
-            None => self.matches_all() || self.labels().iter().any(|label| self.may_be_open(label)),
+            Some(register) => self.selects(register, self.node.store().private_id(register).is_some()),
+            None => {
+                let mut labels = self.stored.registers.iter().chain(&self.stored.patterns);
+                self.matches_all() || labels.any(|label| self.may_be_open(label))
+            }
         }
     }
 }

@@ -5,9 +5,8 @@
 //! In this file, a *label* is a register's name or a pattern of names.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::slice;
 
-use sorcha_registers::wildcard::matches_any;
+use sorcha_registers::wildcard::{matches_pattern, patterns_overlap};
 
 use crate::data::register::RegisterId;
 use crate::types::PeerId;
@@ -35,7 +34,7 @@ impl RegisterLabel {
     fn matches(&self, register: &str) -> bool {
         match self {
             Self::Name(name) => name == register,
-            Self::Pattern(pattern) => matches_any(slice::from_ref(pattern), register),
+            Self::Pattern(pattern) => matches_pattern(pattern, register),
         }
     }
 
@@ -50,12 +49,7 @@ impl RegisterLabel {
         let (Self::Pattern(first), Self::Pattern(second)) = (self, other) else {
             return self.covers(other) || other.covers(self);
         };
-        // Each `*` matches any text, so only the parts before the first `*` and after the last one can
-        // conflict.
-        let [start, other_start] = [first, second].map(|text| text.split('*').next().unwrap_or_default());
-        let [end, other_end] = [first, second].map(|text| text.rsplit('*').next().unwrap_or_default());
-        (start.starts_with(other_start) || other_start.starts_with(start))
-            && (end.ends_with(other_end) || other_end.ends_with(end))
+        patterns_overlap(first, second)
     }
 }
 

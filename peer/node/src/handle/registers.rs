@@ -58,6 +58,12 @@ impl RegisterHandle {
         domain == self.own_domain || self.settings.tls.as_ref().is_some_and(is_trusted)
     }
 
+    /// Whether a pattern with `*` begins with a trusted domain, and so stands for private registers.
+    pub fn is_private_pattern(&self, pattern: &str) -> bool {
+        pattern.split_once('/').is_some_and(|(domain, _)| !domain.contains('*'))
+            && self.is_private_name(pattern)
+    }
+
     /// The full names of the private registers that this peer is or was a member of, in order.
     pub async fn names(&self) -> Result<Vec<Arc<str>>, Stopped> {
         self.queue.inspect(|peer| peer.view.register_names()).await

@@ -1,7 +1,7 @@
 //! Tests which stream of a cursor `CursorService` lets read and acknowledge, and how long a stream holds
 //! transactions back.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -147,7 +147,7 @@ impl Peer {
     fn open(&mut self, cursor: &str) -> (RequestId, u64) {
         let filter = Arc::new(Filter {
             selection: Selection::default(),
-            names_registers: false,
+            requested: BTreeSet::new(),
             encoded: Bytes::new(),
             registers: Box::new(AnyRegister),
             body_bytes_max: 0,

@@ -3,6 +3,7 @@
 mod bulk;
 mod cursor_exchange;
 mod cursor_failover;
+mod cursor_patterns;
 mod cursor_streams;
 mod cuts;
 mod delivery_order;

@@ -19,6 +19,7 @@ use sorcha_peer_core::register::{RegisterId, Selection, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, WallTime};
 
 use crate::error::StoreError;
+use crate::filter::CursorFilter;
 use crate::index::entry::RegisterKey;
 use crate::index::matching::Matcher;
 use crate::index::open_totals::{OpenRegisterList, OpenTotals, OpenTotalsCache};
@@ -136,6 +137,22 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
             (unread.into_iter().map(|(from, to)| positions.held.range_cardinality(from..=to)).sum(), has_lost)
         };
     Ok(Some(CursorLag { name: name.to_owned(), state: cursor.state, behind, has_gap, ahead, parked, server }))
+}
+
+/// Counts the transactions that match a filter and that a cursor has not acknowledged.
+pub(crate) fn count_unacknowledged(
+    shared: &Shared,
+    name: &str,
+    filter: &CursorFilter,
+) -> Result<u64, StoreError> {
+    let contents = shared.contents.lock();
+    let Some(acknowledged) = contents.state.cursors.get(name).map(|cursor| cursor.state.clone()) else {
+        return Ok(0);
+    };
+    let view = contents.view.clone();
+    let matcher = Matcher::exact(filter, |register| contents.state.registers.id_of(register));
+    drop(contents);
+    matcher.count_unacknowledged(&view, &acknowledged)
 }
 
 /// Calls `visit` with the name of each open register in which `origin` has published, until `visit` breaks.

@@ -19,7 +19,7 @@ use crate::rest::parameters::{NUMBER, Parameter, TEXT, ValueType, millis, number
 use crate::rest::query::Query;
 use crate::rest::route::Route;
 use crate::rest::routes::subscribe::{
-    BODIES, ERASURES, FROM, ORIGIN, REGISTER, TAKE_OVER, parse_open, parse_start,
+    BODIES, ERASURES, FROM, ORIGIN, REGISTER, REGISTER_PATTERN, TAKE_OVER, parse_open, parse_start,
 };
 use crate::subscribe::take_request::{
     BACKOFF_MS_DEFAULT, BACKOFF_MS_MAX, BATCH_MAX, BatchResult, LEASE_MS_DEFAULT, LEASE_MS_MAX,
@@ -109,7 +109,7 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Take the next batch of transactions, as one of several consumers of a cursor")
             .description("Each transaction goes to one consumer. A batch that is not acknowledged within `lease` goes to another one. `events` are those of `/v1/subscribe`, without bodies of more than 64 KiB: read these from `/v1/transactions/{id}/body`.")
             .schema::<BatchJson>()
-            .parameters(&[NAME, MAX, WAIT, LEASE, DONE, PROCESSED, FAILED, RESULTS, REASON, ORDERED, PARK_AFTER, BACKOFF, FROM, REGISTER, ORIGIN, BODIES, ERASURES, TAKE_OVER])
+            .parameters(&[NAME, MAX, WAIT, LEASE, DONE, PROCESSED, FAILED, RESULTS, REASON, ORDERED, PARK_AFTER, BACKOFF, FROM, REGISTER, REGISTER_PATTERN, ORIGIN, BODIES, ERASURES, TAKE_OVER])
             .errors(&[409, 421, 429])
             .example("curl --request POST 'http://HOST/v1/cursors/app/take?max=100&wait=10s'"),
         Route::post("/v1/cursors/{name}/extend", "extendLease", Permission::Application, extend_lease)

@@ -14,14 +14,16 @@ use futures::StreamExt;
 use http::HeaderMap;
 use serde_json::{Value, json};
 use sorcha_peer_core::delivery::parse_resume_token;
+use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{self, SubscribeOpen};
-use sorcha_text::{excerpt, origin_warning, parse_time};
+use sorcha_text::{excerpt, parse_time};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::auth::access::Permission;
 use crate::context::RequestContext;
 use crate::error::ApiError;
+use crate::registers::label_warnings;
 use crate::rest::event_json::describe;
 use crate::rest::parameters::{Parameter, TEXT, ValueType, text};
 use crate::rest::query::Query;
@@ -40,6 +42,9 @@ pub(super) const FROM: Parameter = Parameter::query("from", ValueType::Text { mi
     .description("Start of a new cursor, or of a subscription without one: `earliest`, `latest`, a position to start after, or a time (RFC 3339)");
 pub(super) const REGISTER: Parameter = Parameter::query("register", text(usize::MAX, None))
     .description("Only transactions of these registers")
+    .repeated(FILTER_MAX);
+pub(super) const REGISTER_PATTERN: Parameter = Parameter::query("registerPattern", text(REGISTER_BYTES_MAX, None))
+    .description("Only transactions of the registers that match, and of those in `register`. `*` stands for any text. A pattern that begins with a trust domain matches only private registers")
     .repeated(FILTER_MAX);
 pub(super) const ORIGIN: Parameter = Parameter::query("origin", TEXT)
     .description("Only transactions that these peers published: SPIFFE URI, name or id")
@@ -60,10 +65,10 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/v1/subscribe", "subscribe", Permission::Application, subscribe)
             .head(Permission::Public, describe_stream)
             .summary("Subscribe to transactions as server-sent events")
-            .description("Events: `open` {cursor, generation, position, and `warning` if an origin can match nothing}, `transaction` (a Transaction with body in base64, more, late, and idempotencyHash and possibly submittedUnixMs if a retry at another peer may duplicate it), `body` {position, body, more} for further parts of a large body, `caught-up` {position}, `gap` {from, to} for positions whose transactions retention removed, or with `reason` for transactions that the cursor passed under another filter, `origin-gap` {origin, incarnation, fromSequence, toSequence, removed, register} for sequence numbers of an origin that have not arrived in time, `erasure` (an Erasure) with erasures=true, `end` (a Problem) before the peer closes the stream. A client without a cursor continues after the event whose id it sends in Last-Event-ID, a client with a cursor after its last acknowledgement.")
+            .description("Events: `open` {cursor, generation, position, and `warning` if an origin or a register seems mistaken}, `transaction` (a Transaction with body in base64, more, late, and idempotencyHash and possibly submittedUnixMs if a retry at another peer may duplicate it), `body` {position, body, more} for further parts of a large body, `caught-up` {position}, `gap` {from, to} for positions whose transactions retention removed, or with `reason` for transactions that the cursor passed under another filter, `origin-gap` {origin, incarnation, fromSequence, toSequence, removed, register} for sequence numbers of an origin that have not arrived in time, `erasure` (an Erasure) with erasures=true, `end` (a Problem) before the peer closes the stream. A client without a cursor continues after the event whose id it sends in Last-Event-ID, a client with a cursor after its last acknowledgement.")
             .responds(200, "text/event-stream")
             .schema::<v1::Transaction>()
-            .parameters(&[CURSOR, FROM, REGISTER, ORIGIN, BODIES, ERASURES, TAKE_OVER, LAST_EVENT_ID])
+            .parameters(&[CURSOR, FROM, REGISTER, REGISTER_PATTERN, ORIGIN, BODIES, ERASURES, TAKE_OVER, LAST_EVENT_ID])
             .errors(&[409, 421, 429])
             .example("curl --no-buffer 'http://HOST/v1/subscribe?cursor=app&register=R'"),
     ]
@@ -84,7 +89,7 @@ async fn subscribe(
     });
     let resume = resume.transpose()?;
     let cursor = open.cursor.clone();
-    let warning = open.origins.iter().find_map(|origin| origin_warning(origin));
+    let warning = label_warnings::for_subscription(&context, &open);
     let request = SubscriptionRequest { open, resume, requests: None, client };
     let (start, queued, ended) =
         subscription::start_stream(context, Arc::clone(&api.streams), request).await?;
@@ -115,6 +120,7 @@ pub(super) fn parse_open(cursor: &str, query: &Query) -> Result<SubscribeOpen, A
     let mut open = SubscribeOpen {
         cursor: cursor.to_owned(),
         registers: query.values(&REGISTER).map(str::to_owned).collect(),
+        register_patterns: query.values(&REGISTER_PATTERN).map(str::to_owned).collect(),
         origins: query.values(&ORIGIN).map(str::to_owned).collect(),
         headers_only: query.text(&BODIES) == "none",
         take_over: query.flag(&TAKE_OVER),

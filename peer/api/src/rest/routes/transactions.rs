@@ -41,6 +41,9 @@ const LATEST: Parameter = Parameter::query("latest", number(1, PAGE_MAX, None))
 const REGISTER: Parameter = Parameter::query("register", text(REGISTER_BYTES_MAX, None))
     .description("With `latest`: only transactions of these registers")
     .repeated(FILTER_MAX);
+const REGISTER_PATTERN: Parameter = Parameter::query("registerPattern", text(REGISTER_BYTES_MAX, None))
+    .description("With `latest`: only transactions of the registers that match, as in `/v1/subscribe`")
+    .repeated(FILTER_MAX);
 const UNTIL: Parameter = Parameter::query("until", TEXT)
     .description("With `latest`: only transactions that arrived before this time (RFC 3339)");
 const WANTED: Parameter = Parameter::query("wanted", number(0, HOLDERS_MAX as u64, Some(HOLDERS_MAX as u64)))
@@ -57,7 +60,7 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("List transactions in arrival order")
             .description("Returns pages of headers. For the next page, repeat the request with `after` set to the page's `next`. `gaps` lists missing positions: retention removed their transactions, or they are beyond the end of this store. In the second case the page is empty and has a `warning`; `after=0` starts again.")
             .schema::<Page>()
-            .parameters(&[AFTER, LIMIT, LATEST, REGISTER, UNTIL])
+            .parameters(&[AFTER, LIMIT, LATEST, REGISTER, UNTIL, REGISTER_PATTERN])
             .example("curl 'http://HOST/v1/transactions?after=0&limit=10'"),
         Route::get("/v1/transactions/{id}", "getTransaction", Permission::Application, get_transaction)
             .on_dashboard()
@@ -105,7 +108,11 @@ async fn list_transactions(context: RequestContext, query: Query) -> JsonResult<
         time.map(|unix_ms| u64::try_from(unix_ms).unwrap_or(0))
     });
     let named = query.values(&REGISTER).map(str::to_owned).collect();
-    let registers = RegisterFilter::new(&context.node, &context.access, named)?;
+    let patterns: Vec<String> = query.values(&REGISTER_PATTERN).map(str::to_owned).collect();
+    if latest == 0 && !patterns.is_empty() {
+        return Err(ApiError::invalid("latest", "'registerPattern' needs 'latest', such as latest=50"));
+    }
+    let registers = RegisterFilter::new(&context.node, &context.access, named, &patterns)?;
     let search = Search { registers, until_unix_ms: until.transpose()? };
     if latest == 0 && (query.given(&REGISTER).is_some() || search.until_unix_ms.is_some()) {
         return Err(ApiError::invalid("latest", "'register' and 'until' need 'latest', such as latest=50"));

@@ -1,0 +1,75 @@
+//! `tail --register-pattern`.
+
+use anyhow::ensure;
+use serde_json::json;
+use sorcha_e2e::all_released_programs;
+use sorcha_e2e::client::{get, submit};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::{bootstrap, network, start_linked};
+use sorcha_e2e::programs::ProgramOutput;
+
+use crate::registers::harness::create;
+
+const SALES: &str = "solo.test/sales.*";
+/// An open register whose name matches [`SALES`].
+const NOTES: &str = "solo.test/sales.notes";
+
+fn tail(peer: &Solo, args: &[&str]) -> anyhow::Result<ProgramOutput> {
+    peer.cli(&[&["tail", "--no-follow", "--raw"], args].concat())
+}
+
+#[test]
+fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -> anyhow::Result<()> {
+    let [office, till] = network(["office", "till"])?;
+    let office = &office;
+    let till = &till;
+    office.configure(&format!("{}registers: {{open: [{NOTES}]}}\n", bootstrap([till])))?;
+    let _running = start_linked([office, till])?;
+    let sell = |register: &str, body: &str| -> anyhow::Result<String> {
+        create(till, register, &[office])?;
+        submit(till, &format!("{register}&ack=1"), body.as_bytes())
+    };
+    sell("solo.test/sales.berlin", "berlin")?;
+    sell("solo.test/wages", "wages")?;
+    submit(office, NOTES, b"notes")?;
+    submit(office, "news", b"news")?;
+
+    let with_cursor = ["--cursor", "books", "--register-pattern", SALES];
+    let first = tail(office, &with_cursor)?.ok()?;
+    ensure!(first.text() == "berlin" && !first.err.contains("warning"), "{} {}", first.text(), first.err);
+    assert_eq!(get(office, "/v1/cursors/books")?["registerPatterns"], json!([SALES]));
+    sell("solo.test/sales.paris", "paris")?;
+    assert_eq!(tail(office, &["--cursor", "books", "--peek"])?.ok()?.text(), "paris");
+    assert_eq!(tail(office, &with_cursor)?.ok()?.text(), "paris");
+    let both = tail(office, &["--register-pattern", "solo.test/*.berlin", "--register", "news"])?.ok()?;
+    assert_eq!(both.text(), "berlinnews");
+
+    for (args, hint) in [
+        (["--register", SALES], "--register-pattern"),
+        (["--register-pattern", "sales.*"], "did you mean 'solo.test/sales.*'?"),
+        (["--register-pattern", "solo.test/sale.*"], "no private register of this peer matches"),
+    ] {
+        let output = tail(office, &args)?.ok()?;
+        ensure!(output.out.is_empty() && output.err.contains(hint), "{args:?}: {}", output.err);
+    }
+    Ok(())
+}
+
+#[test]
+fn tail_with_a_pattern_is_refused_at_a_released_peer() -> anyhow::Result<()> {
+    for released in all_released_programs!("tail_with_a_pattern_is_refused_at_a_released_peer") {
+        let peer = Solo::prepare("office")?.by(&released.peer);
+        let _running = peer.start()?;
+        submit(&peer, "wages", b"wages")?;
+        let output = tail(&peer, &["--register-pattern", "sales.*"])?;
+        ensure!(
+            output.code == Some(4)
+                && output.out.is_empty()
+                && output.err.contains("too old for --register-pattern"),
+            "{:?}: {}",
+            released.release,
+            output.err
+        );
+    }
+    Ok(())
+}
