@@ -24,8 +24,11 @@ type Handler func(ctx context.Context, transaction *Transaction) error
 
 // ConsumeOptions are those of Consume and ConsumeTx.
 type ConsumeOptions struct {
-	// Registers selects transactions; without any, all are delivered.
+	// Registers selects registers by name. Without Registers and RegisterPatterns, all are read.
 	Registers []string
+	// RegisterPatterns adds the registers that match a pattern, in which * stands for any text. "sales.*" matches only open
+	// registers, and "example.org/sales.*" only private ones.
+	RegisterPatterns []string
 	// Start is where a new cursor starts: earliest, latest, or a time such as 2026-01-31T12:00:00Z. Empty: earliest.
 	Start string
 	// Concurrency is how many handlers run at a time. 0: one.
@@ -62,7 +65,8 @@ func (client *Client) Consume(ctx context.Context, cursor string, handler Handle
 	ctx, end := client.calls.begin(ctx)
 	defer end()
 	consumer := newConsumer(newConnection(client), cursor, SubscribeOptions{
-		Registers: options.Registers, Start: options.Start, OnMissed: options.OnMissed, OnErasure: options.OnErasure,
+		Registers: options.Registers, RegisterPatterns: options.RegisterPatterns,
+		Start: options.Start, OnMissed: options.OnMissed, OnErasure: options.OnErasure,
 		Lease: cmp.Or(options.Lease, defaultLease), Size: cmp.Or(options.Size, defaultSize), WorkMax: options.WorkMax,
 		ParkAfter: options.ParkAfter, Backoff: options.Backoff,
 	})

@@ -66,7 +66,10 @@ type takeRequest struct {
 func newConsumer(connection *connection, cursor string, options SubscribeOptions) *consumer {
 	options.Lease, options.WorkMax = cmp.Or(options.Lease, time.Minute), cmp.Or(options.WorkMax, time.Hour)
 	options.Backoff = cmp.Or(options.Backoff, time.Second)
-	query := url.Values{"from": {cmp.Or(options.Start, "earliest")}, "register": options.Registers, "lease": {milliseconds(options.Lease)}}
+	query := url.Values{
+		"register": options.Registers, "registerPattern": options.RegisterPatterns,
+		"from": {cmp.Or(options.Start, "earliest")}, "lease": {milliseconds(options.Lease)},
+	}
 	if options.ParkAfter != 0 {
 		query.Set("parkAfter", strconv.Itoa(options.ParkAfter))
 		query.Set("backoff", milliseconds(options.Backoff))
@@ -139,6 +142,9 @@ func (consumer *consumer) take(ctx context.Context, what takeRequest) (answer *t
 	}
 	if isUnknownParameter(err, "erasures") {
 		refusalOf(err).Reason = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
+	}
+	if isUnknownParameter(err, "registerPattern") {
+		refusalOf(err).Reason = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer"
 	}
 	if err != nil {
 		return nil, nil, err

@@ -15,8 +15,11 @@ const defaultFetchTimeout = 5 * time.Second
 
 // FetchOptions are those of Fetch.
 type FetchOptions struct {
-	// Registers selects transactions; without any, all are delivered.
+	// Registers selects registers by name. Without Registers and RegisterPatterns, all are read.
 	Registers []string
+	// RegisterPatterns adds the registers that match a pattern, in which * stands for any text. "sales.*" matches only open
+	// registers, and "example.org/sales.*" only private ones.
+	RegisterPatterns []string
 	// Start is where a new cursor starts: earliest, latest, or a time such as 2026-01-31T12:00:00Z. Empty: earliest.
 	Start string
 	// Size is the largest batch. 0: 100.
@@ -62,7 +65,8 @@ func (client *Client) Fetch(ctx context.Context, cursor string, options FetchOpt
 	ctx, end := client.calls.begin(ctx)
 	defer end()
 	consumer := newConsumer(client.acquire(), cursor, SubscribeOptions{
-		Registers: options.Registers, Start: options.Start, OnMissed: options.OnMissed, OnErasure: options.OnErasure,
+		Registers: options.Registers, RegisterPatterns: options.RegisterPatterns,
+		Start: options.Start, OnMissed: options.OnMissed, OnErasure: options.OnErasure,
 		Lease: cmp.Or(options.Lease, defaultLease), WorkMax: options.WorkMax, ParkAfter: options.ParkAfter, Backoff: options.Backoff,
 	})
 	defer func() {

@@ -9,8 +9,11 @@ import (
 
 // SubscribeOptions are those of Subscribe and Batches.
 type SubscribeOptions struct {
-	// Registers selects transactions; without any, all are delivered.
+	// Registers selects registers by name. Without Registers and RegisterPatterns, all are read.
 	Registers []string
+	// RegisterPatterns adds the registers that match a pattern, in which * stands for any text. "sales.*" matches only open
+	// registers, and "example.org/sales.*" only private ones.
+	RegisterPatterns []string
 	// Start is where a new cursor starts: earliest, latest, or a time such as 2026-01-31T12:00:00Z. Empty: earliest.
 	Start string
 	// OnMissed gets each gap. Without it, transactions that were removed end the iteration with a MissedError.

@@ -13,9 +13,11 @@ const serviceConnections = 5
 
 var aboutRegister = regexp.MustCompile(`\b(register|member)\b`)
 
-// isUnfit says that another peer may accept what this one has refused: it may have another certificate, tokens or registers.
+// isUnfit says that another peer may accept what this one has refused: it may have another certificate, tokens, registers or version.
 func isUnfit(err error) bool {
 	switch refused := refusalOf(err); refused.Status {
+	case http.StatusBadRequest:
+		return isUnknownParameter(err, "registerPattern")
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound:
 		return true
 	case http.StatusConflict:
@@ -39,6 +41,7 @@ type refusalRound struct {
 
 func (round *refusalRound) noteRefusal(connection *connection, err error) bool {
 	// A peer checks in the order of the statuses: certificate (none), token (401), rights (403), register (404, 409).
+	// The refusal of a peer that is too old (400) says less than that of a peer which may know patterns.
 	if round.best == nil || refusalOf(err).Status > refusalOf(round.best).Status {
 		round.best = err
 	}

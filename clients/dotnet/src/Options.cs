@@ -74,8 +74,14 @@ public sealed record SubmitManyOptions
 /// <summary>The options of a subscription.</summary>
 public sealed record SubscribeOptions
 {
-    /// <summary>Selects transactions; without any, all are delivered.</summary>
+    /// <summary>Selects registers by name. Without names and <see cref="RegisterPatterns"/>, all are read.</summary>
     public IReadOnlyList<string> Registers { get; init; } = [];
+
+    /// <summary>
+    /// Adds the registers that match a pattern, in which <c>*</c> stands for any text. <c>sales.*</c> matches only open registers,
+    /// and <c>example.org/sales.*</c> only private ones.
+    /// </summary>
+    public IReadOnlyList<string> RegisterPatterns { get; init; } = [];
 
     /// <summary>Where a new cursor starts: <c>earliest</c>, <c>latest</c>, or a time such as <c>2026-01-31T12:00:00Z</c>.</summary>
     public string Start { get; init; } = "earliest";
@@ -110,6 +116,9 @@ public abstract record CursorOptions
     /// <inheritdoc cref="SubscribeOptions.Registers"/>
     public IReadOnlyList<string> Registers { get; init; } = [];
 
+    /// <inheritdoc cref="SubscribeOptions.RegisterPatterns"/>
+    public IReadOnlyList<string> RegisterPatterns { get; init; } = [];
+
     /// <inheritdoc cref="SubscribeOptions.Start"/>
     public string Start { get; init; } = Defaults.Start;
 
@@ -142,6 +151,7 @@ public abstract record CursorOptions
         return new()
         {
             Registers = Registers,
+            RegisterPatterns = RegisterPatterns,
             Start = Start,
             OnMissed = OnMissed,
             OnErasure = OnErasure,

@@ -116,6 +116,28 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual([await first, await third], ["a", "c"])
         self.assertEqual(requests, [["a", "c"]])
 
+    async def test_every_way_to_read_gets_the_named_registers_and_those_that_match_a_pattern(self):
+        for register in ("sales.berlin", "salesman", "stock", "news", "paris.returns"):
+            await self.peer.submit("x", f"{self.name}-{register}")
+        wanted = [f"{self.name}-{register}" for register in ("sales.berlin", "stock", "paris.returns")]
+        patterns = [f"{self.name}-sales.*", f"{self.name}-*.returns"]
+        options = {"register": f"{self.name}-stock", "register_patterns": patterns}
+        async with self.peer.fetch(self.name, **options) as batch:
+            self.assertEqual([each.register for each in batch], wanted)
+        with Peer(address) as blocking:
+            with blocking.fetch(f"{self.name}-fetch", **options) as batch:
+                self.assertEqual([each.register for each in batch], wanted)
+            with contextlib.closing(blocking.batches(f"{self.name}-batches", **options)) as batches:
+                self.assertEqual([each.register for each in next(batches)], wanted)
+            single = blocking.subscribe(f"{self.name}-single", register_patterns=patterns[1])
+            with contextlib.closing(single):
+                self.assertEqual(next(single).register, wanted[2])
+            blocking.consume(f"{self.name}-consume", **options, handler=lambda _: blocking.close())
+        await self.peer.consume(f"{self.name}-async", **options, handler=lambda _: self.peer.close())
+        with Peer(address) as blocking:
+            for cursor in ("consume", "async"):
+                self.assertEqual(blocking.cursor(f"{self.name}-{cursor}").behind, 2)
+
     async def test_a_wait_for_holders_holds_up_no_later_submission(self):
         waiting = asyncio.create_task(self.peer.submit("x", self.name, ack=1, wait=3000))
         await asyncio.sleep(0)

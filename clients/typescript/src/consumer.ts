@@ -22,11 +22,17 @@ const CANCEL_GRACE_MS = 500;
 /** Twice the time for which the peer remembers the filter of a consumer that has gone. */
 const CONFLICT_PATIENCE_MS = 10_000;
 const CONFLICT_PAUSE_MS = 500;
-const TOO_OLD = "this peer is older than 0.2.0 and reports no erasures: upgrade it";
+const NO_ERASURES = "this peer is older than 0.2.0 and reports no erasures: upgrade it";
+const NO_PATTERNS = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer";
 
 export interface SubscribeOptions extends EventCallbacks {
-  /** Only transactions of these registers. */
+  /** Selects registers by name. Without `register` and `registerPatterns`, all are read. */
   register?: string | string[];
+  /**
+   * Adds the registers that match a pattern, in which `*` stands for any text. `sales.*` matches only open registers, and
+   * `example.org/sales.*` only private ones.
+   */
+  registerPatterns?: string | string[];
   /** Where a new cursor starts: `earliest`, `latest`, or a time such as `2026-01-31T12:00:00Z`. */
   start?: string;
   /**
@@ -72,6 +78,14 @@ function isFilterConflict(error: unknown): error is Refused {
   );
 }
 
+/** Asks for an upgrade if the peer is too old for an option. Returns any other error as it is. */
+function explainOldPeer(error: unknown): unknown {
+  if (refusesParameter(error, "registerPattern")) {
+    return new Refused(400, NO_PATTERNS);
+  }
+  return refusesParameter(error, "erasures") ? new Refused(400, NO_ERASURES) : error;
+}
+
 /** One of the consumers of a cursor. It holds one batch at a time, because only its connection leads to that batch's peer. */
 export class Consumer {
   readonly #takePath: string;
@@ -83,11 +97,15 @@ export class Consumer {
     readonly cursor: string,
     readonly options: ConsumerOptions,
   ) {
-    const { register = [], start = "earliest", leaseMs, parkAfter, backoffMs = BACKOFF_MS } = options;
+    const { register = [], registerPatterns = [] } = options;
+    const { start = "earliest", leaseMs, parkAfter, backoffMs = BACKOFF_MS } = options;
     const parking = parkAfter ? { parkAfter: `${parkAfter}`, backoff: `${backoffMs}` } : {};
     const query = new URLSearchParams({ from: start, lease: `${leaseMs}`, ...parking });
     for (const wanted of [register].flat()) {
       query.append("register", wanted);
+    }
+    for (const pattern of [registerPatterns].flat()) {
+      query.append("registerPattern", pattern);
     }
     if (options.onErasure) {
       query.set("erasures", "true");
@@ -112,7 +130,7 @@ export class Consumer {
         if (isFilterConflict(error) && performance.now() - conflictSinceMs < conflictPatienceMs) {
           this.connection.endpoint.warnRarely(`waiting for cursor ${this.cursor}`, `: ${error.message}`);
         } else if (!signal?.aborted) {
-          throw refusesParameter(error, "erasures") ? new Refused(400, TOO_OLD) : error;
+          throw explainOldPeer(error);
         }
         if (this.#lease) {
           // The peer has probably got the acknowledgement, and will refuse a second one.

@@ -1,15 +1,18 @@
 /** Decides when a request that one peer refuses has been tried at enough other peers. */
 
-import { CertificateError, Refused } from "./errors.js";
+import { CertificateError, Refused, refusesParameter } from "./errors.js";
 import { CONNECTIONS_PER_SERVICE } from "./linked-peer.js";
 
 /** An address that does not answer gets a second attempt, because the first timeout for connecting is short. */
 const ATTEMPTS_PER_ADDRESS = 2;
 
-/** Whether the error may be due to this peer's certificate, tokens or registers, so that another peer may accept. */
+/** Whether the error may be due to this peer's certificate, tokens, registers or version, so that another peer may accept. */
 export function isUnfit(error: unknown): error is Refused | CertificateError {
   if (!(error instanceof Refused)) {
     return error instanceof CertificateError;
+  }
+  if (refusesParameter(error, "registerPattern")) {
+    return true;
   }
   const { status, field } = error;
   return [401, 403].includes(status) || ([404, 409].includes(status) && field === "register");

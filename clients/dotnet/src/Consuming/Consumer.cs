@@ -6,7 +6,8 @@ namespace Sorcha.PeerNetwork;
 /// <summary>Takes one batch of a cursor after another over one connection, and reports the results of each with the next take.</summary>
 internal sealed class Consumer(Connection connection, string cursor, SubscribeOptions options)
 {
-    private const string TooOld = "this peer is older than 0.2.0 and reports no erasures: upgrade it";
+    private const string NoErasures = "this peer is older than 0.2.0 and reports no erasures: upgrade it";
+    private const string NoPatterns = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer";
 
     /// <summary>How long a peer without failover waits for the first transaction of a batch.</summary>
     private static readonly TimeSpan TakeWait = TimeSpan.FromSeconds(20);
@@ -23,6 +24,7 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
     private readonly string takePath = $"{CursorCalls.FormatPath(cursor)}/take?from={HttpUtility.UrlEncode(options.Start)}"
         + $"&lease={(long)options.Lease.TotalMilliseconds}"
         + string.Concat(options.Registers.Select(register => $"&register={HttpUtility.UrlEncode(register)}"))
+        + string.Concat(options.RegisterPatterns.Select(pattern => $"&registerPattern={HttpUtility.UrlEncode(pattern)}"))
         + (options.OnErasure is null ? "" : "&erasures=true")
         + (options.ParkAfter == 0 ? "" : $"&parkAfter={options.ParkAfter}&backoff={(long)options.Backoff.TotalMilliseconds}");
 
@@ -71,6 +73,10 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
             {
                 var taken = await ExchangeAsync(size, timeout, patience, cancellation).ConfigureAwait(false);
                 return lease = taken.Events.Length == 0 ? null : new Lease(connection, cursor, taken, options);
+            }
+            catch (RefusedException refused) when (refused.IsUnknownParameter("registerPattern"))
+            {
+                throw new RefusedException(refused.Status, NoPatterns);
             }
             catch (RefusedException refused) when (
                 refused.IsFilterConflict && Stopwatch.GetElapsedTime(conflictSince ??= Stopwatch.GetTimestamp()) < ConflictPatience)
@@ -176,7 +182,7 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
         }
         catch (RefusedException refused) when (refused.IsUnknownParameter("erasures"))
         {
-            throw new RefusedException(refused.Status, TooOld);
+            throw new RefusedException(refused.Status, NoErasures);
         }
         catch (Exception error) when (lease is not null && error is OperationCanceledException or RefusedException { IsFilterConflict: true })
         {

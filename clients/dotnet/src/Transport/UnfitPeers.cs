@@ -21,6 +21,7 @@ internal sealed class UnfitPeers(Endpoint endpoint, bool isEstablished, bool rep
         CertificateException or RefusedException { Status: 401 or 403 } or RefusedException { Status: 404 or 409, Field: "register" } => true,
         RefusedException { Status: 404 or 409, Field: null, IsFilterConflict: false } refused =>
             refused.Mentions(" member") || refused.Mentions("register '"),
+        RefusedException refused => refused.IsUnknownParameter("registerPattern"),
         _ => false,
     };
 
@@ -67,7 +68,7 @@ internal sealed class UnfitPeers(Endpoint endpoint, bool isEstablished, bool rep
     private static int Rank(PeerException error) => error switch
     {
         CertificateException => 0,
-        RefusedException { Status: 401 } => 1,
+        RefusedException { Status: 400 or 401 } => 1,
         _ => 2,
     };
 }

@@ -10,7 +10,7 @@ from typing import Any
 
 from sorcha.client import Client
 from sorcha.consume import WorkerGroup
-from sorcha.consumer import Options, list_registers
+from sorcha.consumer import Options, Selection
 from sorcha.cursor import CursorInfo, move_cursor, read_cursor
 from sorcha.endpoint import Settings
 from sorcha.errors import Closed
@@ -124,6 +124,7 @@ class AsyncPeer(Client):
         cursor: str,
         register: str | Iterable[str] = (),
         *,
+        register_patterns: str | Iterable[str] = (),
         handler: Callable[[Transaction], object] | Callable[[Transaction, Any], object],
         concurrency: int = 1,
         database: object = None,
@@ -144,8 +145,8 @@ class AsyncPeer(Client):
 
         A large body is downloaded before its handler runs. With `stream_bodies`, the handler calls `stream` instead.
         """
-        registers = list_registers(register)
-        options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
+        selection = Selection(register, register_patterns)
+        options = Options(cursor, selection, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
         stop = Stop(self._pool.consumer_stop)
         group = WorkerGroup(self._pool, options, stop, handler, concurrency, database, preloads=not stream_bodies)
         if self._may_consume():
@@ -160,6 +161,7 @@ class AsyncPeer(Client):
         cursor: str,
         register: str | Iterable[str] = (),
         *,
+        register_patterns: str | Iterable[str] = (),
         size: int = 100,
         timeout: float = 5,
         park_after: int = 0,
@@ -172,8 +174,8 @@ class AsyncPeer(Client):
         stream_bodies: bool = False,
     ) -> AsyncFetch:
         """See `Peer.fetch`. Write `async with peer.fetch(...) as batch`; `ack` and `fail` need no `await`."""
-        registers = list_registers(register)
-        options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
+        selection = Selection(register, register_patterns)
+        options = Options(cursor, selection, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
 
         async def fetch_batch() -> AsyncFetchedBatch:
             self._check_open()

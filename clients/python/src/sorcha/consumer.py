@@ -29,7 +29,16 @@ LEAVE_PATIENCE = 1
 # The peer counts consumers with another filter for 5 s after they have gone.
 CONFLICT_PATIENCE = 10
 _NO_ERASURES = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
+_NO_PATTERNS = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer"
 _NO_RESULTS = "this peer is older than 0.3.0, and repeats what follows an unacknowledged transaction: upgrade the peer"
+
+
+class Selection:
+    """The registers to read, by name and by pattern. Without either, all are read."""
+
+    def __init__(self, register: str | Iterable[str], register_patterns: str | Iterable[str]) -> None:
+        self.registers = _list_values("the register", register)
+        self.patterns = _list_values("register_patterns", register_patterns)
 
 
 @dataclass(frozen=True)
@@ -37,7 +46,7 @@ class Options:
     """The arguments that all ways to read a cursor have."""
 
     cursor: str
-    registers: list[str]
+    selection: Selection
     start: str
     on_missed: Callable[[Gap], object] | None
     lease: float
@@ -48,13 +57,13 @@ class Options:
     on_erasure: Callable[[Erasure], object] | None
 
 
-def list_registers(register: str | Iterable[str]) -> list[str]:
-    if register is None:
-        raise TypeError("the register is None: name one, or leave the argument out")
+def _list_values(argument: str, values: str | Iterable[str]) -> list[str]:
+    if values is None:
+        raise TypeError(f"{argument} is None: name one, or leave the argument out")
     # A set has another order in each process, which peers before 0.3.0 take for another filter.
-    if isinstance(register, set | frozenset):
-        return sorted(register)
-    return [register] if isinstance(register, str) else list(register)
+    if isinstance(values, set | frozenset):
+        return sorted(values)
+    return [values] if isinstance(values, str) else list(values)
 
 
 class Consumer:
@@ -76,7 +85,8 @@ class Consumer:
         #: Gets the ids of processed transactions that an older peer will deliver again.
         self.on_repeats: Callable[[list[str]], None] = lambda _: connection.endpoint.warn_rarely(_NO_RESULTS)
         query: dict[str, Any] = {
-            "register": options.registers,
+            "register": options.selection.registers,
+            "registerPattern": options.selection.patterns,
             "from": options.start,
             "lease": round(options.lease * 1000),
         }
@@ -95,6 +105,8 @@ class Consumer:
         try:
             answer = await self._request(size, patience, wait)
         except Refused as refused:
+            if is_unknown_parameter(refused, "registerPattern"):
+                raise Refused(refused.status, _NO_PATTERNS) from None
             self._conflict_since = self._conflict_since or time.monotonic()
             if not is_filter_conflict(refused) or time.monotonic() - self._conflict_since > self._conflict_patience:
                 raise

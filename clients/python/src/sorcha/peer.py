@@ -12,7 +12,7 @@ from typing import Any
 
 from sorcha.client import Client
 from sorcha.consume import WorkerGroup
-from sorcha.consumer import Options, list_registers
+from sorcha.consumer import Options, Selection
 from sorcha.cursor import CursorInfo, move_cursor, read_cursor
 from sorcha.endpoint import DEFAULT_ADDRESS, Settings
 from sorcha.fetch import FetchedBatch, fetch
@@ -148,6 +148,7 @@ class Peer(Client):
         cursor: str,
         register: str | Iterable[str] = (),
         *,
+        register_patterns: str | Iterable[str] = (),
         handler: Callable[[Transaction], object] | Callable[[Transaction, Any], object],
         concurrency: int = 1,
         database: object = None,
@@ -170,8 +171,8 @@ class Peer(Client):
         there, and commits the handler's work together with its record. `database` is a connection, a function that
         opens one, or a pool. For the other parameters see `batches`.
         """
-        registers = list_registers(register)
-        options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
+        selection = Selection(register, register_patterns)
+        options = Options(cursor, selection, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
         group = WorkerGroup(
             self._pool, options, Stop(self._pool.consumer_stop, stop), handler, concurrency, database, preloads=False
         )
@@ -183,6 +184,7 @@ class Peer(Client):
         cursor: str,
         register: str | Iterable[str] = (),
         *,
+        register_patterns: str | Iterable[str] = (),
         size: int = 100,
         timeout: float = 5,
         park_after: int = 0,
@@ -198,8 +200,8 @@ class Peer(Client):
         Use it in a `with` block, and call `ack` or `fail` of each transaction. What has neither comes again. For the
         other parameters see `batches`; `backoff` applies only with `park_after`.
         """
-        registers = list_registers(register)
-        options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
+        selection = Selection(register, register_patterns)
+        options = Options(cursor, selection, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
         self._check_open()
         return FetchedBatch(*run_blocking(fetch(self._pool, options, timeout, preloads=False)))
 
@@ -228,6 +230,7 @@ class Peer(Client):
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         *,
+        register_patterns: str | Iterable[str] = (),
         lease: float = 60,
         work_max: float = 3600,
         park_after: int = 0,
@@ -240,8 +243,8 @@ class Peer(Client):
         asked for, unless its `fail` was called. If a loop over the result is left, its last transaction comes again,
         also in a later loop over the same result. For the other parameters see `batches`.
         """
-        registers = list_registers(register)
-        options = Options(cursor, registers, start, on_missed, lease, 100, work_max, park_after, backoff, on_erasure)
+        selection = Selection(register, register_patterns)
+        options = Options(cursor, selection, start, on_missed, lease, 100, work_max, park_after, backoff, on_erasure)
         stop = Stop(self._pool.consumer_stop)
 
         def read() -> Generator[Transaction, None, None]:
@@ -258,6 +261,7 @@ class Peer(Client):
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         *,
+        register_patterns: str | Iterable[str] = (),
         lease: float = 60,
         size: int = 1000,
         work_max: float = 3600,
@@ -266,6 +270,10 @@ class Peer(Client):
         on_erasure: Callable[[Erasure], object] | None = None,
     ) -> Iterator[Batch]:
         """Every transaction, in batches of at most `size`, until the client is closed.
+
+        `register` selects registers by name. `register_patterns` adds those that match a pattern, in which `*` stands
+        for any text: `sales.*` matches only open registers, and `example.org/sales.*` only private ones. Without
+        either argument, all registers are read.
 
         Several programs may use the same `cursor`: each batch goes to one of them, and to another one `lease` seconds
         after that one has died, or has made no progress for `work_max` seconds. `start` applies to a new cursor:
@@ -276,7 +284,7 @@ class Peer(Client):
 
         `on_erasure` gets each `Erasure`. If it raises, the iteration ends with that error, and the erasure comes again.
         """
-        registers = list_registers(register)
-        options = Options(cursor, registers, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
+        selection = Selection(register, register_patterns)
+        options = Options(cursor, selection, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
         pool, stop = self._pool, Stop(self._pool.consumer_stop)
         return Subscription(lambda: read_runs(pool, options, size, stop), stop)

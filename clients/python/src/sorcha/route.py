@@ -8,7 +8,7 @@ import time
 from dataclasses import dataclass
 
 from sorcha.endpoint import Endpoint
-from sorcha.errors import CertificateError, Refused, Unavailable
+from sorcha.errors import CertificateError, Refused, Unavailable, is_unknown_parameter
 
 # Seconds. clients/README.md explains these times, which are the same in all client libraries.
 # The beginning of an outage, in which attempts follow each other quickly.
@@ -39,8 +39,10 @@ def is_filter_conflict(refused: Refused) -> bool:
 
 
 def is_unfit(error: Refused | CertificateError) -> bool:
-    """Whether the error may come from this peer's certificate, tokens or memberships, which another peer may have."""
+    """Whether the error may come from this peer's certificate, tokens, memberships or version, so another may fit."""
     if isinstance(error, CertificateError) or error.status in (401, 403):
+        return True
+    if is_unknown_parameter(error, "registerPattern"):
         return True
     if error.status not in (404, 409) or is_filter_conflict(error):
         return False
@@ -90,7 +92,7 @@ class Route:
 
     def leave_unfit_peer(self, error: Refused | CertificateError) -> None:
         """Goes to the next peer, or raises the most useful error once all were tried."""
-        # A refusal about a register says more than one about a right, a token or a certificate, in this order.
+        # A refusal about a register says more than one about a right, token, version or certificate, in this order.
         if self.refusal is None or getattr(error, "status", 0) > getattr(self.refusal, "status", 0):
             self.refusal = error
         if self.host == self.awaited_host and len(self._endpoint.hosts) > 1:

@@ -1,0 +1,64 @@
+package peer
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// startPeer needs sorcha-peer on the PATH.
+func startPeer(t *testing.T) *Client {
+	command := exec.Command("sorcha-peer", "dev")
+	output, err := command.StdoutPipe()
+	if err == nil {
+		err = command.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = command.Process.Signal(os.Interrupt)
+		_ = command.Wait()
+	})
+	var address string
+	if _, err := fmt.Fscanln(output, &address); err != nil {
+		t.Fatal("the peer has printed no address: ", err)
+	}
+	return New(address)
+}
+
+func TestAConsumerGetsTheNamedRegistersAndThoseThatMatchAPattern(t *testing.T) {
+	client := startPeer(t)
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	for _, register := range []string{"sales.berlin", "salesman", "stock", "news", "paris.returns"} {
+		if _, err := client.Submit(ctx, strings.NewReader("x"), SubmitOptions{Register: register}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	batch, err := client.Fetch(ctx, "single", FetchOptions{RegisterPatterns: []string{"sales.*"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer batch.Close()
+	if len(batch.Transactions) != 1 || batch.Transactions[0].Register != "sales.berlin" {
+		t.Errorf("the batch has %d transactions, and should have only that of sales.berlin", len(batch.Transactions))
+	}
+
+	var consumed []string
+	err = client.Consume(ctx, "union", func(_ context.Context, transaction *Transaction) error {
+		if consumed = append(consumed, transaction.Register); len(consumed) == 3 {
+			stop()
+		}
+		return nil
+	}, ConsumeOptions{Registers: []string{"stock"}, RegisterPatterns: []string{"sales.*", "*.returns"}})
+	if err != nil || !slices.Equal(consumed, []string{"sales.berlin", "stock", "paris.returns"}) {
+		t.Errorf("consumed %q: %v", consumed, err)
+	}
+}
