@@ -113,6 +113,8 @@ spec:
   - name: large
     replicas: 2
     hold: ["*"]
+    retention:
+      privateAge: 365d
     resources:
       requests:
         cpu: 2
@@ -194,6 +196,7 @@ spec:
   retention:
     age: 2160h
     bytes: 12Gi
+    privateAge: 30d
     idempotencyKeys: 48h
   backup:
     to: s3://backups/ledger

@@ -71,8 +71,10 @@ fn complete(path: &str, schema: &mut JSONSchemaProps) {
         {
             describe(setting, range, required.contains(name), property);
         }
-        // `storage.size` declares its own rule, in `pool.rs`.
-        if let Some(range) = range.filter(|_| !path.ends_with("storage.size")) {
+        // `storage.size` declares its own rule, in `pool.rs`. A pool's rules are near the API server's limit
+        // on their cost, so only the operator checks the other ranges of a pool.
+        let has_rule = !path.ends_with("storage.size") && !path.starts_with("spec.pools[]");
+        if let Some(range) = range.filter(|_| has_rule) {
             let is_duration = property.pattern.as_deref() == Some(duration::PATTERN);
             let rule = if is_duration { rule::duration(&path, range) } else { rule::size(&path, range) };
             property.x_kubernetes_validations = Some(vec![rule]);

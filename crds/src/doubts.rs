@@ -27,6 +27,7 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     for (path, duration) in [
         ("backup.retention", spec.backup.as_ref().and_then(|backup| backup.retention.as_ref())),
         ("retention.age", spec.retention.age.as_ref()),
+        ("retention.privateAge", spec.retention.private_age.as_ref()),
         ("retention.idempotencyKeys", spec.retention.idempotency_keys.as_ref()),
     ] {
         add(path, duration.and_then(DurationText::retention_warning));
@@ -49,6 +50,8 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     add("hold", spec.hold.as_deref().and_then(held_labels_warning));
     for (index, pool) in spec.pools.iter().enumerate() {
         add(&format!("pools[{index}].hold"), pool.hold.as_deref().and_then(held_labels_warning));
+        let warning = pool.private_age().and_then(DurationText::retention_warning);
+        add(&format!("pools[{index}].retention.privateAge"), warning);
     }
     for (index, target) in spec.bans.iter().enumerate() {
         add(&format!("bans[{index}]"), banned_name_warning(target));
@@ -112,6 +115,12 @@ mod tests {
     fn a_retention_of_minutes_is_named() {
         let spec = "retention: {age: 6m}, registers: [{name: orders, members: ['*'], retention: {age: 6m}}]";
         assert_eq!(paths(spec), ["spec.retention.age", "spec.registers[0].retention.age"]);
+    }
+
+    #[test]
+    fn a_private_age_without_a_unit_is_named() {
+        let spec = "retention: {privateAge: 90}, pools: [{name: edge, retention: {privateAge: 365}}]";
+        assert_eq!(paths(spec), ["spec.retention.privateAge", "spec.pools[0].retention.privateAge"]);
     }
 
     #[test]

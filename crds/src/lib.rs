@@ -43,8 +43,8 @@ pub use load::{Manifest, ManifestError, load, load_file};
 pub use network_policy::{NetworkPolicyRules, PodChoice};
 pub use partner::{Partner, PartnerFile, PartnerStatus};
 pub use pool::{
-    Expose, Gateway, Placement, PodTemplate, Pool, Quantities, Resources, Retain, ServiceType, Spread,
-    SpreadRule, Storage, TaintEffect, Toleration, TolerationOperator, TrafficPolicy,
+    Expose, Gateway, Placement, PodTemplate, Pool, PoolRetention, Quantities, Resources, Retain, ServiceType,
+    Spread, SpreadRule, Storage, TaintEffect, Toleration, TolerationOperator, TrafficPolicy,
 };
 pub use problem::Problem;
 pub use quantity::Size;

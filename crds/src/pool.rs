@@ -7,6 +7,7 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
+use crate::duration::DurationText;
 use crate::quantity::Size;
 use crate::ranges::VOLUME_SIZE;
 use crate::{default, rule};
@@ -55,9 +56,28 @@ pub struct Pool {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
     pub hold: Option<Vec<String>>,
+    /// Controls how long the peers in this pool keep transactions. Changing it restarts the peers in the pool. Default: as in
+    /// `spec.retention`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<PoolRetention>,
+}
+
+/// The retention settings that a pool can override.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PoolRetention {
+    /// The age at which the peers in this pool delete a transaction of a private register, once a member that keeps the whole register
+    /// has stored it. Limits: 1m to 87600h. Default: `spec.retention.privateAge`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub private_age: Option<DurationText>,
 }
 
 impl Pool {
+    /// The pool's own `retention.privateAge`, which overrides that of the network.
+    pub fn private_age(&self) -> Option<&DurationText> {
+        self.retention.as_ref()?.private_age.as_ref()
+    }
+
     /// The number of peers that it asks for. A negative number, which validation refuses, counts as 0.
     pub fn peers(&self) -> u32 {
         self.replicas.try_into().unwrap_or_default()
@@ -75,6 +95,7 @@ impl Default for Pool {
             pod_template: None,
             expose: None,
             hold: None,
+            retention: None,
         }
     }
 }

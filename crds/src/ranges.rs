@@ -13,6 +13,7 @@ pub(crate) fn range_of(path: &str) -> Option<Range> {
         "spec.backup.every" => Some(Range::new("1s", "24h")),
         "spec.backup.retention" => Some(Range::new("1m", "87600h")),
         "spec.monitoring.interval" => Some(Range::new("5s", "1h")),
+        "spec.pools[].retention.privateAge" => range_of("spec.retention.privateAge"),
         // Up to the largest volume.
         "spec.retention.bytes" => Some(Range::new("1Mi", VOLUME_SIZE.max)),
         "spec.shutdown.drainDeadline" => Some(Range::new("10s", "24h")),

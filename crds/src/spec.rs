@@ -403,6 +403,9 @@ pub struct Retention {
     /// Setting `retention.bytes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<Size>,
+    /// Setting `retention.privateAge`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub private_age: Option<DurationText>,
     /// Setting `retention.idempotencyKeys`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idempotency_keys: Option<DurationText>,

@@ -220,6 +220,11 @@ section! {
         /// Private registers and idempotency keys need space too, but do not count towards the limit.
         /// Retention never deletes a transaction until another peer has confirmed storing it.
         bytes: Option<u64> = optional("retention.bytes", bytes("1Mi", "1Pi")).in_manifest(),
+        /// Maximum age of a transaction in a private register at this peer, if the register keeps it for
+        /// longer. The peer fetches no older transactions. It deletes one only after a member that keeps the
+        /// whole register has confirmed storing it.
+        private_age: Option<Duration> =
+            optional("retention.privateAge", duration("1m", "87600h")).in_manifest(),
         /// How long the peer remembers idempotency keys. During this time, a repeated submission with the
         /// same key returns the original transaction. Choose a value longer than your applications' retry
         /// period.

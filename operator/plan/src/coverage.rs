@@ -44,7 +44,7 @@ const IGNORED: [(&str, &str); 21] = [
     ),
     (
         "spec.pools",
-        "is only partly used on this machine: name, replicas and hold apply, and the other fields need a cluster.",
+        "is only partly used on this machine: name, replicas, hold and retention apply, and the other fields need a cluster.",
     ),
     (
         "spec.proxy.credentialsSecret",
@@ -87,7 +87,14 @@ pub(crate) fn notices(spec: &SorchaPeerNetworkSpec) -> Vec<Notice> {
     written.pools.retain(|pool| {
         let name = pool.name.clone();
         let replicas = pool.replicas;
-        *pool != Pool { name, replicas, hold: pool.hold.clone(), ..Pool::default() }
+        *pool
+            != Pool {
+                name,
+                replicas,
+                hold: pool.hold.clone(),
+                retention: pool.retention.clone(),
+                ..Pool::default()
+            }
     });
     let written = json(written);
     let is_set = |field: &str| {
@@ -105,7 +112,7 @@ mod tests {
     use super::*;
 
     /// Fields that apply in local mode although they are not peer settings.
-    const APPLIED: [&str; 25] = [
+    const APPLIED: [&str; 26] = [
         "spec.bans",
         "spec.bootstrap.addresses",
         "spec.hold",
@@ -119,6 +126,7 @@ mod tests {
         "spec.pools[].hold",
         "spec.pools[].name",
         "spec.pools[].replicas",
+        "spec.pools[].retention.privateAge",
         "spec.proxy.except",
         "spec.proxy.url",
         "spec.registers[].members",

@@ -55,12 +55,15 @@ pub(crate) fn shared(network: &Validated) -> ConfigFile {
     with_proxy(file, &network.spec.proxy)
 }
 
-/// Adds which open registers the pool's peers store (`hold`) and, if `is_declaring`, that the operator
-/// declares the private registers. Private registers are never named in the file.
+/// Adds which open registers the pool's peers store (`hold`), how long they keep private ones and, if
+/// `is_declaring`, that the operator declares those. Private registers are never named in the file.
 pub(crate) fn with_registers(mut file: ConfigFile, pool: Option<&Pool>, is_declaring: bool) -> ConfigFile {
     if let Some(labels) = pool.and_then(|pool| pool.hold.as_ref()) {
         let labels = labels.iter().map(String::as_str).filter(|label| *label != TEST_REGISTER);
         file = file.with("registers.hold", labels.chain([TEST_REGISTER]).collect::<Vec<_>>());
+    }
+    if let Some(age) = pool.and_then(Pool::private_age) {
+        file = file.with("retention.privateAge", age.as_str());
     }
     if is_declaring { file.with(DECLARED_BY, "operator") } else { file }
 }

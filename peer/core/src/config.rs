@@ -48,8 +48,8 @@ pub struct ProtocolConfig {
     /// The memory for the plain bytes of bodies that are being fetched or wait for the disk; further ones
     /// wait. With their compressed forms they take up to twice as much memory.
     pub fetch_bytes_max: u64,
-    /// The retention of open registers. Its `age` is the one in force, which differs from the configured age
-    /// while that waits in `next_retention_age`.
+    /// This peer's retention. Its `age` is the one in force, which differs from the configured age while that
+    /// waits in `next_retention_age`.
     pub retention: RetentionSection,
     /// An age that replaces `retention.age` at this time.
     pub next_retention_age: Option<(WallTime, Duration)>,
@@ -132,6 +132,7 @@ impl ProtocolConfig {
         Keeping {
             age: age.map(|age| Duration::from_secs(age.as_secs())),
             bytes: self.retention.bytes,
+            private_age: self.retention.private_age.map(|age| Duration::from_secs(age.as_secs())),
             is_volatile: !self.durable,
             is_draining: false,
         }

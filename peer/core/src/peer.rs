@@ -320,7 +320,13 @@ impl Peer {
             Input::RangesSummarized { op, views } if sync.downloads.operations.contains(op) => {
                 sync.downloads.request_page(op, views, &mut sync.schedule, links, ctx);
             }
+            Input::RangesSummarized { op, views } if durability.trimming.operations.contains(op) => {
+                durability.trimming.listed(op, views, ctx);
+            }
             Input::RangesSummarized { op, views } => sync.inspected(op, views, dissemination, links, ctx),
+            Input::Expired { op, result } if durability.trimming.operations.contains(op) => {
+                durability.trimming.trimmed(op, result, ctx);
+            }
             Input::Expired { op, result } => durability.retention.expired(op, result, ctx),
             Input::LastNumbersRead { op, numbers } => registers.report_last_numbers(op, numbers, links, ctx),
             Input::OutboxListed { op, list } => durability.outbox_listed(op, list, ctx),
@@ -377,6 +383,11 @@ impl Peer {
             Timer::Retention => {
                 durability.retention.expire(links, ctx);
                 trust.quarantine.drop_expired(|header, published| ctx.accepts(header, published));
+            }
+            Timer::Trim => {
+                if let Some((link, ids)) = durability.trim(links, ctx) {
+                    dissemination.serve_sync(link, ids, &mut membership.network(links, ctx));
+                }
             }
             Timer::Registers => {
                 for peer in registers.follow_up(links, ctx) {

@@ -76,7 +76,7 @@ mod types;
 mod verify;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -265,6 +265,18 @@ impl Store {
         reply: Reply<RetentionStep>,
     ) {
         self.shared.push(WriteOperation::ApplyRetention { limits, private }, reply, Outcome::into_retention);
+    }
+
+    /// Removes these transactions of a private register as retention does, if they were published before
+    /// `before` and are not in the outbox.
+    pub fn trim(
+        &self,
+        register: RegisterId,
+        before: WallTime,
+        ids: BTreeSet<TxId>,
+        reply: Reply<RetentionStep>,
+    ) {
+        self.shared.push(WriteOperation::Trim { register, before, ids }, reply, Outcome::into_retention);
     }
 
     /// Stores the declarations of a private register, and sets aside or restores its transactions in the same

@@ -4,6 +4,7 @@
 //! signed lists of a private register's members and writers; a transaction that they do not allow is set
 //! aside (hidden from reads).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sorcha_peer_core::delivery::CursorState;
@@ -12,7 +13,7 @@ use sorcha_peer_core::erasure::SignedErasure;
 use sorcha_peer_core::event::{OutboxList, RetentionLimits, RetentionStep, StoreFault};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
 use crate::filter::CursorFilter;
 use crate::log::change::LossRecord;
@@ -57,6 +58,12 @@ pub(crate) enum WriteOperation {
     ApplyRetention {
         limits: RetentionLimits,
         private: Vec<(RegisterId, WallTime)>,
+    },
+    /// Removes these transactions of a private register, if they were published before `before`.
+    Trim {
+        register: RegisterId,
+        before: WallTime,
+        ids: BTreeSet<TxId>,
     },
     /// Stores the declarations of a private register, and sets aside or restores its transactions. `own` is
     /// the id of this peer, whose transactions return to the outbox if they are set aside.
@@ -116,6 +123,7 @@ impl WriteOperation {
             Self::SaveRecord(record) => record.signed.len() + record.certificate.len() + 256,
             Self::RemoveFromOutbox(keys) => 48 * keys.len() + 64,
             Self::ApplyRetention { private, .. } => 24 * private.len() + 64,
+            Self::Trim { ids, .. } => 32 * ids.len() + 64,
             Self::SaveRegister { update, .. } => {
                 let declarations = update
                     .declarations

@@ -217,6 +217,7 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
             keeping: proto.keeping.map(|keeping| Keeping {
                 age: keeping.age_seconds.map(Duration::from_secs),
                 bytes: keeping.bytes,
+                private_age: keeping.private_age_seconds.map(Duration::from_secs),
                 is_volatile: keeping.is_volatile,
                 is_draining: keeping.is_draining,
             }),

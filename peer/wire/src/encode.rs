@@ -91,6 +91,7 @@ pub fn encode_record(record: &Record) -> Bytes {
         keeping: record.keeping.map(|keeping| v1::Keeping {
             age_seconds: keeping.age.map(|age| age.as_secs()),
             bytes: keeping.bytes,
+            private_age_seconds: keeping.private_age.map(|age| age.as_secs()),
             is_volatile: keeping.is_volatile,
             is_draining: keeping.is_draining,
         }),

@@ -111,6 +111,7 @@ fn everything() -> ConfigFile {
         .with("state.cacheBytesMax", "1Gi")
         .with("retention.age", "30d")
         .with("retention.bytes", "10Gi")
+        .with("retention.privateAge", "14d")
         .with("retention.idempotencyKeys", "7d")
         .with("backup.to", "s3://bucket/ledger")
         .with("backup.keyFile", "backup.key")

@@ -109,12 +109,21 @@ fn inputs(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Strin
         OF_SPEC.iter().map(value).collect::<Value>()
     };
     let of_pool = |pool: &Pool| {
-        let Pool { name: _, replicas: _, resources, storage: _, placement, pod_template, expose, hold } =
-            pool;
+        let Pool {
+            name: _,
+            replicas: _,
+            resources,
+            storage: _,
+            placement,
+            pod_template,
+            expose,
+            hold,
+            retention: _,
+        } = pool;
         let address = expose.as_ref().and_then(|expose| expose.address.as_ref());
         json!({
             "resources": resources, "placement": placement, "podTemplate": pod_template, "address": address, "hold": hold,
-            "gateways": gateway_networks(pool),
+            "gateways": gateway_networks(pool), "privateAge": pool.private_age(),
         })
     };
     let default = SorchaPeerNetworkSpec::default();

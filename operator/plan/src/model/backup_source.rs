@@ -28,9 +28,10 @@ impl<'a> SourcePeer<'a> {
         })
     }
 
-    /// The first peer of the first pool that has peers.
+    /// The first peer of the first pool that has peers. A pool with its own `privateAge` comes last.
     pub(crate) fn first(network: &'a Validated) -> Option<Self> {
-        let pool = network.pools.iter().find(|pool| pool.peers() > 0).or(network.pools.first())?;
+        let with_peers = network.pools.iter().filter(|pool| pool.peers() > 0);
+        let pool = with_peers.min_by_key(|pool| pool.private_age().is_some()).or(network.pools.first())?;
         Some(Self::new(network, pool, 0))
     }
 
@@ -52,6 +53,7 @@ impl<'a> SourcePeer<'a> {
         self.is_wanted()
             && other.is_wanted()
             && self.open_registers() == other.open_registers()
+            && self.pool.private_age() == other.pool.private_age()
             && wanted_register::wanted(network)
                 .iter()
                 .all(|it| it.has_member(&uri) == it.has_member(&other_uri))

@@ -56,6 +56,7 @@ pub(crate) fn pools(spec: &SorchaPeerNetworkSpec) -> Vec<Pool> {
         pod_template: spec.pod_template.clone(),
         expose: spec.expose.clone(),
         hold: spec.hold.clone(),
+        retention: None,
     };
     let pools = std::iter::once(default).chain(spec.pools.iter().cloned());
     pools.map(|pool| Pool { hold: pool.hold.filter(|labels| *labels != ["*"]), ..pool }).collect()

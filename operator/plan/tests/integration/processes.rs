@@ -117,6 +117,17 @@ fn the_configuration_file_has_every_setting_of_the_manifest() {
 }
 
 #[test]
+fn a_pool_overrides_how_long_its_peers_keep_private_registers() {
+    let manifest = load(EVERYTHING).expect("the example is right");
+    let network = validate(&manifest).expect("the example is right");
+    let plan = plan_processes(&network, &machine()).expect("ports are free");
+    let age = |index: usize| {
+        plan.peers[index].config.get("retention.privateAge").and_then(serde_json::Value::as_str)
+    };
+    assert_eq!([age(0), age(8)], [Some("30d"), Some("365d")]);
+}
+
+#[test]
 fn the_operator_keeps_declaring_registers_after_the_last_one_is_removed() {
     for has_declared_registers in [false, true] {
         let machine = ObservedMachine { has_declared_registers, ..machine() };

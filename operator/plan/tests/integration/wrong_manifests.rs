@@ -116,6 +116,10 @@ fn sizes_that_are_none_or_outside_their_range_are_refused() {
         "spec.retention.age: 30s is out of range: give a duration from 1m to 87600h.",
     );
     check(
+        "pools: [{name: edge, retention: {privateAge: 7s}}]",
+        "spec.pools[0].retention.privateAge: 7s is out of range: give a duration from 1m to 87600h.",
+    );
+    check(
         "retention: {bytes: 1000}",
         "spec.retention.bytes: 1000 is out of range: give a size from 1Mi to 64Ti.",
     );

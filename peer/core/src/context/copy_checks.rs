@@ -51,6 +51,11 @@ impl CopyChecks {
         self.0.iter().any(|(id, check)| check.sole_copies.is_none() && registers.binary_search(id).is_ok())
     }
 
+    /// Whether the register has a check that has not found another copy of every transaction yet.
+    pub(crate) fn is_unsettled(&self, register: &RegisterId) -> bool {
+        self.0.get(register).is_some_and(|check| check.sole_copies.as_ref().is_none_or(|ids| !ids.is_empty()))
+    }
+
     /// The transactions without another known copy, or `None` if no member has been compared
     /// ([`RegisterView::uncovered`](crate::view::RegisterView::uncovered)).
     pub(crate) fn sole_copies(&self, register: &RegisterId) -> Option<Vec<TxId>> {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sorcha_registers::trust_domain_of;
 
+use super::register_table::RegisterTable;
 use crate::config::ProtocolConfig;
 use crate::data::keeping::Keeping;
 use crate::data::register::RegisterId;
@@ -65,7 +66,7 @@ impl HolderTable {
 
     /// Whether another peer can keep a register for longer than this peer.
     pub(crate) fn can_be_outlasted(&self) -> bool {
-        self.own_keeping.limits_open()
+        self.own_keeping.limits_open() || self.own_keeping.private_age.is_some()
     }
 
     /// Whether this peer reaches the peers outside its LAN only by dialling out.
@@ -76,7 +77,11 @@ impl HolderTable {
     /// The rank of a holder in the `private` register, or in the open registers if that is `None`.
     pub(crate) fn rank(&self, holder: &KnownHolder, private: Option<RegisterId>) -> HolderRank {
         HolderRank {
-            keeps_longer: private.is_none() && self.keeps_open_longer(holder),
+            keeps_longer: if private.is_some() {
+                self.keeps_private_longer(holder)
+            } else {
+                self.keeps_open_longer(holder)
+            },
             distance: if self.dials_out() { holder.distance } else { Distance::Outside },
         }
     }
@@ -89,20 +94,41 @@ impl HolderTable {
             && trust_domain_of(&holder.uri) == self.own_trust_domain
     }
 
-    /// How important it is to remember a holder; `None` if it can never outrank another one.
-    fn importance(&self, holder: &KnownHolder) -> Option<(bool, bool, Distance)> {
-        let keeps_longer = !holder.is_volatile && self.keeps_open_longer(holder);
+    /// A peer that announces no retention keeps each private register for as long as the register declares.
+    fn keeps_private_longer(&self, holder: &KnownHolder) -> bool {
+        let age = holder.keeping.and_then(|keeping| keeping.private_age);
+        self.own_keeping.private_age.is_some_and(|own_age| age.is_none_or(|age| age > own_age))
+    }
+
+    /// How important it is to remember a holder; `None` if it can never outrank another one. Members of this
+    /// peer's private registers come first, because no other peer can stand in for them.
+    fn importance(
+        &self,
+        peer: &PeerId,
+        holder: &KnownHolder,
+        registers: &RegisterTable,
+    ) -> Option<(bool, bool, bool, Distance)> {
+        let keeps_private_longer = self.keeps_private_longer(holder) && registers.shares_any_with(peer);
+        let keeps_open_longer = !holder.is_volatile && self.keeps_open_longer(holder);
         let is_distance_relevant = !self.has_own_address && holder.distance != Distance::Unknown;
-        (keeps_longer || is_distance_relevant).then_some((keeps_longer, holder.is_uplink, holder.distance))
+        (keeps_private_longer || keeps_open_longer || is_distance_relevant).then_some((
+            keeps_private_longer,
+            keeps_open_longer,
+            holder.is_uplink,
+            holder.distance,
+        ))
     }
 
     /// Stores the latest facts about a holder. Returns whether the table has changed.
-    pub(crate) fn update(&mut self, peer: PeerId, holder: &KnownHolder) -> bool {
-        let Some(importance) = self.importance(holder) else { return self.retain(|other| *other != peer) };
+    pub(crate) fn update(&mut self, peer: PeerId, holder: &KnownHolder, registers: &RegisterTable) -> bool {
+        let Some(importance) = self.importance(&peer, holder, registers) else {
+            return self.retain(|other| *other != peer);
+        };
         match self.holders.get(&peer) {
             Some(known) if known == holder => return false,
             None if self.holders.len() >= HOLDERS_MAX => {
-                let all = self.holders.iter().map(|(peer, known)| (self.importance(known), *peer));
+                let all =
+                    self.holders.iter().map(|(peer, known)| (self.importance(peer, known, registers), *peer));
                 let Some((_, evicted)) = all.min().filter(|(least, _)| *least < Some(importance)) else {
                     return false;
                 };
@@ -151,7 +177,7 @@ mod tests {
     }
 
     fn update(table: &mut HolderTable, holder: &KnownHolder) -> bool {
-        table.update(PeerId::of_uri(&holder.uri), holder)
+        table.update(PeerId::of_uri(&holder.uri), holder, &RegisterTable::default())
     }
 
     #[test]

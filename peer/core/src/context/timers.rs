@@ -67,6 +67,8 @@ pub(crate) enum Timer {
     Neighbours,
     /// Checks the attempts at NAT hole punching.
     Punches,
+    /// Deletes old transactions of private registers that a full member holds.
+    Trim,
 }
 
 impl Timer {
@@ -95,7 +97,7 @@ impl Timer {
             | Self::Registers
             | Self::Erasures => Wake::Sync,
             Self::Forget | Self::Quarantine | Self::Bans => Wake::Membership,
-            Self::Retention | Self::Purge => Wake::Retention,
+            Self::Retention | Self::Purge | Self::Trim => Wake::Retention,
         }
     }
 }

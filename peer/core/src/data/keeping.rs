@@ -10,6 +10,9 @@ pub struct Keeping {
     pub age: Option<Duration>,
     /// The size above which the peer deletes the oldest transactions of open registers.
     pub bytes: Option<u64>,
+    /// The age from which the peer neither compares nor keeps transactions of private registers, in whole
+    /// seconds.
+    pub private_age: Option<Duration>,
     /// The peer's store is lost with its machine.
     pub is_volatile: bool,
     /// The peer is handing its transactions over, because it is about to leave.
@@ -17,6 +20,12 @@ pub struct Keeping {
 }
 
 impl Keeping {
+    /// The age to which this peer shortens a private register whose `declared` retention is longer. `None`:
+    /// the peer is a *full member*, which keeps the register for as long as that declares.
+    pub(crate) fn shortened_age(&self, declared: Option<Duration>) -> Option<Duration> {
+        self.private_age.filter(|age| declared.is_none_or(|declared| *age < declared))
+    }
+
     /// Whether this peer ever deletes transactions of open registers.
     pub(crate) fn limits_open(&self) -> bool {
         self.age.is_some() || self.bytes.is_some()

@@ -68,6 +68,14 @@ pub(super) fn is_destination(session: &Session, private: Option<RegisterId>, ctx
     judge_linked(session, private, ctx) == CopyValue::Counts
 }
 
+/// Whether a linked member keeps a private register for less time than this peer, and so cannot take it over.
+pub(super) fn keeps_shorter(session: &Session, id: RegisterId, ctx: &Context) -> bool {
+    let declared = ctx.registers.get(&id).and_then(|register| register.retention.age);
+    let own_age = ctx.config.keeping().shortened_age(declared);
+    let age = session.holder.keeping.and_then(|keeping| keeping.shortened_age(declared));
+    age.is_some_and(|age| own_age.is_none_or(|own_age| age < own_age))
+}
+
 /// The remembered peers that outrank all others in a register, whether or not they are linked. Empty if this
 /// peer prefers no holder to another.
 pub(super) fn list_best_holders(private: Option<RegisterId>, ctx: &Context) -> Vec<(PeerId, &KnownHolder)> {

@@ -6,6 +6,8 @@
 //! A *floor* is the publication time before which a peer keeps nothing, so a round does not compare older
 //! transactions.
 
+use std::time::Duration;
+
 use crate::context::Context;
 use crate::data::register::{RegisterId, Scope};
 use crate::types::{PeerId, Time, TxId, WallTime};
@@ -20,6 +22,8 @@ pub(crate) struct Coverage<'a> {
     /// Transactions published before this were not compared. With [`Scope::Private`]: the time from which
     /// each register's floor is computed.
     pub(crate) floor: WallTime,
+    /// Private transactions above this age were not compared, because one of the peers does not keep them.
+    pub(crate) age_max: Option<Duration>,
     /// Transactions that the other peer is not known to hold.
     pub(crate) missing_remotely: &'a [TxId],
     pub(crate) scope: Scope,
@@ -41,8 +45,15 @@ impl Coverage<'_> {
                 .registers
                 .get(&id)
                 .filter(|register| register.is_shared_with(&self.peer))
-                .map(|register| register.retention.window().floor(self.floor)),
+                .map(|register| register.retention.compared_from(self.floor, self.age_max)),
             _ => None,
         }
+    }
+
+    /// The publication time before which `age_max` has kept unexpired transactions of a private register out
+    /// of this round; `None` if it has not.
+    pub(super) fn left_out_before(&self, id: RegisterId, ctx: &Context) -> Option<WallTime> {
+        let floor = ctx.retention_window(Some(id)).floor(self.floor);
+        self.compared_from(Some(id), ctx).filter(|from| *from > floor)
     }
 }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::copies::{is_destination, is_worth_asking};
+use super::copies::{is_destination, is_worth_asking, keeps_shorter};
 use super::destinations::describe_wait;
 use super::drain::Drain;
 use super::partners::{choose_link, holds_all_open};
@@ -42,10 +42,11 @@ pub(crate) struct HandOver {
 }
 
 /// Whether the remote peer can take over this private register: it stays in the network, its copies count,
-/// and it is a member that has not left the register.
+/// and it is a member that has not left the register and keeps it as long as this peer.
 fn can_take_over(session: &Session, register: RegisterId, drain: &Drain, ctx: &Context) -> bool {
     drain.is_staying(&session.peer.id)
         && is_destination(session, Some(register), ctx)
+        && !keeps_shorter(session, register, ctx)
         && !ctx.erasures.confirmation_of(&register, &session.peer.id).has_left()
 }
 
@@ -156,6 +157,13 @@ fn obstacle(drain: &Drain, links: &Links, ctx: &Context) -> String {
             return describe_wait(Some(id), ctx);
         }
         let name = &register.name;
+        if staying().any(|session| is_destination(session, Some(id), ctx) && keeps_shorter(session, id, ctx))
+        {
+            return format!(
+                "the linked members of register {name} keep it for less time than this peer: start or add a \
+                 member without retention.privateAge"
+            );
+        }
         return format!(
             "no staying member of register {name} with durable storage is linked: start or add one"
         );

@@ -5,6 +5,7 @@
 //! is a peer that is meant to keep them; in most networks every other peer is one. `queries` asks peers about
 //! the outbox. `holders` counts the peers that store a transaction, for callers that wait for a number of
 //! copies. A *drain* hands everything over before this peer leaves, and *retention* removes old transactions.
+//! *Trimming* removes those of private registers earlier, if another member keeps them.
 //!
 //! A *floor* is the publication time before which a peer keeps and accepts nothing. Outbox transactions older
 //! than that are *republished*: signed again with a new time. A *round* is one reconciliation, in which two
@@ -29,13 +30,14 @@ mod private_drain;
 mod queries;
 mod republish;
 mod retention;
+mod trimming;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use self::backlogs::view_backlog;
-use self::copies::{CopyJudge, is_destination, is_worth_asking};
+use self::copies::{CopyJudge, is_destination, is_worth_asking, keeps_shorter};
 pub(crate) use self::coverage::Coverage;
 pub(crate) use self::destinations::{is_confined_to_lan, view_waits};
 use self::drain::Drain;
@@ -47,6 +49,7 @@ use self::outbox::{Outbox, Publication, REMOVALS_BATCH_MAX, TRACKED_MAX};
 pub(crate) use self::overload::SubmissionQueue;
 use self::partners::holds_all_open;
 use self::retention::Retention;
+use self::trimming::Trimming;
 use crate::clock_trust::DateVerdict;
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
@@ -104,6 +107,7 @@ pub(crate) struct Durability {
     first_pushes: FirstPushes,
     drain: Option<Drain>,
     pub(crate) retention: Retention,
+    pub(crate) trimming: Trimming,
     pub(crate) operations: Operations<DurabilityOperation>,
 }
 
@@ -161,6 +165,9 @@ impl Durability {
     pub(crate) fn link_ready(&mut self, link: LinkId, links: &Links, ctx: &mut Context) {
         destinations::find_linked(&mut self.outbox, links, ctx);
         self.wake_for_outbox(ctx);
+        if let Some(session) = links.get(link) {
+            self.trimming.link_ready(session, ctx);
+        }
         let floors = |private| {
             let is_first = |has_role: fn(&Session, Option<RegisterId>, &Context) -> bool| {
                 let peers = links.active().filter(|session| has_role(session, private, ctx));
@@ -219,6 +226,7 @@ impl Durability {
     pub(crate) fn receive_holds(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
         self.confirmed(peer, ids, links, ctx);
         self.outbox.denied(peer, ids);
+        self.trimming.receive_holds(peer, ids, links, ctx);
         if ids.iter().any(|id| !self.outbox.is_tracked(id)) {
             // Some ids have left the outbox, so there may be more to ask about. If all of them remain because
             // they wait to be republished, asking now would repeat the same query without a pause.
@@ -255,10 +263,11 @@ impl Durability {
         self.schedule_outbox_write(ctx);
         self.count_holder(coverage, &judge, ctx);
         let session = links.active_link_to(&peer);
+        let (counted, missing_remotely) = self.add_old_transactions(coverage, counted, session, ctx);
         if session.is_some() {
             // Before this peer leaves a private register, it checks which transactions only it holds. The
             // round is evidence for that check.
-            ctx.copy_checks.note_round(began, &counted, missing_remotely);
+            ctx.copy_checks.note_round(began, &counted, &missing_remotely);
         }
         if let Some(drain) = &mut self.drain {
             // Transactions accepted here for which the round proves nothing may exist nowhere else.
@@ -267,7 +276,7 @@ impl Durability {
                 .publications()
                 .filter(|(_, publication)| proves(*publication, ctx) == Some(false));
             let missing_remotely: Vec<TxId> =
-                missing_remotely.iter().copied().chain(unproven.map(|(id, _)| id)).collect();
+                missing_remotely.into_iter().chain(unproven.map(|(id, _)| id)).collect();
             if scope == Scope::Private {
                 // The drain must not ask the peer about a register that it has lost during the round.
                 if registers.iter().all(|id| ctx.registers.may_disclose(Some(*id), &peer)) {
@@ -279,6 +288,36 @@ impl Durability {
             ctx.wake_at(Timer::Drain, ctx.now.time);
         }
         self.note_floor(&peer, scope, coverage.floor, links, ctx);
+    }
+
+    /// Completes a round's result for a drain or `register leave`, which must also know about the old
+    /// transactions that `retention.privateAge` keeps out of rounds. Returns those of the private `registers`
+    /// for which the result is complete, and the transactions that the other peer is not known to hold.
+    fn add_old_transactions(
+        &mut self,
+        coverage: &Coverage<'_>,
+        mut registers: Vec<RegisterId>,
+        session: Option<&Session>,
+        ctx: &mut Context,
+    ) -> (Vec<RegisterId>, Vec<TxId>) {
+        let mut missing_remotely = coverage.missing_remotely.to_vec();
+        let is_draining = self.drain.as_ref().is_some_and(|drain| !drain.is_done());
+        registers.retain(|&id| {
+            let Some(before) = coverage.left_out_before(id, ctx) else { return true };
+            let is_wanted = is_draining || ctx.copy_checks.is_unsettled(&id);
+            let taker = session.filter(|session| is_wanted && !keeps_shorter(session, id, ctx));
+            let old = taker.and_then(|session| self.trimming.find_missing(id, session.link, before, ctx));
+            missing_remotely.extend(old.iter().flatten());
+            old.is_some()
+        });
+        (registers, missing_remotely)
+    }
+
+    /// Continues to trim private registers. Returns the old transactions to send on a link.
+    pub(crate) fn trim(&mut self, links: &mut Links, ctx: &mut Context) -> Option<(LinkId, Vec<TxId>)> {
+        // The store deletes no transaction that is still in its outbox.
+        self.notify_delivered(ctx);
+        self.trimming.advance(&self.outbox, links, ctx)
     }
 
     /// Counts the other peer of a round as a holder of the transactions that the round has shown it to hold.

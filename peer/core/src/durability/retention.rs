@@ -34,9 +34,7 @@ impl Retention {
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
         let time = ctx.time_bounds();
         apply_next_age(time, ctx);
-        // A deleted transaction must not be acknowledged afterwards, so all pending acknowledgements go now.
-        // `NEVER` makes all of them due.
-        links.send_acks(NEVER, ctx);
+        send_pending_acks(links, ctx);
         let (limits, kind) =
             ctx.store.floor.begin_run(ctx.config.retention.age, ctx.config.retention.bytes, time);
         let private = list_private_deletions(time, ctx);
@@ -85,6 +83,12 @@ impl Retention {
     }
 }
 
+/// Call before a deletion, because a deleted transaction must not be acknowledged afterwards.
+pub(super) fn send_pending_acks(links: &mut Links, ctx: &mut Context) {
+    // `NEVER` makes all acknowledgements due.
+    links.send_acks(NEVER, ctx);
+}
+
 /// Switches to the age limit that is configured to begin at a later date, once that date has come. The switch
 /// is not undone, so it waits until the clock is trusted: a clock that jumps ahead must not cause it.
 fn apply_next_age(time: TimeBounds, ctx: &mut Context) {
@@ -116,6 +120,9 @@ pub(super) fn start(ctx: &mut Context) {
     let has_age = ctx.config.retention.age.is_some() || ctx.config.next_retention_age.is_some();
     if has_age || ctx.config.retention.bytes.is_some() || has_private {
         plan(ctx);
+    }
+    if ctx.config.retention.private_age.is_some() {
+        ctx.wake_in(Timer::Trim, RUN_INTERVAL);
     }
 }
 

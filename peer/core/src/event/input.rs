@@ -223,7 +223,7 @@ pub enum Input {
         /// In the order of the queries.
         views: Vec<RangeView>,
     },
-    /// Answer to [`Output::Expire`]: the progress of retention.
+    /// Answer to [`Output::Expire`] or [`Output::Trim`]: the progress of retention.
     Expired {
         /// The effect's token.
         op: OpId,

@@ -15,6 +15,7 @@
 //! disk.
 
 use core::net::SocketAddr;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -206,6 +207,16 @@ pub enum Output {
         /// Private registers, each with the time before which its transactions are removed.
         private: Vec<(RegisterId, WallTime)>,
     },
+    /// Remove these transactions of a private register as retention does, except those in the outbox.
+    Trim {
+        /// Answered by `Expired`.
+        op: OpId,
+        register: RegisterId,
+        /// Transactions published at or after this time are kept.
+        before: WallTime,
+        /// At most `IDS_PER_FRAME_MAX`.
+        ids: BTreeSet<TxId>,
+    },
     /// Store the declarations of a private register, after all earlier writes. Set aside (hide) the
     /// transactions that they no longer allow, and restore those that they allow again.
     SaveRegister {
@@ -321,6 +332,7 @@ impl Output {
             | Self::Load { op, .. }
             | Self::Lookup { op, .. }
             | Self::SummarizeRanges { op, .. }
+            | Self::Trim { op, .. }
             | Self::Expire { op, .. } => Some(*op),
             _ => None,
         }

@@ -9,6 +9,7 @@ use super::Peer;
 use crate::context::Context;
 use crate::context::timers::Timer;
 use crate::data::envelope::{Record, SignedRecord};
+use crate::data::register::RegisterId;
 use crate::event::{Output, TransportKind};
 use crate::links::{Links, Session};
 use crate::membership::Membership;
@@ -36,7 +37,7 @@ impl<'a> HolderTracker<'a> {
     /// may have a shorter retention now.
     pub(super) fn start(&mut self, saved: &[KnownHolder]) {
         for holder in saved {
-            self.ctx.holders.update(PeerId::of_uri(&holder.uri), holder);
+            self.ctx.holders.update(PeerId::of_uri(&holder.uri), holder, &self.ctx.registers);
         }
         self.forget_shut_out();
         if self.ctx.holders.can_be_outlasted() {
@@ -89,6 +90,22 @@ impl<'a> HolderTracker<'a> {
         }
     }
 
+    /// Handles a change of a private register, whose new members may keep it for longer than this peer.
+    pub(super) fn register_changed(&mut self, id: RegisterId) {
+        let is_shortened = self.ctx.config.retention.private_age.is_some();
+        let Some(register) = self.ctx.registers.get(&id).filter(|_| is_shortened) else { return };
+        let me = self.ctx.me;
+        let members: Vec<PeerId> = register.members.iter().copied().filter(|peer| *peer != me).collect();
+        let directory = &self.membership.directory;
+        for peer in members {
+            if let Some(holder) = self.links.active_link_to(&peer).map(|session| session.holder.clone()) {
+                self.store(peer, holder);
+            } else if let Some(signed) = directory.record_of(&peer) {
+                self.apply_record(peer, &signed.record);
+            }
+        }
+    }
+
     fn apply_record(&mut self, peer: PeerId, record: &Record) {
         let linked = self.links.active_link_to(&peer).map(|session| &session.holder);
         let known = linked.or_else(|| self.ctx.holders.get(&peer));
@@ -116,7 +133,9 @@ impl<'a> HolderTracker<'a> {
     }
 
     fn store(&mut self, peer: PeerId, holder: KnownHolder) {
-        if !is_shut_out(&peer, self.trust, self.membership) && self.ctx.holders.update(peer, &holder) {
+        if !is_shut_out(&peer, self.trust, self.membership)
+            && self.ctx.holders.update(peer, &holder, &self.ctx.registers)
+        {
             self.save();
         }
         if let Some(session) = self.links.active_link_to_mut(&peer) {

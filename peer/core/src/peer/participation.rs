@@ -33,10 +33,11 @@ pub(super) fn start(local: &mut Peer) {
 /// Compares the register with each linked member, to find the transactions of which this peer has the only
 /// copy. `is_new` begins a new check, which ignores the results of earlier comparisons.
 pub(super) fn check_copies(local: &mut Peer, id: RegisterId, is_new: bool) {
-    let Peer { context: ctx, links, sync, .. } = local;
+    let Peer { context: ctx, links, sync, durability, .. } = local;
     let Some(members) = ctx.registers.get(&id).map(|register| register.members.clone()) else { return };
     if is_new {
         ctx.copy_checks.begin(id, ctx.now.time);
+        durability.trimming.forget_result(id);
     }
     for peer in members.iter().filter(|peer| links.is_linked(peer)) {
         sync.enqueue_private(*peer, ctx);

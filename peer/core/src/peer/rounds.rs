@@ -102,11 +102,11 @@ impl<'a> Rounds<'a> {
             // After a complete round, the remote peer holds all that this peer held at `began`, except
             // `missing_remotely`. That confirms the delivery of transactions in the outbox.
             if round.is_complete() {
-                let Round { peer, began, floor, scope, .. } = *round;
+                let Round { peer, began, floor, age_max, scope, .. } = *round;
                 let missing_remotely = &round.missing_remotely[..];
                 let registers = &round.registers[..];
                 durability.covered(
-                    &Coverage { peer, began, floor, missing_remotely, scope, registers },
+                    &Coverage { peer, began, floor, age_max, missing_remotely, scope, registers },
                     links,
                     ctx,
                 );

@@ -57,6 +57,7 @@ pub(super) fn deliver(peer: &mut Peer) {
             }
             Signal::RegisterChanged { id, removed } => {
                 dissemination.register_changed(id, &removed, links, ctx);
+                HolderTracker { trust, membership, links, ctx }.register_changed(id);
                 durability.register_changed(id, ctx);
                 // Transactions that earlier comparisons counted as refused may be valid now.
                 sync.sweeps.forget_register(id);

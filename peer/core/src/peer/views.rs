@@ -145,7 +145,8 @@ impl Views<'_> {
         let config = &self.peer.context.config;
         let mut retentions = BTreeMap::new();
         for (id, register) in self.peer.context.registers.iter().filter(|(_, register)| register.is_member) {
-            let Some(age) = register.retention.age else { continue };
+            let declared = register.retention.age;
+            let Some(age) = config.keeping().shortened_age(declared).or(declared) else { continue };
             let held_since = WallTime::from_unix_ms(register.shared_since_unix_ms.unwrap_or(0));
             retentions.insert(Series::Private(*id), SeriesRetention { age, held_since });
         }
@@ -317,6 +318,7 @@ impl Views<'_> {
             + self.peer.sync.pages.operations.len()
             + self.peer.durability.operations.len()
             + self.peer.durability.retention.operations.len()
+            + self.peer.durability.trimming.operations.len()
             + self.peer.submissions.count_started()
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::window::{PastExpiry, RetentionWindow};
+use super::window::{PastExpiry, RetentionWindow, subtract};
 use crate::data::register::{Declaration, Role};
 use crate::types::WallTime;
 
@@ -52,6 +52,13 @@ impl DeclaredRetention {
         let applies = self.expired_before > self.ignored_expiry;
         let before = if applies { self.expired_before } else { WallTime::default() };
         RetentionWindow { age: self.age, expired: PastExpiry::Declared { before } }
+    }
+
+    /// The publication time from which two members compare the register at the time `at`, if one of them
+    /// keeps nothing above the age `age_max`.
+    pub(crate) fn compared_from(&self, at: WallTime, age_max: Option<Duration>) -> WallTime {
+        let floor = self.window().floor(at);
+        age_max.map_or(floor, |age| floor.max(subtract(at, age)))
     }
 
     /// The window for a restore from a backup. It includes an ignored expiry date, which the other members

@@ -19,6 +19,11 @@ pub struct RetentionLimits {
 }
 
 impl RetentionLimits {
+    /// Limits that leave the floor as it is, and remove nothing, not even below the floor.
+    pub fn sparing_open() -> Self {
+        Self { keep_from: WallTime::default(), ..Self::default() }
+    }
+
     /// The floor at the start of a retention step, given the previous `floor`.
     pub fn floor(&self, floor: WallTime) -> WallTime {
         floor.min(self.floor_max).max(self.before.min(self.keep_from))

@@ -16,6 +16,9 @@
 //! The two kinds of register differ in what remembers an earlier expiry. The open registers share a floor in
 //! the local store (`stored_floor.rs`). A private register has a date in its signed member list
 //! (`declared.rs`).
+//!
+//! `retention.privateAge` does not narrow a window: the peer still accepts an older transaction. It only does
+//! not fetch one, and deletes one that a full member holds (`durability/trimming/`).
 
 mod declared;
 mod holder;
@@ -32,7 +35,7 @@ pub(crate) use self::holder::{CopyHolder, HolderRank};
 pub use self::holder::{Distance, KnownHolder};
 pub use self::limits::RetentionLimits;
 pub(crate) use self::stored_floor::{RunKind, StoredFloor};
-pub(crate) use self::window::{CopyValue, ExpiryCause, RetentionWindow};
+pub(crate) use self::window::{CopyValue, ExpiryCause, RetentionWindow, subtract};
 
 /// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need
 /// not be exact to the second.

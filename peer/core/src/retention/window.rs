@@ -168,7 +168,7 @@ impl RetentionWindow {
 }
 
 /// The time that lies `age` before `time`, but not before the Unix epoch.
-pub(super) fn subtract(time: WallTime, age: Duration) -> WallTime {
+pub(crate) fn subtract(time: WallTime, age: Duration) -> WallTime {
     let age_ms = age.as_secs().saturating_mul(1000).saturating_add(age.subsec_millis().into());
     WallTime::from_unix_ms(time.as_unix_ms().saturating_sub(age_ms))
 }

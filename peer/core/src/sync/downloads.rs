@@ -124,7 +124,8 @@ impl Downloads {
         let ids_max = (PREFIXES_PER_ID * session.line.list_ids(SYNC_IDS_MAX)) as u32;
         // `parts: 0` lists the first `ids_max` ids instead of splitting the range.
         let queries = vec![RangeQuery { lower, upper: SyncBound::MAX, ids_max, parts: 0, unless: None }];
-        let selection = scope::selection(download.scope, &download.registers, download.floor, ctx);
+        let selection =
+            scope::selection(download.scope, &download.registers, download.floor, download.age_max, ctx);
         let op = self.operations.begin((link, download.number), ctx);
         ctx.output(Output::SummarizeRanges { op, queries, selection });
     }

@@ -349,6 +349,7 @@ impl Reconciliation {
                 && let Some(round) = self.schedule.get_mut(link, Side::Own)
             {
                 (round.scope, round.registers) = compared;
+                round.age_max = scope::age_max(session, ctx);
                 self.open_round(link, ctx);
             }
         }
@@ -381,7 +382,7 @@ impl Reconciliation {
     ) {
         let Some(round) = self.schedule.get_mut(link, side) else { return };
         let floor = round.floor.max(scope::floor(round.scope, ctx));
-        let selection = scope::selection(round.scope, &round.registers, floor, ctx);
+        let selection = scope::selection(round.scope, &round.registers, floor, round.age_max, ctx);
         if round.is_private() {
             round.floor = floor;
         }
@@ -490,6 +491,7 @@ impl Reconciliation {
             self.schedule.start(link, Side::Answer, session.peer.id, opening.round, ctx.now.time);
         if let Some(round) = self.schedule.get_mut(link, Side::Answer).filter(|_| is_started) {
             (round.scope, round.registers) = compared;
+            round.age_max = scope::age_max(session, ctx);
         }
         is_started
     }

@@ -76,7 +76,7 @@ impl PageServer {
             RangeQuery { lower, upper, ids_max, parts: 0, unless: None },
             super::ranges::opening_query(upper, SyncBound::MAX),
         ];
-        let selection = scope::selection(scope, &registers, floor, ctx);
+        let selection = scope::selection(scope, &registers, floor, scope::age_max(session, ctx), ctx);
         let under_way = session.contents_under_way().into_iter().map(|(id, _)| id.prefix());
         let held = request.held.iter().copied().chain(under_way).collect();
         let private = if scope == Scope::Private { registers } else { Vec::new() };

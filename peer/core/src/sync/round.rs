@@ -101,6 +101,9 @@ pub(crate) struct Round {
     /// The remote peer accepts nothing published before this time. With [`Scope::Private`], this is instead
     /// the later of both peers' clock times, from which each register's limit is computed.
     pub(crate) floor: WallTime,
+    /// With [`Scope::Private`], transactions above this age are left out, because one of the peers does not
+    /// keep them.
+    pub(crate) age_max: Option<Duration>,
     /// Transactions that this peer holds and the remote peer is not known to hold.
     pub(crate) missing_remotely: Vec<TxId>,
     /// A transaction that the remote peer holds has not arrived and is not in flight.

@@ -165,6 +165,7 @@ impl Schedule {
             scope: round.scope,
             registers,
             floor: round.floor,
+            age_max: round.age_max,
             missing_from: round.missing_from,
             series: round.series.clone(),
             backlog: round.backlog.clone(),
@@ -267,7 +268,13 @@ impl Schedule {
         let round = self.rounds.get_mut(&(link, Side::Own))?;
         let scope = round.scope;
         let registers = round.registers.clone();
-        let next = Round { timeout: round.timeout, scope, registers, ..Round::new(round.peer, number, now) };
+        let next = Round {
+            timeout: round.timeout,
+            age_max: round.age_max,
+            scope,
+            registers,
+            ..Round::new(round.peer, number, now)
+        };
         let mut last = std::mem::replace(round, next);
         round.waiting = std::mem::take(&mut last.waiting);
         last.has_unsettled = true;

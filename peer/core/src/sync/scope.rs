@@ -5,6 +5,8 @@
 //! (`Chosen`), or the private registers of which both are members (`Private`). A floor is the publication
 //! time before which retention keeps nothing.
 
+use std::time::Duration;
+
 use rand::seq::IndexedRandom;
 
 use super::agreement::SKIPPED_MAX;
@@ -50,6 +52,14 @@ pub(super) fn floor(scope: Scope, ctx: &Context) -> WallTime {
     if scope == Scope::Private { ctx.now.wall } else { ctx.open_floor() }
 }
 
+/// The age above which rounds with this peer leave private transactions out: the shorter
+/// `retention.privateAge` of the two peers. A peer that announces no retention does not read this peer's
+/// either, so rounds with it leave nothing out.
+pub(super) fn age_max(session: &Session, ctx: &Context) -> Option<Duration> {
+    let theirs = session.holder.keeping.filter(|_| ctx.config.announces_keeping)?;
+    theirs.private_age.into_iter().chain(ctx.config.keeping().private_age).min()
+}
+
 /// Whether the remote peer is still a member of all private registers of a round.
 pub(super) fn is_allowed(round: &Round, ctx: &Context) -> bool {
     round.scope != Scope::Private
@@ -57,17 +67,18 @@ pub(super) fn is_allowed(round: &Round, ctx: &Context) -> bool {
 }
 
 /// The registers that a round's store queries cover, each with its floor; `None` for all open registers.
-/// `floor`: the higher of the two peers' floors.
+/// `floor`: the higher of the two peers' floors. `age_max`: see [`age_max`].
 pub(super) fn selection(
     scope: Scope,
     registers: &[RegisterId],
     floor: WallTime,
+    age_max: Option<Duration>,
     ctx: &Context,
 ) -> Option<Selection> {
     let is_open = scope == Scope::Chosen;
     let floor_of = |id: &RegisterId| {
         let private = ctx.registers.get(id).filter(|_| !is_open);
-        (*id, private.map_or(floor, |register| register.retention.window().floor(floor)))
+        (*id, private.map_or(floor, |register| register.retention.compared_from(floor, age_max)))
     };
     (scope != Scope::Open).then(|| Selection { is_open, registers: registers.iter().map(floor_of).collect() })
 }

@@ -238,6 +238,7 @@ impl Sweeps {
             {
                 progress.unanswered += 1;
                 (round.scope, round.registers) = compared;
+                round.age_max = scope::age_max(session, ctx);
                 round.purpose = Purpose::SweepStep;
                 round.is_partial = true;
                 let step = Step { ranges: sweep.memory.tiles.ask(), partial: true, ..Step::default() };

@@ -51,6 +51,7 @@ enum SavedDistance {
 struct SavedRetention {
     age_seconds: Option<u64>,
     bytes: Option<u64>,
+    private_age_seconds: Option<u64>,
 }
 
 pub(super) fn open_file(state_directory: &Path) -> StateFile<Vec<SavedHolder>> {
@@ -63,6 +64,7 @@ pub(super) fn load(file: &StateFile<Vec<SavedHolder>>) -> Holders {
         keeping: saved.retention.map(|retention| Keeping {
             age: retention.age_seconds.map(Duration::from_secs),
             bytes: retention.bytes,
+            private_age: retention.private_age_seconds.map(Duration::from_secs),
             is_volatile: saved.is_volatile,
             is_draining: false,
         }),
@@ -85,6 +87,7 @@ pub(super) fn to_saved(holders: &Holders) -> Vec<SavedHolder> {
         retention: holder.keeping.map(|keeping| SavedRetention {
             age_seconds: keeping.age.map(|age| age.as_secs()),
             bytes: keeping.bytes,
+            private_age_seconds: keeping.private_age.map(|age| age.as_secs()),
         }),
     };
     holders.iter().map(save).collect()
@@ -101,7 +104,11 @@ mod tests {
         let state = tempfile::tempdir().unwrap();
         let office = KnownHolder {
             uri: "spiffe://acme/acme/office".into(),
-            keeping: Some(Keeping { age: Some(Duration::from_secs(3_600)), ..Keeping::default() }),
+            keeping: Some(Keeping {
+                age: Some(Duration::from_secs(3_600)),
+                private_age: Some(Duration::from_secs(60)),
+                ..Keeping::default()
+            }),
             distance: Distance::Outside,
             is_uplink: true,
             ..KnownHolder::default()

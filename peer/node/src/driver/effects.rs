@@ -151,6 +151,10 @@ impl Effects {
                 let reply = self.complete_or_log(op, move |result| Input::Expired { op, result });
                 self.store.apply_retention(limits, private, reply);
             }
+            Output::Trim { op, register, before, ids } => {
+                let reply = self.complete_or_log(op, move |result| Input::Expired { op, result });
+                self.store.trim(register, before, ids, reply);
+            }
             Output::SaveRecord { record } => self.address_book.save_record(record),
             Output::DeleteRecord { peer } => self.address_book.delete_record(peer),
             Output::SaveBans(bans) => {

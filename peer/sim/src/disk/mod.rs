@@ -15,6 +15,8 @@ pub(crate) mod shared_bodies;
 mod store;
 mod write;
 
+use std::collections::BTreeSet;
+
 use sorcha_peer_core::config::next_incarnation;
 use sorcha_peer_core::delivery::position_before_start;
 use sorcha_peer_core::envelope::SyncKey;
@@ -227,7 +229,18 @@ impl Disk {
         if self.injected == Some(InjectedFault::OutboxForgotten) {
             self.store.outbox.clear();
         }
-        self.store.expire(limits, private)
+        self.store.expire(limits, private, |_| true)
+    }
+
+    /// Removes these transactions of a private register like the real store. Returns the result and the
+    /// removed ids.
+    pub fn trim(
+        &mut self,
+        register: RegisterId,
+        before: WallTime,
+        ids: &BTreeSet<TxId>,
+    ) -> (RetentionStep, Vec<TxId>) {
+        self.store.expire(&RetentionLimits::sparing_open(), &[(register, before)], |id| ids.contains(id))
     }
 
     /// The outbox, including pending writes; lists at most `limit` entries.

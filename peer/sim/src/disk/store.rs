@@ -403,6 +403,7 @@ impl Store {
         &mut self,
         limits: &RetentionLimits,
         private: &[(RegisterId, WallTime)],
+        may_remove: impl Fn(&TxId) -> bool,
     ) -> (RetentionStep, Vec<TxId>) {
         let mut bytes =
             if limits.bytes_max == u64::MAX { 0 } else { self.transactions.values().map(stored_bytes).sum() };
@@ -431,6 +432,7 @@ impl Store {
                 envelope.header().private == Some(*register)
                     && key.published < *floor
                     && !outbox.contains(&key)
+                    && may_remove(&key.id)
             };
             for (id, (envelope, body)) in
                 self.transactions.extract_if(.., |_, (envelope, _)| is_due(envelope))

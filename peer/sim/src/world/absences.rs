@@ -94,8 +94,8 @@ fn carry_out(state: &mut State, peer: usize, output: LedgerOutput) {
         LedgerOutput::Missed(missed) => {
             state.trace.note(state.now, peer, format_args!("has missed {missed:?}"));
             if let Some(checker) = &mut state.checker {
-                let has_retention =
-                    machine.retention.unwrap_or(state.settings.config.retention).age.is_some();
+                let retention = machine.retention.unwrap_or(state.settings.config.retention);
+                let has_retention = retention.age.is_some() || retention.private_age.is_some();
                 checker.on_missed(state.now, machine, &missed, has_retention);
             }
             if let Some(host) = &mut machine.absences {

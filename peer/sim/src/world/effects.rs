@@ -5,6 +5,7 @@
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::event::{Input, Output, StoreFault, Verdict, Verifiable};
 use sorcha_peer_core::register::StoredAs;
+use sorcha_peer_core::types::TxId;
 
 use super::state::State;
 use super::{frames, observations, power, shortcuts, storage, transport};
@@ -125,12 +126,11 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         }
         Output::Expire { op, limits, private } => {
             let (expired, removed) = state.machines[peer].disk.expire(&limits, &private);
-            if let Some(checker) = state.checker_of(peer) {
-                checker.on_expired(peer, &removed);
-            }
-            let now = state.now;
-            state.observe_cursors(|checker, machines| checker.on_expired(now, &machines[peer], &removed));
-            state.answer(peer, state.settings.latency.sync, Input::Expired { op, result: Some(expired) });
+            report_removal(state, peer, &removed, Input::Expired { op, result: Some(expired) });
+        }
+        Output::Trim { op, register, before, ids } => {
+            let (expired, removed) = state.machines[peer].disk.trim(register, before, &ids);
+            report_removal(state, peer, &removed, Input::Expired { op, result: Some(expired) });
         }
         Output::SaveRecord { record } => storage::write_record(state, peer, Write::Remember(record)),
         Output::DeleteRecord { peer: forgotten } => {
@@ -161,6 +161,16 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         }
         Output::Event(event) => observations::record_event(state, peer, &event),
     }
+}
+
+/// Shows the checkers the transactions that retention has removed, and gives the peer the store's `answer`.
+fn report_removal(state: &mut State, peer: usize, removed: &[TxId], answer: Input) {
+    if let Some(checker) = state.checker_of(peer) {
+        checker.on_expired(peer, removed);
+    }
+    let now = state.now;
+    state.observe_cursors(|checker, machines| checker.on_expired(now, &machines[peer], removed));
+    state.answer(peer, state.settings.latency.sync, answer);
 }
 
 fn verify(machine: &Machine, item: &Verifiable) -> Verdict {

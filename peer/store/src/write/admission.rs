@@ -40,6 +40,7 @@ fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> 
         | WriteOperation::ListOutbox(_)
         | WriteOperation::RemoveFromOutbox(_)
         | WriteOperation::ApplyRetention { .. }
+        | WriteOperation::Trim { .. }
         | WriteOperation::DeleteCursor(_)
         | WriteOperation::DeleteRecord(_)
         | WriteOperation::Append(_)

@@ -59,6 +59,7 @@ impl Footprint {
             WriteOperation::Erase { .. }
             | WriteOperation::ListOutbox(_)
             | WriteOperation::ApplyRetention { .. }
+            | WriteOperation::Trim { .. }
             | WriteOperation::DeleteCursor(_)
             | WriteOperation::Append(_)
             | WriteOperation::Seal => true,

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use roaring::RoaringTreemap;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::erasure::{SignedErasure, erased_ids};
-use sorcha_peer_core::event::{OutboxItem, OutboxList, StoreFault};
+use sorcha_peer_core::event::{OutboxItem, OutboxList, RetentionLimits, StoreFault};
 use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::RegisterUpdate;
 use sorcha_peer_core::tree::Body;
@@ -80,7 +80,19 @@ impl Planner<'_> {
                 Outcome::Done
             }
             WriteOperation::ApplyRetention { limits, private } => {
-                Outcome::Retention(retention::plan_step(self.shared, self.group, limits, private)?)
+                Outcome::Retention(retention::plan_step(self.shared, self.group, limits, private, |_| true)?)
+            }
+            WriteOperation::Trim { register, before, ids } => {
+                let limits = RetentionLimits::sparing_open();
+                let private = [(*register, *before)];
+                let is_listed = |id: &TxId| ids.contains(id);
+                Outcome::Retention(retention::plan_step(
+                    self.shared,
+                    self.group,
+                    &limits,
+                    &private,
+                    is_listed,
+                )?)
             }
             WriteOperation::SaveRegister { update, own } => {
                 match update.participation {

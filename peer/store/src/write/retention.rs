@@ -17,12 +17,12 @@ use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{RetentionLimits, RetentionStep};
 use sorcha_peer_core::failover::Numbered;
 use sorcha_peer_core::register::RegisterId;
-use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_cursors::{EvictedRanges, RemovedRange};
 
 use super::group::Group;
 use crate::error::StoreError;
-use crate::index::entry::{Entry, Label, RegisterKey};
+use crate::index::entry::{Entry, Label, RegisterKey, Row};
 use crate::index::part::{LabelReader, Part, first_key_at};
 use crate::index::table::{Order, Table};
 use crate::index::table_format::{TableRow, Times};
@@ -37,12 +37,13 @@ use crate::state::removed::Removed;
 pub(crate) const STEP_TRANSACTIONS_MAX: usize = 4096;
 
 /// Adds the record of one step to an empty group. `private` lists private registers, each with the time
-/// before which its transactions are removed.
+/// before which its transactions are removed. A private transaction stays unless `may_remove` is true for it.
 pub(super) fn plan_step(
     shared: &Shared,
     group: &mut Group,
     limits: &RetentionLimits,
     private: &[(RegisterId, WallTime)],
+    may_remove: impl Fn(&TxId) -> bool,
 ) -> Result<RetentionStep, StoreError> {
     let contents = shared.contents.lock();
     let view = contents.view.clone();
@@ -60,9 +61,10 @@ pub(super) fn plan_step(
     let mut expired = find_open(&view, &outbox, limits, &mut step)?;
     let open_count = expired.len();
     let mut oldest_private = Vec::new();
+    let is_spared = |row: &Row| outbox.contains(row.position) || !may_remove(&row.key.id);
     for (register, (oldest, before)) in due {
         let limit = STEP_TRANSACTIONS_MAX - (expired.len() - open_count);
-        let found = find_private(&view, &outbox, register, oldest..before, limit)?;
+        let found = find_private(&view, is_spared, register, oldest..before, limit)?;
         expired.extend(found.expired);
         oldest_private.push((register, found.oldest_left));
         if found.has_more {
@@ -245,11 +247,11 @@ struct PrivateStep {
     has_more: bool,
 }
 
-/// Finds at most `limit` transactions of a private register that were published within `times` and are not in
-/// the outbox. Transactions that are set aside count too. The register must have none from before `times`.
+/// Finds at most `limit` transactions of a private register that were published within `times` and are not
+/// spared. Transactions that are set aside count too. The register must have none from before `times`.
 fn find_private(
     view: &View,
-    outbox: &RoaringTreemap,
+    is_spared: impl Fn(&Row) -> bool,
     register: RegisterId,
     times: Range<WallTime>,
     limit: usize,
@@ -263,14 +265,14 @@ fn find_private(
         }
         while let Some(found) = part.next_row(Order::Register, &mut ranks, |position| part.keeps(position))? {
             let published = found.row.key.published;
-            let is_in_outbox = outbox.contains(found.row.position);
-            if published < times.end && !is_in_outbox && step.expired.len() < limit {
+            let must_stay = is_spared(&found.row);
+            if published < times.end && !must_stay && step.expired.len() < limit {
                 step.expired.push(labels.entry(part.table(), found)?);
                 continue;
             }
             step.oldest_left = step.oldest_left.min(published);
-            // Continue past an expired transaction that stays only because it is in the outbox.
-            if published >= times.end || !is_in_outbox {
+            // Continue past an expired transaction that stays only because it is spared.
+            if published >= times.end || !must_stay {
                 step.has_more |= published < times.end;
                 break;
             }

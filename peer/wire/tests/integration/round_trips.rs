@@ -136,12 +136,12 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
     )
         .prop_map(|(uri, incarnation, sequence, addresses, site, leaving, signature, certificate)| {
             let addresses = addresses.into_iter().map(Address::new).collect();
-            let software = "sorcha-peer/0.1".to_owned();
             let is_partial = sequence.is_multiple_of(2);
             let knows_sites = incarnation.is_multiple_of(2);
             let keeping = (!sequence.is_multiple_of(3)).then(|| Keeping {
                 age: is_partial.then(|| std::time::Duration::from_secs(incarnation)),
                 bytes: knows_sites.then_some(sequence),
+                private_age: leaving.then(|| std::time::Duration::from_secs(sequence)),
                 is_volatile: leaving,
                 is_draining: is_partial,
             });
@@ -154,7 +154,7 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
                 site,
                 zone,
                 leaving,
-                software,
+                software: "sorcha-peer/0.1".to_owned(),
                 is_partial,
                 knows_sites,
                 keeping,

@@ -190,6 +190,12 @@ impl History {
             1 => RetentionLimits { before, floor_max, ..RetentionLimits::default() },
             _ => RetentionLimits { before, ..RetentionLimits::default() },
         };
+        // The ids decide, so that trimming draws no random number.
+        for register in self.updates.keys() {
+            let held = self.pair.model.store.of_register(*register).map(|envelope| envelope.id());
+            let ids = held.filter(|id| id.as_bytes()[0] < 64).collect();
+            self.pair.trim(*register, private_before, ids);
+        }
         let private = self.updates.keys().filter(|_| self.rng.random_bool(0.5));
         self.pair.expire(limits, private.map(|id| (*id, private_before)).collect());
     }

@@ -1,13 +1,14 @@
 //! The model of the store and the real store side by side. Each method applies one operation to both, and
 //! asserts that they answer alike.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use prost::Message as _;
 use sorcha_peer_core::event::{Input, RetentionLimits, StoreFault};
 use sorcha_peer_core::register::{RegisterId, StoredRegister};
-use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_peer_cursors::CursorWrite;
 use sorcha_peer_sim::disk::{Commit, Disk, Write};
 use sorcha_peer_store::{CursorFilter, RecoveredState, Reply, Source, Store, StoreOptions};
@@ -135,6 +136,12 @@ impl Pair {
     pub(super) fn expire(&mut self, limits: RetentionLimits, private: Vec<(RegisterId, WallTime)>) {
         let (step, _) = self.model.expire(&limits, &private);
         assert_eq!(Ok(step), wait(|reply| self.real.apply_retention(limits, private, reply)));
+    }
+
+    /// Removes chosen transactions of a private register.
+    pub(super) fn trim(&mut self, register: RegisterId, before: WallTime, ids: BTreeSet<TxId>) {
+        let (step, _) = self.model.trim(register, before, &ids);
+        assert_eq!(Ok(step), wait(|reply| self.real.trim(register, before, ids, reply)));
     }
 }
 

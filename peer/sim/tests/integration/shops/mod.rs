@@ -6,4 +6,5 @@ mod nats;
 mod neighbours;
 mod outages;
 mod sales;
+mod week;
 mod whole_runs;
