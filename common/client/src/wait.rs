@@ -91,6 +91,8 @@ fn find_obstacle(status: &Status, registers: &[RegisterInfo]) -> Option<String> 
     let lagging = registers.iter().find(|register| register.is_member && !register.caught_up);
     if status.peers_linked == 0 {
         Some("the peer is not connected to any other peer".to_owned())
+    } else if !status.delivery_waits.is_empty() {
+        Some(format!("undelivered: {}", escape::text(&describe_deliveries(status))))
     } else if status.confined_to_lan {
         Some("the peer is connected only to peers on its own LAN".to_owned())
     } else if !status.caught_up {
@@ -100,8 +102,7 @@ fn find_obstacle(status: &Status, registers: &[RegisterInfo]) -> Option<String> 
     } else if status.outbox > 0 {
         Some(format!("no other peer has confirmed {} in the outbox", count(status.outbox, "transaction")))
     } else {
-        (status.undelivered > 0)
-            .then(|| format!("undelivered: {}", escape::text(&describe_deliveries(status))))
+        None
     }
 }
 
@@ -137,11 +138,10 @@ mod tests {
         assert_eq!(find_obstacle(&synced, &[]), None);
 
         let wait = DeliveryWait { transactions: 10, peers: vec!["office".into()], ..DeliveryWait::default() };
-        let waiting = Status { undelivered: 10, delivery_waits: vec![wait], ..synced.clone() };
+        let cut_off = Status { confined_to_lan: true, ..synced.clone() };
+        let waiting = Status { undelivered: 10, delivery_waits: vec![wait], ..cut_off.clone() };
         assert_eq!(find_obstacle(&waiting, &[]).unwrap(), "undelivered: 10 transactions, waiting for office");
-        assert!(
-            find_obstacle(&Status { confined_to_lan: true, ..synced.clone() }, &[]).unwrap().contains("LAN")
-        );
+        assert!(find_obstacle(&cut_off, &[]).unwrap().contains("LAN"));
 
         let register = RegisterInfo { name: "acme/sales".into(), is_member: true, ..RegisterInfo::default() };
         assert!(find_obstacle(&synced, &[register]).unwrap().contains("acme/sales"));

@@ -238,7 +238,7 @@ fn warn_of_unused_options(global: &Global, verb: &Verb, console: &mut Console<'_
         console.warn("--peer has no effect, because this command applies to the whole network");
     }
     if global.output != Format::Table
-        && (is_text_for_network || matches!(verb, Verb::Resume | Verb::Dashboard(_)))
+        && (is_text_for_network || matches!(verb, Verb::Resume | Verb::Dashboard(_) | Verb::Wait(_)))
     {
         console.warn("--output has no effect, because this command has only one format");
     }

@@ -56,8 +56,8 @@ fn can_take_over_open(session: &Session, drain: &Drain, ctx: &Context) -> bool {
     drain.is_staying(&session.peer.id) && is_destination(session, None, ctx) && holds_all_open(session, ctx)
 }
 
-/// Advances a drain, which begins once it `may_begin`. Returns whether it is done and the other peers must now
-/// be told to forget this peer.
+/// Advances a drain, which begins once it `may_begin`. Returns whether it is done and the other peers must
+/// now be told to forget this peer.
 pub(super) fn advance(drain: &mut Drain, may_begin: bool, ctx: &mut Context) -> bool {
     if drain.is_done() {
         if !std::mem::replace(&mut drain.is_reported, true) {
@@ -138,12 +138,12 @@ fn obstacle(drain: &Drain, links: &Links, ctx: &Context) -> String {
     let stranded = registers.find(|id| !staying().any(|session| can_take_over(session, **id, drain, ctx)));
     let reason = if drain.is_done() {
         "the other peers are being told that this peer is leaving"
-    } else if drain.began.is_none() {
-        "submissions that were accepted before are still being made durable"
     } else if staying().next().is_none() {
         "no staying peer is linked"
     } else if !staying().any(|session| session.capabilities.keeps) {
         "all staying peers that are linked have state.durable: false, so they do not count as holders"
+    } else if drain.began.is_none() {
+        "the drain is being announced, or submissions that were accepted before are still being made durable"
     } else if !drain.is_done_with_open() && !staying().any(|session| can_take_over_open(session, drain, ctx))
     {
         if staying().any(|session| is_worth_asking(session, None, ctx) && holds_all_open(session, ctx)) {

@@ -3,7 +3,7 @@
 //! - The store has the *records*, in which the peers advertise their addresses. With them, this peer finds
 //!   its network while its bootstrap peers are away.
 //! - `neighbours.json` has the local addresses of the peers on this LAN.
-//! - `holders.json` says of some peers whether they are outside this LAN, and how long they keep transactions.
+//! - `holders.json` says where some peers are, and how long they keep transactions.
 //! - `members/fallback-addresses` has a few addresses that this peer has dialled. They are outside the store,
 //!   so that they survive its loss.
 //!

@@ -162,11 +162,16 @@ impl Driver {
         while self.core.view().can_hand_over() && Instant::now() < until && !inputs.stop_now.is_cancelled() {
             self.handle_next(inputs, until).await;
         }
-        let left = self.core.view().status().outbox;
-        if left > 0 {
+        let status = self.core.view().status();
+        if status.outbox > 0 {
             tracing::warn!(
-                transactions = left,
+                transactions = status.outbox,
                 "stopping with transactions that no other peer is known to hold: keep this peer's disk until it runs again"
+            );
+        } else if status.undelivered > 0 {
+            tracing::warn!(
+                transactions = status.undelivered,
+                "stopping with transactions that have not reached a peer that keeps them: keep this peer's disk until it runs again"
             );
         }
     }

@@ -106,6 +106,14 @@ async fn describe_loss(
     name: &str,
     transactions: u64,
 ) -> Result<Option<String>, RegisterError> {
+    if let Some(wait) =
+        node.status().await?.delivery_waits.iter().find(|wait| wait.private.as_deref() == Some(name))
+    {
+        return Ok(Some(format!(
+            "no member that is meant to keep them has confirmed {} of its transactions (`sorcha-peer status` names those members)",
+            wait.transactions
+        )));
+    }
     let view = read_view(node, name).await?;
     let outbox = node.transactions().outbox(usize::MAX).await?;
     let mut sole: BTreeSet<TxId> =

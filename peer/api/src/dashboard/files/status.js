@@ -28,6 +28,7 @@ function facts(status) {
     ["store", status.storeFault || "accepts transactions"],
     ["caught up", status.caughtUp ? "yes" : "no"],
     ["in the outbox", ifAny(status.outbox)],
+    ["undelivered", ifAny(status.undelivered - status.outbox)],
     ["in quarantine", ifAny(status.quarantined)],
     ["dated in the future", ifAny(status.heldBack)],
     ["missed transactions", ifAny(status.removedWhileAway)],
