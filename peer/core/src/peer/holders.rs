@@ -55,7 +55,9 @@ impl<'a> HolderTracker<'a> {
         let mut holder = self.ctx.holders.get(&peer).cloned().unwrap_or_default();
         holder.uri.clone_from(&session.peer.uri);
         let stored = self.membership.directory.record_of(&peer);
-        if let Some(signed) = in_hello.filter(|signed| signed.peer == peer).or(stored) {
+        let in_hello =
+            in_hello.filter(|signed| signed.peer == peer && !is_overtaken(signed, self.membership));
+        if let Some(signed) = in_hello.or(stored) {
             holder.keeping = signed.record.keeping;
         }
         holder.is_volatile = !session.capabilities.keeps;
@@ -157,10 +159,18 @@ impl<'a> HolderTracker<'a> {
 
 /// Notes at once that the remote peer of a link drains, if that is what its own record says. The link proves
 /// the sender. Waiting for the record's verification would let two draining peers count on each other.
-pub(super) fn note_draining(signed: &SignedRecord, session: &mut Session) {
-    if signed.peer == session.peer.id && signed.record.is_draining() {
+pub(super) fn note_draining(signed: &SignedRecord, session: &mut Session, membership: &Membership) {
+    if signed.peer == session.peer.id && signed.record.is_draining() && !is_overtaken(signed, membership) {
         session.holder.keeping = signed.record.keeping;
     }
+}
+
+/// Whether gossip has already brought a later record of the same process. That record is not verified a
+/// second time, so nothing would correct what the earlier one says.
+fn is_overtaken(signed: &SignedRecord, membership: &Membership) -> bool {
+    membership.directory.record_of(&signed.peer).is_some_and(|known| {
+        known.record.incarnation == signed.record.incarnation && known.record.is_newer_than(&signed.record)
+    })
 }
 
 fn is_on_lan(session: &Session, ctx: &Context) -> bool {

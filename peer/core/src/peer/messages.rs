@@ -91,7 +91,7 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             let source = RecordSource::of(news, routed);
             for record in records {
                 if let Some(session) = links.get_mut(link) {
-                    note_draining(&record, session);
+                    note_draining(&record, session, membership);
                 }
                 membership.receive_record(ReceivedRecord { record, from: peer, source }, ctx);
             }

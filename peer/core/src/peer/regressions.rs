@@ -10,6 +10,7 @@ use super::Peer;
 use super::rounds::Rounds;
 use crate::config::{Identity, LimitsSection, ProtocolConfig};
 use crate::data::envelope::{Envelope, Header, SignedRecord};
+use crate::data::keeping::Keeping;
 use crate::data::payload::Codings;
 use crate::data::register::{RegisterKind, Scope};
 use crate::durability::DurabilityOperation;
@@ -616,6 +617,24 @@ fn a_link_is_renewed_if_the_certificate_of_its_peer_changed_while_it_was_dialled
         outputs(&mut peer).into_iter().filter(is_renewal).count()
     };
     assert_eq!((renewals(500), renewals(60_000)), (1, 0));
+}
+
+#[test]
+fn the_announcement_of_a_drain_is_ignored_if_gossip_has_brought_its_end_already() {
+    let record = |sequence: u64, is_draining: bool| {
+        let mut signed = SignedRecord::clone(&testing::record("other", 1, sequence));
+        signed.record.keeping = Some(Keeping { is_draining, ..Keeping::default() });
+        Arc::new(signed)
+    };
+    let is_draining_after = |sequence: u64| {
+        let mut peer = linked_to("other", ProtocolConfig::default(), now_at(0));
+        let resumed = std::iter::once(record(3, false));
+        peer.membership.insert_unverified(resumed, &PeerId::of_uri("another"), &mut peer.context);
+        let records = vec![record(sequence, true)];
+        receive(&mut peer, 0, 2, Message::Records { records, news: true, routed: false }, now_at(0));
+        peer.links.get(LinkId(0)).unwrap().holder.is_draining()
+    };
+    assert_eq!([2, 4].map(is_draining_after), [false, true]);
 }
 
 #[test]
