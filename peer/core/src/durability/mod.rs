@@ -271,10 +271,11 @@ impl Durability {
         }
         if let Some(drain) = &mut self.drain {
             // Transactions accepted here for which the round proves nothing may exist nowhere else.
-            let unproven = self
-                .outbox
-                .publications()
-                .filter(|(_, publication)| proves(*publication, ctx) == Some(false));
+            let outbox = &self.outbox;
+            let unproven = outbox.publications().filter(|(id, publication)| {
+                proves(*publication, ctx)
+                    .is_some_and(|is_proven| !is_proven || outbox.is_republished_after(id, began))
+            });
             let missing_remotely: Vec<TxId> =
                 missing_remotely.into_iter().chain(unproven.map(|(id, _)| id)).collect();
             if scope == Scope::Private {

@@ -348,12 +348,18 @@ impl Outbox {
         let kept: BTreeSet<&TxId> = missing_remotely.iter().collect();
         let copied = self.copied.of(private).take_while(|(at, _)| copy == CopyValue::Counts && *at < began);
         let sole = self.sole.of(private).take_while(|(at, _)| *at < began);
-        let old = copied.chain(sole).map(|(_, key)| key.id);
+        let old =
+            copied.chain(sole).map(|(_, key)| key.id).filter(|id| !self.is_republished_after(id, began));
         let is_held = |id: &TxId| !kept.contains(id) && self.publication(id).is_some_and(&is_proven);
         let held: Vec<TxId> = old.filter(is_held).collect();
         for id in held {
             self.confirmed(&id, copy);
         }
+    }
+
+    /// Whether a transaction got its date after a round `began`. The round may have left it out as too old.
+    pub(super) fn is_republished_after(&self, id: &TxId, began: Time) -> bool {
+        self.tracked.get(id).is_some_and(|tracked| tracked.republished_at > began)
     }
 
     /// Ids to ask other peers about now, by private register, oldest first.
@@ -482,7 +488,7 @@ impl Outbox {
 
     /// Records that a transaction was republished at `published`; `None` if that failed. Returns whether it
     /// was the last of its batch.
-    pub(crate) fn renewed(&mut self, id: &TxId, published: Option<WallTime>) -> bool {
+    pub(crate) fn renewed(&mut self, id: &TxId, published: Option<WallTime>, now: Time) -> bool {
         let Some(tracked) =
             self.tracked.get_mut(id).filter(|tracked| tracked.republishing != Republishing::Idle)
         else {
@@ -495,6 +501,7 @@ impl Outbox {
             tracked.denied = 0;
             tracked.is_untrusted = false;
             tracked.republications += 1;
+            tracked.republished_at = now;
         }
         if state == Republishing::RemoveAfterwards {
             self.discarded(id);

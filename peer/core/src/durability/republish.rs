@@ -102,7 +102,7 @@ impl Durability {
     /// Records that a transaction was republished at `published`, which is `None` if that failed. After the
     /// last transaction of a batch, starts the next batch.
     pub(crate) fn renewed(&mut self, id: TxId, published: Option<WallTime>, ctx: &mut Context) {
-        let was_last = self.outbox.renewed(&id, published);
+        let was_last = self.outbox.renewed(&id, published, ctx.now.time);
         self.schedule_outbox_write(ctx);
         // After a failure, republishing resumes with the next reconciliation round.
         if was_last && published.is_some() {

@@ -42,6 +42,8 @@ pub(super) struct OutboxEntry {
     pub(super) denied_earlier: u32,
     /// How often the transaction was republished.
     pub(super) republications: u32,
+    /// When the store confirmed the last republication.
+    pub(super) republished_at: Time,
     /// Other peers would refuse the certificate under which the transaction is signed.
     pub(super) is_untrusted: bool,
     pub(super) republishing: Republishing,

@@ -97,12 +97,12 @@ fn a_transaction_below_the_floor_of_a_round_stays_until_it_is_republished() {
     assert_eq!(outbox.renew(floor(99), clocks(9)), [], "one after another");
     outbox.confirmed(&id(1), CopyValue::Expiring);
     assert_eq!(outbox.len(), 2, "the store does not yet know it by its new time");
-    assert!(outbox.renewed(&id(1), Some(wall(50))));
+    assert!(outbox.renewed(&id(1), Some(wall(50)), at(9)));
     assert_eq!(outbox.take_delivered(), [key(2), SyncKey { published: wall(50), id: id(1) }]);
     assert_eq!(outbox.renew(floor(40), clocks(9)), [id(3)]);
-    assert!(outbox.renewed(&id(3), None), "it could not be");
+    assert!(outbox.renewed(&id(3), None, at(9)), "it could not be");
     assert_eq!(outbox.renew(floor(40), clocks(9)), [id(3)]);
-    assert!(!outbox.renewed(&id(9), None));
+    assert!(!outbox.renewed(&id(9), None, at(9)));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn an_ignored_copy_does_not_deliver_a_transaction_that_is_being_republished() {
     let mut outbox = outbox(1);
     assert_eq!(outbox.renew(floor(20), clocks(9)), [id(1)]);
     outbox.confirmed(&id(1), CopyValue::Ignored);
-    outbox.renewed(&id(1), Some(wall(50)));
+    outbox.renewed(&id(1), Some(wall(50)), at(9));
     assert_eq!(outbox.len(), 1);
 }
 
@@ -125,7 +125,7 @@ fn a_transaction_that_peers_keep_denying_is_republished_with_backoff() {
         outbox.denied(&peer, &[]);
         if outbox.renew(floor(0), clocks(question * 10_000)) == [id(1)] {
             renewed.push(question);
-            outbox.renewed(&id(1), Some(wall(question * 10_000)));
+            outbox.renewed(&id(1), Some(wall(question * 10_000)), at(9));
         }
     }
     assert_eq!(renewed, [10, 30, 70], "after 10, 20 and 40 more");
@@ -136,7 +136,7 @@ fn a_transaction_that_is_dated_ahead_keeps_its_signature_until_its_date() {
     let mut outbox = outbox(1);
     let peer = PeerId::of_uri("spiffe://test/test/other");
     assert_eq!(outbox.renew(floor(20), clocks(9)), [id(1)]);
-    outbox.renewed(&id(1), Some(wall(9_000_000)));
+    outbox.renewed(&id(1), Some(wall(9_000_000)), at(9));
     for question in 1..=100 {
         let now = clocks(question * 10_000);
         outbox.asked([(peer, vec![id(1)])].into(), now.time);
@@ -236,11 +236,22 @@ fn republishing_keeps_the_total_of_denials() {
     outbox.denied(&office, &[]);
     assert!(outbox.was_all_denied);
     assert_eq!(outbox.renew(floor(100), clocks(3_000)), [id(1)]);
-    outbox.renewed(&id(1), Some(wall(3_000)));
+    outbox.renewed(&id(1), Some(wall(3_000)), at(9));
     let view = outbox.views(1, &[], clocks(3_000), &context()).remove(0);
     assert_eq!((view.denied, view.denied_in_all), (0, 1));
     outbox.retry(&id(1));
     assert_eq!(outbox.views(1, &[], clocks(3_000), &context())[0].denied_in_all, 0);
+}
+
+#[test]
+fn a_round_that_began_before_a_transaction_got_its_new_date_does_not_confirm_it() {
+    let mut outbox = outbox(1);
+    assert_eq!(outbox.renew(floor(20), clocks(5)), [id(1)]);
+    outbox.renewed(&id(1), Some(wall(50)), at(9));
+    outbox.covered(None, CopyValue::Counts, at(8), published_from(20), &[]);
+    assert_eq!(outbox.len(), 1);
+    outbox.covered(None, CopyValue::Counts, at(9), published_from(20), &[]);
+    assert_eq!(outbox.len(), 0);
 }
 
 #[test]
@@ -255,7 +266,7 @@ fn a_copied_transaction_rests_until_a_destination_is_linked() {
     outbox.with_destination.insert(None);
     assert_eq!(due(&outbox, at(5_000)), [id(1), id(2), id(3)]);
     assert_eq!(outbox.renew(floor(15), clocks(9)), [id(1)]);
-    outbox.renewed(&id(1), Some(wall(50)));
+    outbox.renewed(&id(1), Some(wall(50)), at(9));
     outbox.covered(None, CopyValue::Counts, at(9), published_from(0), &[]);
     assert_eq!((outbox.len(), outbox.can_be_confirmed()), (0, false));
 }
