@@ -14,10 +14,12 @@ pub(crate) mod history;
 mod liveness;
 pub(crate) mod registers;
 mod removed_writers;
+pub(crate) mod sales;
 mod secrecy;
 mod sequence;
 pub(crate) mod shortcuts;
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -64,6 +66,15 @@ pub struct Violation {
     pub peers: Vec<usize>,
     /// A description of what happened.
     pub detail: String,
+}
+
+impl Violation {
+    /// The violation for a panic that has ended a run.
+    pub(crate) fn of_panic(at: Micros, panic: &(dyn Any + Send)) -> Self {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        Self { property: Property::NoPanic, at, peers: Vec::new(), detail: text.to_owned() }
+    }
 }
 
 impl fmt::Display for Violation {

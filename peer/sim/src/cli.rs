@@ -19,6 +19,7 @@ use crate::scenario::files::{self, BadInput, count};
 use crate::scenario::matrix;
 use crate::scenario::reach::Reach;
 use crate::scenario::soak::report::{InjectedFaultReport, InjectedFaultsReport};
+use crate::scenario::soak::shops::Shops;
 use crate::scenario::soak::{Cursors, Soak};
 use crate::world::Settings;
 
@@ -48,7 +49,9 @@ enum Command {
     Bulk(BulkArgs),
     /// Inject random faults into a small network and check that all properties hold
     Soak(Box<SoakArgs>),
-    /// Inject each known bug in turn and verify that the checker of `soak` catches it
+    /// Cut the lines of shops for longer than their tills' retention, and check that no sale is lost
+    Shops(Shops),
+    /// Inject each known bug in turn and verify that the checker of `soak` or `shops` catches it
     #[command(name = "plants")]
     InjectedFaults(InjectedFaultsArgs),
 }
@@ -227,10 +230,20 @@ impl Command {
                 show(out, output, &report)?;
                 Ok(!report.failed())
             }
+            Self::Shops(shops) => {
+                let report = shops.run()?;
+                show(out, output, &report)?;
+                Ok(!report.failed())
+            }
             Self::InjectedFaults(args) => {
                 let mut faults = Vec::new();
                 for injected in InjectedFault::value_variants().iter().copied() {
-                    faults.push(InjectedFaultReport::of(injected, &args.soak(injected).run()?));
+                    let runs = if injected.shows_in_shops() {
+                        args.shops(injected).run()
+                    } else {
+                        args.soak(injected).run()
+                    };
+                    faults.push(InjectedFaultReport::of(injected, &runs?));
                 }
                 let report = InjectedFaultsReport { faults };
                 show(out, output, &report)?;
@@ -241,6 +254,10 @@ impl Command {
 }
 
 impl InjectedFaultsArgs {
+    fn shops(&self, injected: InjectedFault) -> Shops {
+        Shops { seeds: self.seeds, seed: self.seed, trace: None, injected: Some(injected) }
+    }
+
     fn soak(&self, injected: InjectedFault) -> Soak {
         Soak {
             seeds: self.seeds,

@@ -10,6 +10,7 @@ use serde::Serialize;
 use sorcha_peer_core::erasure::ErasureMessage;
 use sorcha_peer_core::event::{Input, Output, RangeDetail, Verdict};
 use sorcha_peer_core::message::Message;
+use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::register::{StoredAs, TransactionNumber};
 
 use crate::property::Property;
@@ -76,6 +77,10 @@ pub enum InjectedFault {
     FilterHistoryForgotten,
     /// Responses do not tell workers that a keeper is cut off from the others
     AloneNotTold,
+    /// A copy at the till next door counts as a delivery (shows in `shops`)
+    NeighbourCounts,
+    /// A restarted peer has forgotten which peers it must wait for (shows in `shops`)
+    HoldersForgotten,
     /// Transactions of private registers are pushed on all links
     PushedToAll,
     /// A member that was removed from a register can still fetch its transactions
@@ -128,6 +133,11 @@ impl InjectedFault {
         matches!(self, Self::FilterHistoryForgotten | Self::AloneNotTold)
     }
 
+    /// Whether the fault shows only in shops with several tills.
+    pub fn shows_in_shops(self) -> bool {
+        matches!(self, Self::NeighbourCounts | Self::HoldersForgotten)
+    }
+
     /// Whether the fault shows only with private registers.
     pub fn shows_with_registers(self) -> bool {
         self >= Self::PushedToAll
@@ -167,6 +177,7 @@ impl InjectedFault {
             Self::MissedDropped => &[Property::LossesAreReported],
             Self::FilterHistoryForgotten => &[Property::NothingSkipped],
             Self::AloneNotTold => &[Property::WorkersLeaveLoneKeeper],
+            Self::NeighbourCounts | Self::HoldersForgotten => &[Property::SalesAreKept],
             Self::LastValidIgnored => &[Property::OnlyWritersPublish],
             Self::RemovalNotAwaited => &[Property::ConfirmedStaysValid],
             Self::GrantWins => &[Property::MembersAgree],
@@ -193,6 +204,11 @@ impl InjectedFault {
                 if result.as_ref().is_ok_and(|envelope| envelope.again().is_some()) =>
             {
                 *result = Err("planted".to_owned());
+            }
+            // The peer cannot tell its neighbours from distant peers. `output` hides their retentions.
+            (Self::NeighbourCounts, Input::LinkUp(up)) if up.path == LinkPath::Local => {
+                up.path = LinkPath::Direct;
+                up.ends = None;
             }
             (Self::HoldsUnread, Input::LookedUp { held, .. }) => held.fill(StoredAs::Open),
             (Self::LastIdIgnored, Input::RangesSummarized { views, .. }) => {
@@ -234,6 +250,8 @@ impl InjectedFault {
             (Some(Self::SeriesShared), Output::Sign { op, header }) if header.private.is_some() => {
                 header.sequence = op.0;
             }
+            (Some(Self::NeighbourCounts), Output::SignRecord { record, .. }) => record.keeping = None,
+            (Some(Self::HoldersForgotten), Output::SaveHolders(_)) => return None,
             _ => {}
         }
         Some(output)

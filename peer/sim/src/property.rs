@@ -67,6 +67,12 @@ pub enum Property {
     OutboxEmpties,
     /// a remaining peer holds every transaction of a drained peer
     DrainedIsElsewhere,
+    /// neither retention nor a drain gives up a sale before a peer that is meant to keep it has stored it
+    ///
+    /// That is the office if it keeps the register for longer, and otherwise a peer outside the shop.
+    SalesAreKept,
+    /// after healing, every sale reaches a peer that is meant to keep it, and then expires at the tills
+    SalesArrive,
     /// a peer that leaves is drained and forgotten
     ///
     /// Without faults, both happen within a time limit.

@@ -94,8 +94,9 @@ fn carry_out(state: &mut State, peer: usize, output: LedgerOutput) {
         LedgerOutput::Missed(missed) => {
             state.trace.note(state.now, peer, format_args!("has missed {missed:?}"));
             if let Some(checker) = &mut state.checker {
-                let retention = machine.retention.unwrap_or(state.settings.config.retention);
-                let has_retention = retention.age.is_some() || retention.private_age.is_some();
+                // A peer that keeps everything can still miss what the other peers delete.
+                let mut retentions = machine.retention.into_iter().chain([state.settings.config.retention]);
+                let has_retention = retentions.any(|limits| limits.age.is_some() || limits.private_age.is_some());
                 checker.on_missed(state.now, machine, &missed, has_retention);
             }
             if let Some(host) = &mut machine.absences {

@@ -15,6 +15,7 @@ mod recovery;
 mod registers;
 pub mod report;
 mod routers;
+pub mod shops;
 mod timeline;
 mod worker_plan;
 mod workers;
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use rand::Rng;
@@ -35,9 +36,7 @@ use crate::check::Violation;
 use crate::injected_fault::InjectedFault;
 use crate::network::Conditions;
 use crate::network::delay::Delay;
-use crate::property::Property;
 use crate::random;
-use crate::report::memory_peak_bytes;
 use crate::scenario::files::{count, number};
 use crate::trace::Trace;
 use crate::worker_mix::{FilterChanges, KeeperFaults, WorkerMix};
@@ -125,18 +124,8 @@ pub struct Soak {
 impl Soak {
     /// Runs all seeds; with an injected fault, until it is caught.
     pub fn run(&self) -> std::io::Result<SoakReport> {
-        let began = Instant::now();
-        let mut report =
-            SoakReport { injected: self.injected, runs: Vec::new(), real_s: 0.0, memory_peak_bytes: 0 };
-        for seed in self.seed..self.seed.saturating_add(self.seeds) {
-            report.runs.push(self.run_one(seed)?);
-            if report.caught().is_some() {
-                break;
-            }
-        }
-        report.real_s = began.elapsed().as_secs_f64();
-        report.memory_peak_bytes = memory_peak_bytes();
-        Ok(report)
+        let seeds = self.seed..self.seed.saturating_add(self.seeds);
+        SoakReport::collect(self.injected, seeds, |seed| self.run_one(seed))
     }
 
     /// The mix of a seed's run.
@@ -253,12 +242,7 @@ impl Soak {
         let mut violations = checker.violations;
         violations.extend(of_newcomers);
         let (healed, converged) = played.unwrap_or_else(|panic| {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-            let property = Property::NoPanic;
-            let at = world.state.now;
-            let detail = text.to_owned();
-            violations.push(Violation { property, at, peers: Vec::new(), detail });
+            violations.push(Violation::of_panic(world.state.now, &*panic));
             (world.state.now, world.state.now)
         });
         let mut faults: BTreeMap<&'static str, u64> = BTreeMap::new();
@@ -272,12 +256,6 @@ impl Soak {
         faults.insert("erasures admitted", checker.erasures.valid().len() as u64);
         faults.insert("warnings of missed transactions", world.state.ledger.missed_warnings);
         faults.retain(|_, count| *count > 0);
-        let mut last_events = world.last_events.into_iter();
-        let report = |violation: &Violation| ViolationReport {
-            property: violation.property,
-            message: violation.to_string(),
-            last_events: last_events.next().unwrap_or_default(),
-        };
         Ok(SoakRun {
             seed,
             peers: mix.peers,
@@ -291,7 +269,7 @@ impl Soak {
             virtual_s: world.state.now as f64 / 1e6,
             events: world.state.trace.events,
             trace: world.state.trace.digest(),
-            violations: violations.iter().map(report).collect(),
+            violations: ViolationReport::list(&violations, world.last_events),
             evidence: world.state.ledger.evidence,
             reproduce: self.command(seed),
         })

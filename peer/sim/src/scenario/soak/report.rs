@@ -1,13 +1,16 @@
-//! The results of `soak`, as text, JSON or YAML.
+//! The results of `soak` and `shops`, as text, JSON or YAML.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
+use std::time::Instant;
 
 use serde::Serialize;
 
+use crate::check::Violation;
 use crate::injected_fault::InjectedFault;
 use crate::property::Property;
-use crate::report::{mebibytes, write_evidence};
+use crate::report::{mebibytes, memory_peak_bytes, write_evidence};
 
 /// Violations of one run that are printed with the last events of the peers concerned.
 const DETAILED_VIOLATIONS_MAX: usize = 2;
@@ -23,6 +26,19 @@ pub struct ViolationReport {
     pub message: String,
     /// The last events of the peers concerned, up to the end of the run.
     pub last_events: Vec<String>,
+}
+
+impl ViolationReport {
+    /// The reports of a run's violations. `last_events` has an entry for each of the first ones.
+    pub(super) fn list(violations: &[Violation], last_events: Vec<Vec<String>>) -> Vec<Self> {
+        let mut last_events = last_events.into_iter();
+        let report = |violation: &Violation| Self {
+            property: violation.property,
+            message: violation.to_string(),
+            last_events: last_events.next().unwrap_or_default(),
+        };
+        violations.iter().map(report).collect()
+    }
 }
 
 /// One run of `soak`.
@@ -74,6 +90,25 @@ pub struct SoakReport {
 }
 
 impl SoakReport {
+    /// Makes a run for each seed; with an injected fault, until it is caught.
+    pub(super) fn collect(
+        injected: Option<InjectedFault>,
+        seeds: Range<u64>,
+        run: impl Fn(u64) -> std::io::Result<SoakRun>,
+    ) -> std::io::Result<Self> {
+        let began = Instant::now();
+        let mut report = Self { injected, runs: Vec::new(), real_s: 0.0, memory_peak_bytes: 0 };
+        for seed in seeds {
+            report.runs.push(run(seed)?);
+            if report.caught().is_some() {
+                break;
+            }
+        }
+        report.real_s = began.elapsed().as_secs_f64();
+        report.memory_peak_bytes = memory_peak_bytes();
+        Ok(report)
+    }
+
     /// Whether a property was violated.
     pub fn failed(&self) -> bool {
         self.runs.iter().any(|run| !run.violations.is_empty())

@@ -36,7 +36,7 @@ pub(super) fn cast(world: &mut World, shares: RouterMix, hidden: Range<usize>, s
 }
 
 /// The shares are guesses, which let about half of all pairs link.
-fn choose_router(rng: &mut ChaCha8Rng) -> Router {
+pub(super) fn choose_router(rng: &mut ChaCha8Rng) -> Router {
     let kinds = [Ports::Preserved, Ports::Preserved, Ports::Preserved, Ports::Translated, Ports::Random];
     Router {
         ports: *kinds.choose(rng).expect("there are some"),

@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
-use rand::Rng;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::config::RetentionSection;
 use sorcha_peer_core::view::StatusView;
+use sorcha_peer_sim::injected_fault::InjectedFault;
 use sorcha_peer_sim::network::lans::Router;
 use sorcha_peer_sim::network::partition::Partition;
-use sorcha_peer_sim::random;
+use sorcha_peer_sim::scenario::soak::report::SoakReport;
+use sorcha_peer_sim::scenario::soak::shops::Shops;
 
 use super::chain::{Chain, MINUTE, OFFICE, OPEN, SECOND, settings};
 
 /// The shortest that a peer applies.
 const SHORT: Duration = Duration::from_secs(60);
 
-/// Shops of two tills with a short retention. The office keeps sales for `office_age`, or for ever.
-fn open_shops(seed: u64, shops: usize, office_age: Option<Duration>) -> Chain {
-    let mut chain = Chain::new(settings(seed, 20.0), &vec![Router::default(); shops], 2);
+/// A shop of two tills with a short retention. The office keeps sales for `office_age`, or for ever.
+fn open_shop(seed: u64, office_age: Option<Duration>) -> Chain {
+    let mut chain = Chain::new(settings(seed, 20.0), &[Router::default()], 2);
     for machine in &mut chain.world.state.machines {
         let age = if machine.number == OFFICE { office_age } else { Some(SHORT) };
         machine.retention = Some(RetentionSection { age, ..RetentionSection::default() });
@@ -55,7 +56,7 @@ fn expect_all_sales_at_office(chain: &mut Chain) {
 #[test]
 fn the_till_next_door_is_no_delivery_whatever_the_office_keeps() {
     for office_age in [None, Some(SHORT)] {
-        let mut chain = open_shops(1, 1, office_age);
+        let mut chain = open_shop(1, office_age);
         chain.world.cut_line(1);
         (0..10).for_each(|_| sell(&mut chain, 1));
         chain.run_for(5 * MINUTE);
@@ -68,7 +69,7 @@ fn the_till_next_door_is_no_delivery_whatever_the_office_keeps() {
 
 #[test]
 fn no_till_is_drained_before_the_office_has_its_sales() {
-    let mut chain = open_shops(2, 1, None);
+    let mut chain = open_shop(2, None);
     chain.world.cut_line(1);
     for till in [1, 2] {
         sell(&mut chain, till);
@@ -85,7 +86,7 @@ fn no_till_is_drained_before_the_office_has_its_sales() {
 
 #[test]
 fn removing_the_office_ends_the_wait() {
-    let mut chain = open_shops(3, 1, None);
+    let mut chain = open_shop(3, None);
     chain.world.crash(OFFICE, true);
     sell(&mut chain, 1);
     chain.run_for(5 * MINUTE);
@@ -97,33 +98,28 @@ fn removing_the_office_ends_the_wait() {
 
 #[test]
 fn an_office_whose_laptop_is_away_still_deletes_its_transactions() {
-    let mut chain = open_shops(4, 1, Some(SHORT));
+    let mut chain = open_shop(4, Some(SHORT));
     chain.world.crash(2, true);
     sell(&mut chain, OFFICE);
     chain.expect_within(5 * MINUTE, "the transaction has expired", |chain| count_stored(chain, OFFICE) == 0);
 }
 
+fn run_shops(seeds: u64, injected: Option<InjectedFault>) -> SoakReport {
+    Shops { seeds, seed: 1, trace: None, injected }.run().expect("no file is written")
+}
+
 #[test]
-fn every_sale_reaches_the_office_through_cuts_and_power_failures() {
-    for seed in 0..sorcha_test_size::scale(20) {
-        let mut rng = random::child(seed, "sales", 0);
-        let mut chain = open_shops(seed, 3, None);
-        for _ in 0..30 {
-            let till = rng.random_range(chain.tills());
-            match rng.random_range(0..8) {
-                0 => chain.world.cut_line(till),
-                1 => chain.world.cut_off(OFFICE),
-                2 => chain.world.set_partition(Partition::none()),
-                3 => {
-                    let machine = rng.random_range(OFFICE..chain.tills().end);
-                    chain.world.crash(machine, true);
-                    chain.run_for(rng.random_range(SECOND..2 * MINUTE));
-                    chain.start(machine);
-                }
-                _ => (0..3).for_each(|_| sell(&mut chain, till)),
-            }
-            chain.run_for(rng.random_range(10 * SECOND..90 * SECOND));
-        }
-        expect_all_sales_at_office(&mut chain);
+fn every_sale_is_delivered_through_cuts_crashes_and_drains() {
+    let report = run_shops(sorcha_test_size::scale(20), None);
+    assert!(!report.failed(), "{report}");
+    assert!(report.runs.iter().all(|run| run.acknowledged > 0), "{report}");
+    assert!(report.runs.iter().any(|run| run.local_links > 0), "{report}");
+}
+
+#[test]
+fn the_checker_finds_the_sales_that_expire_inside_a_shop() {
+    for injected in [InjectedFault::NeighbourCounts, InjectedFault::HoldersForgotten] {
+        let report = run_shops(10, Some(injected));
+        assert!(report.caught().is_some(), "{report}");
     }
 }
