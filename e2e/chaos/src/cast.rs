@@ -100,6 +100,8 @@ impl Peer {
     pub(crate) const ISSUERS: [Self; 2] = [Self::Office, Self::Depot];
     /// The peers behind NATs.
     pub(crate) const SHOPS: [Self; 3] = [Self::Shop1, Self::Shop2, Self::Shop3];
+    /// The shops that some histories put on one LAN, as the tills of one shop.
+    pub(crate) const TILLS: [Self; 2] = [Self::Shop1, Self::Shop2];
     /// The peer that the backup writer follows.
     pub(crate) const BACKED_UP: Self = Self::Office;
 

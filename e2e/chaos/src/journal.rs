@@ -75,6 +75,8 @@ pub(crate) enum Event {
     Members { register: String, peers: BTreeSet<String> },
     /// A retention is about to apply to a register, at one peer or more. `None` ends the retention.
     Retention { register: String, age_ms: Option<u64> },
+    /// The peer has no retention, so it keeps the open registers for ever.
+    Archive { peer: String },
     /// The administrator is about to erase these transactions.
     ErasureRequested { ids: BTreeSet<String> },
     /// These peers have themselves reported that the erased bodies are gone from their disks.
@@ -142,6 +144,8 @@ pub(crate) enum Impairment {
     Isolated,
     /// The peer cannot reach some other peers. Both sides of a cut have this impairment.
     Partitioned,
+    /// The peer reaches only the other till of its shop.
+    LineDown,
     DiskFull,
     ReadErrors,
     /// The clock is wrong. The offset does not matter in [`Event::Recovered`].

@@ -48,8 +48,8 @@ struct Cli {
     /// Start one new seed after another for this long.
     #[arg(long = "for", value_name = "MINUTES", conflicts_with = "seeds")]
     minutes: Option<u32>,
-    /// Length of each history, without the set-up and the calm checks.
-    #[arg(long, default_value_t = 90, value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
+    /// Length of each history, without the set-up and the calm checks. With --shops, the default is 240.
+    #[arg(long, default_value_t = 90, default_value_if("shops", "true", "240"), value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     seconds: u64,
     /// Use these kinds of steps, separated by commas. Most steps are undone later, so `revoke` also grants,
     /// and `remove` also readmits [default: the seed chooses some].
@@ -58,8 +58,11 @@ struct Cli {
     /// Cause one fault a minute, and print the share of submissions that succeed within 10 s.
     #[arg(long, conflicts_with = "only")]
     availability: bool,
+    /// Put two tills into one shop, and cut its line for longer than the retention.
+    #[arg(long, conflicts_with_all = ["only", "availability"])]
+    shops: bool,
     /// Replay the history.json of an earlier run.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "minutes", "seconds", "only"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "minutes", "seconds", "only", "shops"])]
     history: Option<PathBuf>,
     /// Judge the journal.jsonl of an earlier run again, and run nothing.
     #[arg(long, value_name = "FILE", exclusive = true)]
@@ -134,6 +137,8 @@ impl Cli {
     fn choose(&self, seed: u64) -> History {
         if self.availability {
             choose::one_fault_a_minute(seed, self.seconds)
+        } else if self.shops {
+            choose::long_outages(seed, self.seconds)
         } else {
             choose::episodes(seed, self.seconds, &self.only)
         }

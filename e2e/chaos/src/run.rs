@@ -41,7 +41,7 @@ pub(crate) fn play(folder: &Path) -> Result<()> {
     let history = History::read(&folder.join(HISTORY_FILE))?;
     let programs = Programs::load()?;
     let journal = &Journal::create(&folder.join(JOURNAL_FILE))?;
-    let world = &World::start(folder, &history.released, journal).context("cannot start the firms")?;
+    let world = &World::start(folder, &history, journal).context("cannot start the firms")?;
     let mut admin = Admin::set_up(world, journal).context("cannot set up the registers")?;
     let applications = Applications::start(world, journal, &programs, history.seed)?;
     thread::scope(|scope| {

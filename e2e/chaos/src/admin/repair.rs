@@ -110,9 +110,12 @@ impl<'a, 'w> Repair<'a, 'w> {
     }
 
     fn is_settled(&self, peer: Peer) -> bool {
+        let is_linked = || {
+            let status = self.terminal.get(peer, "/v1/status");
+            status["peersLinked"].as_u64() > Some(0) && status["confinedToLan"] != true
+        };
         !self.members.is_returning(peer)
-            && (self.find_other_peer(peer).is_none()
-                || self.terminal.get(peer, "/v1/status")["peersLinked"].as_u64() > Some(0))
+            && (self.find_other_peer(peer).is_none() || is_linked())
             && self.list_problems(peer).is_empty()
             && self.read_warnings(peer).is_empty()
             && erasures::has_confirmed_all(self.terminal, peer)

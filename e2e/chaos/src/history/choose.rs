@@ -9,7 +9,7 @@ use sorcha_e2e::random::Random;
 
 use super::forecast;
 use super::step::{Action, Mishap, Role, Step};
-use super::timeline::{History, TimedStep};
+use super::timeline::{History, ROUND_SECONDS, TimedStep};
 use crate::cast::{Firm, Peer, RETENTION, Register};
 
 /// The time before the first step, in which the applications publish something that could be lost.
@@ -102,6 +102,32 @@ pub(crate) fn one_fault_a_minute(seed: u64, seconds: u64) -> History {
     chooser.finish()
 }
 
+/// A history in which shop1 and shop2 are the tills of one shop. Their line is down once in each round, for
+/// more than twice the retention. In half of the seeds, the office has no retention, and peers fail too.
+pub(crate) fn long_outages(seed: u64, seconds: u64) -> History {
+    let mut chooser = Chooser::new(seed, seconds);
+    let has_archive = seed % 2 == 1;
+    chooser.history.shared_lan = true;
+    chooser.history.archives.extend(has_archive.then_some(Peer::Office));
+    while chooser.second < seconds {
+        // The rest of the round is long enough for the tills to reconnect.
+        let outage_seconds = chooser.between(130, 165);
+        chooser.push(0, Step::Mishap { mishap: Mishap::LineDown, seconds: outage_seconds });
+        // Without an archive, a failure could excuse the loss of an order.
+        let failures = if has_archive { chooser.between(0, 4) } else { 0 };
+        for _ in 0..failures {
+            let peer = chooser.pick(chooser.peers_of(Firm::Acme));
+            let mishap =
+                chooser.pick([Mishap::Kill { peer }, Mishap::Stop { peer }, Mishap::Freeze { peer }]);
+            let step = Step::Mishap { mishap, seconds: chooser.pick_duration() };
+            let delay_seconds = chooser.between(0, outage_seconds + 30);
+            chooser.push(delay_seconds, step);
+        }
+        chooser.second += ROUND_SECONDS;
+    }
+    chooser.finish()
+}
+
 struct Chooser {
     random: Random,
     history: History,
@@ -121,7 +147,7 @@ impl Chooser {
     fn new(seed: u64, seconds: u64) -> Self {
         Self {
             random: Random(seed),
-            history: History { seed, seconds, released: Vec::new(), steps: Vec::new() },
+            history: History { seed, seconds, ..History::default() },
             second: WARM_UP_SECONDS,
             joined: Peer::INITIAL.to_vec(),
             peer: Peer::Office,
@@ -423,6 +449,15 @@ mod tests {
             }
         }
         assert!(during > 2 * outside, "{during} during mishaps, {outside} outside");
+    }
+
+    #[test]
+    fn each_round_of_a_shop_has_an_outage_of_more_than_twice_the_retention() {
+        let is_long_outage = |timed: &TimedStep| matches!(timed.step, Step::Mishap { mishap: Mishap::LineDown, seconds } if seconds > 2 * RETENTION.as_secs());
+        for seed in [1, 2] {
+            let history = long_outages(seed, 2 * ROUND_SECONDS);
+            assert!(history.rounds().all(|round| round.steps.iter().any(is_long_outage)), "{history}");
+        }
     }
 
     #[test]

@@ -41,7 +41,7 @@ mod tests {
 
     fn twenty_steps() -> History {
         let steps = (0..20).map(|second| TimedStep { second, step: Step::Action(Action::Drill) }).collect();
-        History { seed: 1, seconds: 20, released: Vec::new(), steps }
+        History { seed: 1, seconds: 20, steps, ..History::default() }
     }
 
     fn times(history: &History) -> Vec<u64> {

@@ -36,6 +36,8 @@ pub(crate) enum Mishap {
     Cut { peer: Peer },
     /// No traffic passes between the office and the depot.
     Partition,
+    /// The router of shop1 and shop2 passes nothing. It applies only if they share a LAN.
+    LineDown,
     /// Another file takes all free room on the peer's disk.
     FullDisk { peer: Peer },
     /// The peer is killed, and starts again at the end with its identity and an empty store.
@@ -77,7 +79,11 @@ impl Mishap {
             | Self::RestoredDisk { peer }
             | Self::ReadErrors { peer }
             | Self::WrongClock { peer, .. } => Some(peer),
-            Self::Partition | Self::KillBackup | Self::UnmountBackup | Self::LostBackupFile { .. } => None,
+            Self::Partition
+            | Self::LineDown
+            | Self::KillBackup
+            | Self::UnmountBackup
+            | Self::LostBackupFile { .. } => None,
         }
     }
 }
@@ -210,6 +216,7 @@ impl fmt::Display for Mishap {
             Self::Freeze { peer } => write!(f, "{peer} freezes"),
             Self::Cut { peer } => write!(f, "{peer} is cut off from the other peers"),
             Self::Partition => write!(f, "office and depot are cut off from each other"),
+            Self::LineDown => write!(f, "the line of shop1 and shop2 is down"),
             Self::FullDisk { peer } => write!(f, "the disk of {peer} is full"),
             Self::LostDisk { peer } => write!(f, "{peer} loses its store"),
             Self::RestoredDisk { peer } => write!(f, "the disk of {peer} is copied, and later restored"),

@@ -12,7 +12,7 @@ use crate::cast::Peer;
 /// The longest history: six hours (guess: its journal still fits into memory).
 pub(crate) const SECONDS_MAX: u64 = 21_600;
 /// The time between two calm checks. It exceeds the three minutes after which a peer is reported as away.
-const ROUND_SECONDS: u64 = 240;
+pub(super) const ROUND_SECONDS: u64 = 240;
 
 /// A step, and the second at which it is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub(crate) struct TimedStep {
 }
 
 /// All that is needed to repeat a run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     /// Also seeds the orders of the applications.
     pub(crate) seed: u64,
@@ -30,6 +30,12 @@ pub(crate) struct History {
     pub(crate) seconds: u64,
     /// The peers that start with the programs of the latest release.
     pub(crate) released: Vec<Peer>,
+    /// Whether shop1 and shop2 are two tills behind one router.
+    #[serde(default)]
+    pub(crate) shared_lan: bool,
+    /// The peers of Acme that keep the open registers for ever.
+    #[serde(default)]
+    pub(crate) archives: Vec<Peer>,
     /// In the order of their times.
     pub(crate) steps: Vec<TimedStep>,
 }
@@ -94,6 +100,12 @@ impl fmt::Display for History {
         for peer in &self.released {
             writeln!(f, "{:>7} s  {peer} runs the latest release", 0)?;
         }
+        if self.shared_lan {
+            writeln!(f, "{:>7} s  shop1 and shop2 share a LAN", 0)?;
+        }
+        for peer in &self.archives {
+            writeln!(f, "{:>7} s  {peer} has no retention", 0)?;
+        }
         let mut start = 0;
         for round in self.rounds() {
             for timed in &round.steps {
@@ -118,7 +130,7 @@ mod tests {
     #[test]
     fn a_mishap_ends_before_the_next_calm_check() {
         let history =
-            History { seed: 1, seconds: 260, released: Vec::new(), steps: vec![kill(230, 30), kill(240, 5)] };
+            History { seed: 1, seconds: 260, steps: vec![kill(230, 30), kill(240, 5)], ..History::default() };
         let expected = [
             Round { seconds: 240, steps: vec![kill(230, 10)] },
             Round { seconds: 20, steps: vec![kill(0, 5)] },
@@ -141,7 +153,7 @@ mod tests {
     #[test]
     fn a_file_with_a_step_that_would_never_run_is_refused() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let history = History { seed: 1, seconds: 20, released: Vec::new(), steps: vec![kill(20, 5)] };
+        let history = History { seed: 1, seconds: 20, steps: vec![kill(20, 5)], ..History::default() };
         history.write(file.path()).unwrap();
         assert!(History::read(file.path()).unwrap_err().to_string().contains("after its end"));
     }

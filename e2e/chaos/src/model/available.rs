@@ -1,7 +1,7 @@
 //! The promise "available": while enough healthy peers remain for its `ack`, a submission succeeds in time.
 //! No peer ends by itself.
 
-use super::facts::{CLOCK_TOLERANCE_MS, CalmCheck, Facts, NOTICE_MS, Order, PeerFacts, Period};
+use super::facts::{CLOCK_TOLERANCE_MS, CalmCheck, Facts, NOTICE_MS, Order, PeerFacts, Period, RECONNECT_MS};
 use super::verdict::{Excuse, RELEASED, Verdict};
 use crate::cast::{Peer, SUBMISSION_DEADLINE};
 use crate::journal::{Ack, Entry, Event, Impairment, Outcome, Role};
@@ -83,11 +83,14 @@ fn excuse_failure(facts: &Facts, order: &Order) -> Option<Excuse> {
 fn could_serve(facts: &Facts, writer: &PeerFacts, order: &Order, period: Period) -> bool {
     if order.further_copies() == 0 {
         let mut impairments = writer.impairments.during(period);
-        return impairments
-            .all(|had| is_mild(had) || matches!(had, Impairment::Isolated | Impairment::Banned));
+        return impairments.all(|had| {
+            is_mild(had) || matches!(had, Impairment::Isolated | Impairment::LineDown | Impairment::Banned)
+        });
     }
     let works = |peer: &PeerFacts| {
         peer.impairments.during(period).all(is_mild) && !awaits_bootstrap(facts, peer, period.from_ms)
+            // A till that still has its neighbour redials at the usual pace.
+            && !peer.had(Impairment::LineDown, period.with_lead(RECONNECT_MS))
     };
     let is_partitioned = |peer: &PeerFacts| peer.had(Impairment::Partitioned, period);
     let holders = facts.network(order.firm).filter(|peer| {

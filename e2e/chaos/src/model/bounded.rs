@@ -84,8 +84,9 @@ pub(super) fn check_trends(facts: &Facts) -> Verdict {
         let ended_ms = samples.last().map_or(0, |sample| sample.at_ms);
         let first = Period::new(started_ms + WARM_UP_MS, started_ms + WARM_UP_MS + WINDOW_MS);
         let last = Period::at(ended_ms).with_lead(WINDOW_MS);
-        let permanent =
-            facts.stored_before(ended_ms).filter(|order| facts.retention_ms(order, ended_ms).is_none());
+        let permanent = facts.stored_before(ended_ms).filter(|order| {
+            facts.retention_ms(order, ended_ms).is_none() || facts.is_archived_by(&facts.peers[peer], order)
+        });
         let permanent_bytes: u64 = permanent.map(|order| order.submission.body_bytes + OVERHEAD_BYTES).sum();
         for (index, Resource { unit, slack, growth_per_byte, .. }) in RESOURCES.into_iter().enumerate() {
             let used_in = |window: Period| {
@@ -120,7 +121,7 @@ pub(super) fn check_retention(facts: &Facts) -> Verdict {
             if order.call.to_ms >= ageing.from_ms {
                 continue;
             }
-            for peer in facts.network(order.firm) {
+            for peer in facts.network(order.firm).filter(|peer| !facts.is_archived_by(peer, order)) {
                 let is_held = calm.found(peer.name, order);
                 match excuse_expired_copy(facts, peer, order, age_ms, ageing) {
                     Some(excuse) if is_held => verdict.excuse(excuse),
@@ -139,7 +140,7 @@ pub(super) fn check_retention(facts: &Facts) -> Verdict {
 }
 
 /// Why the peer may still hold the order after `ageing`. Retention waits for a steady clock, and an order
-/// that could not spread is dated anew (docs/internals/storage.md).
+/// that was not delivered is dated anew (docs/internals/storage.md).
 fn excuse_expired_copy(
     facts: &Facts,
     peer: &PeerFacts,

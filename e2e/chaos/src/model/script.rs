@@ -9,6 +9,8 @@ use crate::journal::{Ack, Entry, Event, Impairment, Outcome, Role, RoleChange, S
 
 /// A private register of the peers `a`, `b` and `c`.
 pub(super) const REGISTER: &str = "acme/orders";
+/// An open register, which all four peers hold.
+pub(super) const OPEN_REGISTER: &str = "prices";
 const PEERS: [&str; 4] = ["a", "b", "c", "outsider"];
 
 pub(super) fn set(names: &[&str]) -> BTreeSet<String> {
@@ -23,12 +25,14 @@ pub(super) fn acknowledged() -> Outcome {
 pub(super) struct Script {
     pub(super) entries: Vec<Entry>,
     pub(super) now_ms: u64,
+    /// The register of the order.
+    register: &'static str,
 }
 
 impl Script {
     /// A network that has been healthy for 100 seconds.
     pub(super) fn new() -> Self {
-        let mut script = Self { entries: Vec::new(), now_ms: 0 };
+        let mut script = Self { entries: Vec::new(), now_ms: 0, register: REGISTER };
         for peer in PEERS {
             script =
                 script.then(Event::PeerStarted { peer: peer.into(), firm: "acme".into(), released: false });
@@ -41,6 +45,11 @@ impl Script {
             }
         }
         script.wait(100)
+    }
+
+    /// Puts the order into another register than [`REGISTER`].
+    pub(super) fn using(self, register: &'static str) -> Self {
+        Self { register, ..self }
     }
 
     pub(super) fn then(mut self, event: Event) -> Self {
@@ -71,7 +80,7 @@ impl Script {
         let submission = Submission {
             order: 1,
             application: "till".into(),
-            register: REGISTER.into(),
+            register: self.register.into(),
             ack,
             peers: set(peers),
             began_ms: self.now_ms,
@@ -101,11 +110,12 @@ impl Script {
     }
 
     pub(super) fn calm_with(self, holders: &[&str], observations: Vec<Event>) -> Self {
+        let register = self.register;
         let holdings = PEERS.into_iter().map(|peer| {
             let ids = if holders.contains(&peer) { set(&["id"]) } else { set(&[]) };
             Event::Holdings {
                 peer: peer.into(),
-                register: REGISTER.into(),
+                register: register.into(),
                 ids,
                 erased: set(&[]),
                 void: set(&[]),

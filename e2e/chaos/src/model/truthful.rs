@@ -3,12 +3,15 @@
 
 use super::facts::{CLOCK_TOLERANCE_MS, Facts, NOTICE_MS, PeerFacts, Period, RECONNECT_MS};
 use super::verdict::{Excuse, RELEASED, Verdict};
+use crate::cast::RETENTION;
 use crate::journal::{Entry, Event, Impairment, Outcome, Problem, Role};
 
 /// A peer that cannot be dialled may be reported only after three minutes.
 const AWAY_MS: u64 = 180_000;
 /// A minute without links, after half a minute (a guess) for the links to time out.
 const NO_LINKS_MS: u64 = 90_000;
+/// An undelivered transaction is reported a minute after it has outlasted the retention.
+const AWAITED_MS: u64 = RETENTION.as_millis() as u64 + 60_000 + NOTICE_MS;
 /// A smaller error of a clock is no problem.
 const CLOCK_ERROR_MS: u64 = 30_000;
 /// A restarted peer has asked its links for missed transactions by then.
@@ -96,6 +99,15 @@ fn was_full(peer: &PeerFacts, period: Period) -> bool {
     filled_ms.is_some_and(|at_ms| lasted(peer, Impairment::DiskFull, Period::new(*at_ms, period.to_ms)))
 }
 
+/// Whether the peer accepted an order that has a retention, shortly before this time.
+fn accepted_expiring_order(facts: &Facts, peer: &PeerFacts, before_ms: u64) -> bool {
+    facts.stored_before(before_ms).any(|order| {
+        order.call.from_ms + NOTICE_MS >= before_ms
+            && order.submission.peers.iter().eq([peer.name])
+            && facts.retention_ms(order, before_ms).is_some()
+    })
+}
+
 /// Checks that a list has a problem for each cause that the peer has had the time to notice.
 fn check_known_causes(
     facts: &Facts,
@@ -134,6 +146,18 @@ fn check_known_causes(
             }
             Impairment::Isolated if was_alone_for(NO_LINKS_MS) => {
                 expect("it is cut off", &["NoLinks", "PeerAway"]);
+            }
+            Impairment::LineDown
+                if was_alone_for(AWAITED_MS + 2 * NOTICE_MS)
+                    && others().all(|other| {
+                        other
+                            .impairments
+                            .during(request.with_lead(AWAITED_MS + 2 * NOTICE_MS))
+                            .all(|had| had == impairment)
+                    })
+                    && accepted_expiring_order(facts, peer, request.from_ms.saturating_sub(AWAITED_MS)) =>
+            {
+                expect("only its neighbour has its old orders", &["DeliveryAwaited"]);
             }
             Impairment::Clock { ahead_ms }
                 if ahead_ms.unsigned_abs() > CLOCK_ERROR_MS
@@ -267,7 +291,7 @@ fn check_refusals(facts: &Facts, verdict: &mut Verdict) {
 mod tests {
     use super::*;
     use crate::journal::Ack;
-    use crate::model::script::Script;
+    use crate::model::script::{REGISTER, Script};
 
     fn problem(code: &str) -> Problem {
         Problem { code: code.into(), subject: String::new(), text: String::new() }
@@ -308,6 +332,18 @@ mod tests {
         assert_eq!(show(full().wait(20), &["CursorParked"]).broken(check), 1);
         assert_eq!(show(full().wait(20), &["StoreRefuses"]).broken(check), 0);
         assert_eq!(show(Script::new().impair("b", Impairment::Down).wait(200), &[]).broken(check), 1);
+    }
+
+    #[test]
+    fn a_till_must_show_that_its_orders_wait_beyond_the_retention() {
+        let waiting = |seconds: u64| {
+            let retention = Event::Retention { register: REGISTER.into(), age_ms: Some(60_000) };
+            let script = Script::new().then(retention).impair("a", Impairment::LineDown).wait(20);
+            script.submit(Ack::Local).wait(seconds)
+        };
+        assert_eq!(show(waiting(100), &[]).broken(check), 0);
+        assert_eq!(show(waiting(135), &["PeerAway"]).broken(check), 1);
+        assert_eq!(show(waiting(135), &["DeliveryAwaited"]).broken(check), 0);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::journal::Problem;
 use crate::world::Machine;
@@ -26,6 +26,10 @@ struct Status {
     caught_up: bool,
     #[serde(default)]
     removed: bool,
+    #[serde(default)]
+    confined_to_lan: bool,
+    #[serde(default)]
+    delivery_waits: Vec<IgnoredAny>,
     /// Peers before 0.3.0 have no such list.
     problems: Option<Vec<ListedProblem>>,
 }
@@ -97,9 +101,12 @@ fn get<T: DeserializeOwned>(machine: &Machine, path: &str) -> Result<T> {
     serde_json::from_value(machine.get(path)?).with_context(|| format!("the answer to {path} is malformed"))
 }
 
-/// Whether the peer answers, and says that it lacks nothing. A removed peer can fetch nothing more.
+/// Whether the peer answers, and says that it lacks nothing and waits for no other peer. A removed peer can
+/// exchange nothing more.
 pub(super) fn is_caught_up(machine: &Machine) -> bool {
-    get::<Status>(machine, "/v1/status").is_ok_and(|status| status.caught_up || status.removed)
+    get::<Status>(machine, "/v1/status").is_ok_and(|status| {
+        status.removed || (status.caught_up && !status.confined_to_lan && status.delivery_waits.is_empty())
+    })
 }
 
 /// The peer's own problems, if its version lists them.

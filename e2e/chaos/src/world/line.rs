@@ -89,6 +89,13 @@ pub(super) struct Cut {
 }
 
 impl Cut {
+    /// Drops all packets between a router and the public network. The router's LAN keeps working.
+    pub(super) fn of_router(router: &Host) -> Result<Self> {
+        router.cut_line()?;
+        // That call has added a table of this name.
+        Ok(Self { host: router.clone(), table: "cut".to_owned() })
+    }
+
     pub(super) fn heal(self) -> Result<()> {
         self.host.script(&format!("nft delete table inet {}", self.table))
     }

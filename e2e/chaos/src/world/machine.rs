@@ -48,8 +48,14 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Creates a machine with an empty disk and the program under test.
-    pub(super) fn create(peer: Peer, host: Host, layout: &Layout, journal: &Journal) -> Result<Self> {
+    /// Creates a machine with an empty disk and the program under test. An archive gets no retention.
+    pub(super) fn create(
+        peer: Peer,
+        host: Host,
+        is_archive: bool,
+        layout: &Layout,
+        journal: &Journal,
+    ) -> Result<Self> {
         let machine = Self {
             peer,
             layout: layout.clone(),
@@ -61,12 +67,12 @@ impl Machine {
             clock: Clock::with_library(&layout.library(), &layout.machine(peer))?,
         };
         machine.install(&peer_program())?;
-        machine.write_environment()?;
+        machine.write_environment(is_archive)?;
         Ok(machine)
     }
 
     /// Writes the variables of the launcher and the peer.
-    fn write_environment(&self) -> Result<()> {
+    fn write_environment(&self, is_archive: bool) -> Result<()> {
         let peer = self.peer;
         let firm = self.peer.firm();
         let mut variables = Vec::from(self.clock.variables());
@@ -81,9 +87,13 @@ impl Machine {
                 ("SORCHA_SITE", site.to_owned()),
                 ("SORCHA_ZONE", site.to_owned()),
                 ("SORCHA_NAT_PORT_MAPPING", "false".to_owned()),
-                ("SORCHA_RETENTION_AGE", format!("{}s", RETENTION.as_secs())),
                 ("SORCHA_RETENTION_IDEMPOTENCY_KEYS", format!("{}s", IDEMPOTENCY_KEYS.as_secs())),
             ]);
+            if is_archive {
+                self.journal.record(Event::Archive { peer: peer.to_string() });
+            } else {
+                variables.push(("SORCHA_RETENTION_AGE", format!("{}s", RETENTION.as_secs())));
+            }
         }
         if firm.serving_peers().contains(&peer) {
             variables.extend([

@@ -2,8 +2,9 @@
 
 use std::fs::File;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use rustix::process::Signal;
+use sorcha_e2e::lab::Host;
 use tempfile::TempDir;
 
 use super::backup::Backup;
@@ -31,6 +32,7 @@ pub(super) enum Ending {
 /// All that a mishap can strike.
 pub(super) struct Targets<'a> {
     pub(super) machines: &'a Machines,
+    pub(super) shop_router: Option<&'a Host>,
     pub(super) backup: &'a Backup,
     pub(super) journal: &'a Journal,
 }
@@ -62,6 +64,9 @@ impl Targets<'_> {
             Mishap::Partition => {
                 let [office, depot] = Peer::ISSUERS.map(machine);
                 Ending::Heal(office.line.cut_from(&depot.line)?)
+            }
+            Mishap::LineDown => {
+                Ending::Heal(Cut::of_router(self.shop_router.context("the tills share no router")?)?)
             }
             Mishap::FullDisk { peer } => {
                 let filler = machine(peer).disk.fill()?;
@@ -129,6 +134,7 @@ impl Targets<'_> {
         match mishap {
             Mishap::Freeze { peer } | Mishap::RestoredDisk { peer } => process(peer).is_running(),
             Mishap::ReadErrors { peer } | Mishap::WrongClock { peer, .. } => process(peer).has_library(),
+            Mishap::LineDown => self.shop_router.is_some(),
             _ => true,
         }
     }
@@ -150,6 +156,7 @@ fn list_impairments(mishap: Mishap) -> Vec<(Peer, Impairment)> {
         Mishap::Freeze { peer } => vec![(peer, Impairment::Frozen)],
         Mishap::Cut { peer } => vec![(peer, Impairment::Isolated)],
         Mishap::Partition => Peer::ISSUERS.map(|peer| (peer, Impairment::Partitioned)).into(),
+        Mishap::LineDown => Peer::TILLS.map(|peer| (peer, Impairment::LineDown)).into(),
         Mishap::FullDisk { peer } => vec![(peer, Impairment::DiskFull)],
         Mishap::ReadErrors { peer } => vec![(peer, Impairment::ReadErrors)],
         Mishap::WrongClock { peer, offset_seconds } => {

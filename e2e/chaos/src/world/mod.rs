@@ -1,8 +1,8 @@
 //! The machines and networks of a run, and the mishaps that strike them.
 //!
 //! The office, the depot, the bank's host and a workstation have public addresses in a lab, and each shop is
-//! behind its own NAT. The peers of both firms start through `launch.sh`, so every mishap works alike with
-//! and without the operator.
+//! behind its own NAT, unless the history gives two of them one LAN. The peers of both firms start through
+//! `launch.sh`, so every mishap works alike with and without the operator.
 
 mod acme;
 mod backup;
@@ -27,7 +27,7 @@ use anyhow::{Context as _, Result};
 use serde_json::Value;
 use sorcha_e2e::client::SOON;
 use sorcha_e2e::clock::Clock;
-use sorcha_e2e::lab::{Host, Lab};
+use sorcha_e2e::lab::{Gateway, Host, Lab};
 use sorcha_e2e::plain;
 use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::programs::{self, ProgramOutput};
@@ -45,6 +45,7 @@ use self::machine::Machines;
 use self::mishaps::{Ending, Targets};
 use crate::cast::{Firm, Peer, WEEK};
 use crate::history::step::Mishap;
+use crate::history::timeline::History;
 use crate::journal::{Event, Journal};
 
 /// The name under which a firm's applications use the port for applications.
@@ -63,6 +64,8 @@ pub(crate) struct World {
     /// The mishaps that last now: at most one of each kind for each peer.
     active: Mutex<BTreeMap<Mishap, Ending>>,
     machines: Machines,
+    /// The router of [`Peer::TILLS`], if they share one.
+    shop_router: Option<Host>,
     workstation: Host,
     /// A machine in a lab of its own, because a recovered peer takes over any network that it reaches.
     spare: Host,
@@ -73,14 +76,15 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// Starts both networks and the backup writer. The peers in `released` get the program of the latest
-    /// release.
-    pub(crate) fn start(folder: &Path, released: &[Peer], journal: &Journal) -> Result<Self> {
+    /// Starts both networks and the backup writer, as the history needs them.
+    pub(crate) fn start(folder: &Path, history: &History, journal: &Journal) -> Result<Self> {
         let layout = Layout::create(folder)?;
         let lab = Lab::new()?;
         let events = EventWatcher::start(layout.clone(), journal.clone())?;
-        let machines = create_machines(&lab, &layout, journal)?;
-        for &peer in released {
+        let shop =
+            history.shared_lan.then(|| Nat::Dropping.install_for_shop(lab.public.host()?)).transpose()?;
+        let machines = create_machines(&lab, shop.as_ref(), &history.archives, &layout, journal)?;
+        for &peer in &history.released {
             machines.get(peer).install(&Release::Fourth.programs().map_err(anyhow::Error::msg)?.peer)?;
         }
         for firm in Firm::ALL {
@@ -99,6 +103,7 @@ impl World {
             bank,
             active: Mutex::default(),
             machines,
+            shop_router: shop.map(|gateway| gateway.outside),
             workstation: lab.public.host()?,
             spare: Lab::new()?.public.host()?,
             clock,
@@ -245,22 +250,36 @@ impl World {
     }
 
     fn targets(&self) -> Targets<'_> {
-        Targets { machines: &self.machines, backup: &self.backup, journal: &self.journal }
+        Targets {
+            machines: &self.machines,
+            shop_router: self.shop_router.as_ref(),
+            backup: &self.backup,
+            journal: &self.journal,
+        }
     }
 }
 
-fn create_machines(lab: &Lab, layout: &Layout, journal: &Journal) -> Result<Machines> {
+/// `shop` is the router that the tills share, if they do.
+fn create_machines(
+    lab: &Lab,
+    shop: Option<&Gateway>,
+    archives: &[Peer],
+    layout: &Layout,
+    journal: &Journal,
+) -> Result<Machines> {
     let bank = lab.public.host()?;
     let behind = |nat: Nat| -> Result<Host> { nat.install_for_shop(lab.public.host()?)?.lan.host() };
     let mut machines = Vec::new();
     for peer in Peer::ALL {
         let host = match peer {
             Peer::Office | Peer::Depot => lab.public.host()?,
-            Peer::Shop1 | Peer::Shop2 => behind(Nat::Dropping)?,
+            Peer::Shop1 | Peer::Shop2 => {
+                shop.map_or_else(|| behind(Nat::Dropping), |shop| shop.lan.host())?
+            }
             Peer::Shop3 => behind(Nat::Random)?,
             Peer::Bank0 | Peer::Bank1 | Peer::Bank2 | Peer::Bank3 => bank.clone(),
         };
-        machines.push(Machine::create(peer, host, layout, journal)?);
+        machines.push(Machine::create(peer, host, archives.contains(&peer), layout, journal)?);
     }
     Ok(Machines(machines))
 }

@@ -167,6 +167,7 @@ impl<'a> Facts<'a> {
                     self.retentions.begin(at_ms, (register.as_str(), *age_ms));
                 }
             }
+            Event::Archive { peer } => self.peer_mut(peer).is_archive = true,
             Event::ErasureRequested { ids } => {
                 for id in ids {
                     self.erasures_ms.entry(id.as_str()).or_insert(at_ms);
@@ -266,6 +267,11 @@ impl<'a> Facts<'a> {
         } else {
             peer.firm == order.firm
         }
+    }
+
+    /// Whether the peer keeps the order for ever, although the other peers have a retention.
+    pub(super) fn is_archived_by(&self, peer: &PeerFacts, order: &Order) -> bool {
+        peer.is_archive && peer.firm == order.firm && !self.is_private(order)
     }
 
     /// The shortest retention that has applied to the order by this time.

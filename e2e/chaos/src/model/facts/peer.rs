@@ -15,6 +15,8 @@ pub(crate) struct PeerFacts<'a> {
     pub(crate) name: &'a str,
     /// Empty for a peer that never started.
     pub(crate) firm: &'a str,
+    /// The peer keeps the open registers for ever.
+    pub(super) is_archive: bool,
     pub(crate) impairments: Timeline<Impairment>,
     pub(crate) starts_ms: Vec<u64>,
     pub(crate) removals_ms: Vec<u64>,

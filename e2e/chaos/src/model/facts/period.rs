@@ -73,6 +73,12 @@ impl<S: Copy + PartialEq> Timeline<S> {
         self.0.iter().filter(move |(_, held)| held.overlaps(period)).map(|(state, _)| *state)
     }
 
+    /// When a state ended that held for the whole period; `u64::MAX` if it still lasts.
+    pub(crate) fn find_end(&self, wanted: S, period: Period) -> Option<u64> {
+        let mut spans = self.0.iter().filter(|(state, _)| *state == wanted).map(|(_, held)| *held);
+        spans.find(|held| held.contains(period.from_ms) && held.contains(period.to_ms)).map(|held| held.to_ms)
+    }
+
     /// The states that held for the whole period.
     pub(crate) fn throughout(&self, period: Period) -> impl Iterator<Item = S> {
         self.0

@@ -2,6 +2,7 @@
 //! first that applies is counted.
 
 use super::case::OrderCase;
+use super::delivery::{is_owed_after_cut, is_owed_to_archive};
 use crate::journal::Ack;
 use crate::model::facts::{
     CLOCK_TOLERANCE_MS, ConsumerFacts, Facts, Gap, NOTICE_MS, Order, PeerFacts, Period,
@@ -10,7 +11,7 @@ use crate::model::verdict::{Excuse, RELEASED};
 
 /// Why the member may lack the order.
 pub(super) fn excuse_copy(case: &OrderCase, member: &PeerFacts) -> Option<Excuse> {
-    if case.facts.may_have_expired(case.order, case.life.to_ms) {
+    if case.facts.may_have_expired(case.order, case.life.to_ms) && !is_owed_to_archive(case, member) {
         Some("expired")
     } else if case.is_erased_at(member) {
         Some("erased")
@@ -41,7 +42,10 @@ pub(super) fn excuse_delivery(
         Some(RELEASED)
     } else if let Some(excuse) = excuse_absence(case) {
         Some(excuse)
-    } else if has_expired && facts.serving(consumer).any(|peer| may_have_missed(case, peer)) {
+    } else if has_expired
+        && !is_owed_after_cut(case)
+        && facts.serving(consumer).any(|peer| may_have_missed(case, peer))
+    {
         Some("expired before the consumer's peer could fetch it")
     } else if cursor_starts_ms(case, consumer)
         .into_iter()
@@ -122,7 +126,9 @@ fn excuse_loss(case: &OrderCase) -> Option<Excuse> {
 /// Uses up a position of the first gap that can stand for the order.
 fn place_in_gap(case: &OrderCase, consumer: &ConsumerFacts, gaps: &mut [Gap]) -> Option<Excuse> {
     let OrderCase { facts, order, life, .. } = *case;
-    for gap in gaps.iter_mut().filter(|gap| life.contains(gap.at_ms) && gap.length != Some(0)) {
+    // A gap without a length is about transactions that the consumer's peer has never held.
+    let has_room = |gap: &Gap| gap.length.map_or_else(|| !is_owed_after_cut(case), |length| length > 0);
+    for gap in gaps.iter_mut().filter(|gap| life.contains(gap.at_ms) && has_room(gap)) {
         // A gap may include what was held back for a lack of rights (docs/guides/subscribe.md).
         let mut restricted = facts.restricted.during(order.life_until(gap.at_ms).with_lead(NOTICE_MS));
         let was_held_back = consumer.registers.len() > 1 && restricted.any(|account| account == order.firm);

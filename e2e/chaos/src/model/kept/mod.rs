@@ -3,6 +3,7 @@
 //! orders so far.
 
 mod case;
+mod delivery;
 mod excuses;
 
 use case::OrderCase;
