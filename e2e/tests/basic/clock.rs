@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use sorcha_e2e::client::{text, try_submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::peers::certify;
+use sorcha_e2e::peers::{certify, configure, network, start_linked};
 use sorcha_e2e::{plain, wait};
 
 /// Several heartbeat intervals, with a margin for a busy machine.
@@ -81,5 +82,26 @@ fn a_peer_reports_its_wrong_clock_until_it_is_set() -> anyhow::Result<()> {
     let again = "this clock agrees with those of other peers again";
     wait::until("its log says so", SOON, || late.log().contains(again).then_some(()))?;
     ensure!(late.log().matches(message).count() == 1, "{}", late.log());
+    Ok(())
+}
+
+#[test]
+fn a_submission_gets_a_warning_while_the_clock_is_ahead_of_the_other_peers() -> anyhow::Result<()> {
+    const WARNING: &str = "this peer's clock is ahead";
+    let folder = tempfile::tempdir()?;
+    let clock = Clock::make(folder.path())?;
+    clock.set(9 * 3600)?;
+    let [office, till] = network(["office", "till"])?;
+    let till = till.with_clock(&clock);
+    configure(&[&office, &till], "discovery: {heartbeatInterval: 1s}\n")?;
+    let _running = start_linked([&office, &till])?;
+
+    // The till learns the office's time from the next heartbeat.
+    let sell = || anyhow::Ok(try_submit(&till, "sales", b"a sale")?.json());
+    wait::for_answer("the receipt", SOON, sell, |receipt| text(&receipt["warning"]).contains(WARNING))?;
+    let typed = till.cli(&["submit", "--text", "a sale"])?.ok()?;
+    ensure!(typed.err.contains(WARNING), "{typed:?}");
+    let receipt = try_submit(&office, "prices", b"a price")?.json();
+    ensure!(receipt["warning"] == "", "{receipt}");
     Ok(())
 }

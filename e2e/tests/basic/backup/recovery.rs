@@ -8,49 +8,17 @@ use serde_json::Value;
 use sorcha_e2e::client::{await_count, await_register, items, run_register_command, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
-use sorcha_e2e::programs::{self, ProgramOutput};
+use sorcha_e2e::programs;
 use sorcha_e2e::released::Release;
 use sorcha_e2e::{released_programs, wait};
 
 use super::harness::{SOON, copy_directory};
+use crate::joining::{manage, path_of, prepare_machine, set_up};
 
 /// A private register of `office` and `laptop`.
 const CUSTOMERS: &str = "solo/customers";
 /// The transactions that [`Offices::start`] submits.
 const TRANSACTIONS: usize = 5;
-
-/// A machine without a peer. It never asks a router for a port.
-fn prepare_machine(name: &str) -> anyhow::Result<Solo> {
-    let mut machine = Solo::prepare_in("solo", name)?;
-    machine.set_environment(vec![("SORCHA_NAT_PORT_MAPPING".to_owned(), "false".to_owned())]);
-    fs::remove_file(machine.config_file())?;
-    Ok(machine)
-}
-
-fn path_of(machine: &Solo, file: &str) -> String {
-    machine.path().join(file).display().to_string()
-}
-
-/// Runs a command that reads or writes the machine's configuration.
-fn manage(machine: &Solo, args: &[&str]) -> anyhow::Result<ProgramOutput> {
-    machine.cli(&[args, &["--config", &path_of(machine, "peer.yaml")]].concat())
-}
-
-/// Runs `init`, `join` or `recover`, and moves the new peer to the machine's ports.
-fn set_up(machine: &Solo, args: &[&str]) -> anyhow::Result<ProgramOutput> {
-    let state = path_of(machine, "state");
-    let peer = machine.peer_address();
-    let output = manage(machine, &[args, &["--no-start", "--state", &state, "--advertise", &peer]].concat())?;
-    if let Ok(config) = fs::read_to_string(machine.config_file()) {
-        let api = machine.api();
-        let admin = machine.admin();
-        fs::write(
-            machine.config_file(),
-            format!("{config}\nlisten: {{peer: '{peer}', api: '{api}', admin: '{admin}'}}\n"),
-        )?;
-    }
-    Ok(output)
-}
 
 /// Creates the network. Returns its first machine, and the file with the recovery code.
 fn init_office() -> anyhow::Result<(Solo, String)> {
