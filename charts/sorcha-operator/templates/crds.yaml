@@ -1,12 +1,12 @@
 {{- /* Written by `cargo xtask generate`: the definition as in crds/generated, for Helm. */}}
 {{- if .Values.crds.install }}
 {{- $installed := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "sorchapeernetworks.sorcha.org" }}
-{{- $fields := dig "metadata" "annotations" "sorcha.org/spec-fields" "0" $installed | atoi | max 215 }}
+{{- $fields := dig "metadata" "annotations" "sorcha.org/spec-fields" "0" $installed | atoi | max 218 }}
 # Made from crds/src by `sorcha-operator crd`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {{- include "sorcha-operator.metadata" (dict "root" . "name" "sorchapeernetworks.sorcha.org" "component" "definition" "annotations" (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false" "kustomize.toolkit.fluxcd.io/prune" "disabled" "sorcha.org/spec-fields" (toString $fields))) | nindent 2 }}
-{{- if gt $fields 215 }}
+{{- if gt $fields 218 }}
 spec: {{ toJson $installed.spec }}
 {{- else }}
 spec:
@@ -1316,6 +1316,20 @@ spec:
                           resources.requests.ephemeral-storage must not be above
                           resources.limits.ephemeral-storage.
                         rule: "!has(self.requests) || !has(self.limits) || !has(self.requests.ephemeral__dash__storage) || !has(self.limits.ephemeral__dash__storage) || quantity(string(self.requests.ephemeral__dash__storage)).compareTo(quantity(string(self.limits.ephemeral__dash__storage))) <= 0"
+                    retention:
+                      description: "Controls how long the peers in this pool keep transactions. Changing it restarts the peers in the pool. Default: as in `spec.retention`."
+                      nullable: true
+                      properties:
+                        privateAge:
+                          description: "The age at which the peers in this pool delete a transaction of a private register, once a member that keeps the whole register has stored it. Limits: 1m to 87600h. Default: `spec.retention.privateAge`."
+                          maxLength: 40
+                          minLength: 1
+                          nullable: true
+                          pattern: >-
+                            ^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})?
+                            ?(y|yrs?|years?|mos?|months?|w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$
+                          type: string
+                      type: object
                     storage:
                       default:
                         retain:
@@ -1570,6 +1584,18 @@ spec:
                     x-kubernetes-validations:
                     - message: spec.retention.idempotencyKeys must be between 1m and 8760h.
                       rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 60 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 31536000 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('1m') && duration(self) <= duration('8760h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(y|yrs?|years?|mos?|months?|w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+(d|h|m|s|ms)$')"
+                  privateAge:
+                    description: "Maximum age of a transaction in a private register at this peer, if the register keeps it for longer. The peer fetches no older transactions. It deletes one only after a member that keeps the whole register has confirmed storing it. Limits: 1m to 87600h. Default: none."
+                    maxLength: 40
+                    minLength: 1
+                    nullable: true
+                    pattern: >-
+                      ^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})?
+                      ?(y|yrs?|years?|mos?|months?|w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.retention.privateAge must be between 1m and 87600h.
+                      rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 60 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 315360000 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('1m') && duration(self) <= duration('87600h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(y|yrs?|years?|mos?|months?|w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+(d|h|m|s|ms)$')"
                 type: object
               revoked:
                 description: "Peers whose certificates are revoked, for example because a key was stolen. Within seconds, the other peers close their links to a revoked peer. They also stop accepting transactions that were signed with a revoked certificate. Limits: at most 256 entries. Default: none."

@@ -263,7 +263,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
         Verb::Trace(args) => trace::trace(&cluster.answering_peer().await?, &args, console).await,
         Verb::Register(verb) => Box::pin(register::run(&cluster, &verb, console)).await,
         Verb::Holders(args) => outbox::holders(&cluster.selected_peer().await?, &args, console).await,
-        Verb::Wait(_) => wait::wait_until_synced(&cluster.selected_peer().await?, console).await,
+        Verb::Wait(_) => Box::pin(wait::wait_until_synced(&cluster.selected_peer().await?, console)).await,
         Verb::Cursors(verb) => cursors::cursors(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Outbox(verb) => outbox::outbox(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Application(verb) => application::run(&cluster, &verb, console).await,

@@ -45,7 +45,7 @@ pub(crate) async fn serve(
     let deadline = config.shutdown.deadline.saturating_sub(hand_over_time.unwrap_or_default());
     let signals = hand_over_first(signals, &peer.parts.node, hand_over_time);
     let links_deadline = deadline.saturating_sub(CLOSE_TIME).max(deadline / 2);
-    let stop_requested_at = main_loop.run(signals.stop, signals.stop_now, links_deadline).await;
+    let stop_requested_at = Box::pin(main_loop.run(signals.stop, signals.stop_now, links_deadline)).await;
     Ok(peer.stop(stop_requested_at + deadline, &stop_now).await)
 }
 

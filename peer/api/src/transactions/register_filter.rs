@@ -171,12 +171,10 @@ impl RegisterRule for RegisterFilter {
     }
 
     fn matches_gap(&self, register: Option<&str>) -> bool {
-        match register {
-            Some(register) => self.selects(register, self.node.store().private_id(register).is_some()),
-            None => {
-                let mut labels = self.stored.registers.iter().chain(&self.stored.patterns);
-                self.matches_all() || labels.any(|label| self.may_be_open(label))
-            }
+        if let Some(register) = register {
+            return self.selects(register, self.node.store().private_id(register).is_some());
         }
+        let mut labels = self.stored.registers.iter().chain(&self.stored.patterns);
+        self.matches_all() || labels.any(|label| self.may_be_open(label))
     }
 }

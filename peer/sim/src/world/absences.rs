@@ -96,7 +96,8 @@ fn carry_out(state: &mut State, peer: usize, output: LedgerOutput) {
             if let Some(checker) = &mut state.checker {
                 // A peer that keeps everything can still miss what the other peers delete.
                 let mut retentions = machine.retention.into_iter().chain([state.settings.config.retention]);
-                let has_retention = retentions.any(|limits| limits.age.is_some() || limits.private_age.is_some());
+                let has_retention =
+                    retentions.any(|limits| limits.age.is_some() || limits.private_age.is_some());
                 checker.on_missed(state.now, machine, &missed, has_retention);
             }
             if let Some(host) = &mut machine.absences {

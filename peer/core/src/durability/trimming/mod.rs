@@ -131,7 +131,7 @@ impl Trimming {
         {
             return Some(missing);
         }
-        if ctx.config.retention.private_age.is_some() && self.running.as_ref().filter(is_enough).is_none() {
+        if ctx.config.retention.private_age.is_some() && !self.running.iter().any(|pass| is_enough(&pass)) {
             let before = WallTime::from_unix_ms(before.as_unix_ms().saturating_add(REQUEST_MARGIN_MS));
             self.requested.insert(register, Pass { is_requested: true, ..Pass::new(register, link, before) });
             ctx.wake_at(Timer::Trim, ctx.now.time);

@@ -17,10 +17,10 @@ const UNANSWERED_MAX: u32 = 5;
 
 /// Which of the missing transactions need not be sent any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum SendStage {
-    NoneSent,
-    OwnSent,
-    AllSent,
+enum Sent {
+    Nothing,
+    Own,
+    All,
 }
 
 /// What to do next about a page.
@@ -42,7 +42,7 @@ pub(super) struct Page {
     pub(super) confirmed: BTreeSet<TxId>,
     /// When the next step is due.
     pub(super) next_at: Time,
-    stage: SendStage,
+    sent: Sent,
     /// Questions since the member's last answer.
     unanswered: u32,
     /// The member has answered, and no step has followed yet.
@@ -58,7 +58,7 @@ impl Page {
             unconfirmed: ids,
             confirmed: BTreeSet::new(),
             next_at: Time::ZERO,
-            stage: if may_send { SendStage::NoneSent } else { SendStage::AllSent },
+            sent: if may_send { Sent::Nothing } else { Sent::All },
             unanswered: 0,
             is_answered: false,
             has_progress: false,
@@ -73,7 +73,7 @@ impl Page {
         self.confirmed.extend(self.unconfirmed.extract_if(.., |id| held.contains(&*id)));
         self.has_progress |= self.confirmed.len() > confirmed_before;
         self.is_answered |= std::mem::take(&mut self.unanswered) > 0;
-        if self.is_answered && self.stage == SendStage::NoneSent {
+        if self.is_answered && self.sent == Sent::Nothing {
             self.next_at = now;
         }
     }
@@ -88,7 +88,7 @@ impl Page {
             return PageStep::Wait;
         }
         self.next_at = now + STEP_INTERVAL;
-        if is_busy && (self.stage != SendStage::NoneSent || self.unanswered > 0) {
+        if is_busy && (self.sent != Sent::Nothing || self.unanswered > 0) {
             return PageStep::Wait;
         }
         if std::mem::take(&mut self.is_answered) {
@@ -103,17 +103,17 @@ impl Page {
 
     fn evaluate_answer(&mut self, is_own: impl Fn(&TxId) -> bool) -> PageStep {
         let has_progress = std::mem::take(&mut self.has_progress);
-        match self.stage {
-            SendStage::NoneSent => {
-                self.stage = SendStage::OwnSent;
+        match self.sent {
+            Sent::Nothing => {
+                self.sent = Sent::Own;
                 PageStep::Send(self.unconfirmed.iter().copied().filter(is_own).collect())
             }
             _ if has_progress => PageStep::Wait,
-            SendStage::OwnSent => {
-                self.stage = SendStage::AllSent;
+            Sent::Own => {
+                self.sent = Sent::All;
                 PageStep::Send(self.unconfirmed.clone())
             }
-            SendStage::AllSent => PageStep::Finish,
+            Sent::All => PageStep::Finish,
         }
     }
 }
