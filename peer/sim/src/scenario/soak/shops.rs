@@ -34,7 +34,7 @@ use crate::trace::Trace;
 use crate::world::{Settings, World};
 
 const OFFICE: usize = 0;
-/// The retention of the tills and of all private registers: the shortest that a peer applies.
+/// The retention of the tills: the shortest that a peer applies.
 const RETENTION: Micros = RETENTION_AGE_MS_MIN * MS;
 /// The retentions that the office can have in the open register; `None`: for ever.
 const OFFICE_RETENTIONS: [Option<Micros>; 3] = [None, Some(1_000 * RETENTION), Some(RETENTION)];
@@ -110,7 +110,10 @@ struct ChainRun {
     rng: ChaCha8Rng,
     /// The site of each machine.
     sites: Vec<usize>,
+    /// The office keeps the open register for longer than the tills.
     is_office_longer: bool,
+    /// The private registers declare no retention, and the tills shorten it with `retention.privateAge`.
+    do_tills_trim: bool,
     /// The sites whose line is down.
     cut_sites: BTreeSet<usize>,
     /// The tills that are scrapped as soon as they say that they are drained.
@@ -137,6 +140,8 @@ impl ChainRun {
             ..Settings::default()
         };
         settings.config.retention.age = Some(Duration::from_micros(RETENTION));
+        let do_tills_trim = rng.random_bool(0.5);
+        settings.config.retention.private_age = do_tills_trim.then_some(Duration::from_micros(RETENTION));
         let mut world = World::new(settings);
         world.add(Vec::new());
         let office_retention = *OFFICE_RETENTIONS.choose(&mut rng).expect("there are some");
@@ -156,6 +161,7 @@ impl ChainRun {
             rng,
             sites,
             is_office_longer: office_retention != Some(RETENTION),
+            do_tills_trim,
             cut_sites: BTreeSet::new(),
             leaving: BTreeSet::new(),
             sales: UndeliveredSales::default(),
@@ -196,7 +202,8 @@ impl ChainRun {
         let state = &self.world.state;
         let office = &state.machines[OFFICE];
         let owner = &office.identity.uri;
-        let mut edit = Edit { retention_age_ms: Some(RETENTION_AGE_MS_MIN), ..Edit::default() };
+        let retention_age_ms = (!self.do_tills_trim).then_some(RETENTION_AGE_MS_MIN);
+        let mut edit = Edit { retention_age_ms, ..Edit::default() };
         for peer in tills.iter().copied().chain([OFFICE]) {
             let roles = Roles { is_writer: true, is_owner: peer == OFFICE };
             edit.members.insert(state.machines[peer].identity.uri.clone(), roles);
@@ -266,9 +273,10 @@ impl ChainRun {
         let shop = self.sites[till];
         let outside: Vec<usize> = (0..self.sites.len()).filter(|peer| self.sites[*peer] != shop).collect();
         let of_open = if self.is_office_longer { vec![OFFICE] } else { outside.clone() };
+        let of_shared = if self.do_tills_trim { vec![OFFICE] } else { outside };
         let own_register = name_register(shop);
         for (register, destinations) in
-            [(OPEN, of_open), (SHARED, outside), (own_register.as_str(), vec![OFFICE])]
+            [(OPEN, of_open), (SHARED, of_shared), (own_register.as_str(), vec![OFFICE])]
         {
             let body = format!("sale {}", self.world.state.ledger.submissions.len());
             if let Some(token) = self.world.submit_to(till, register, body.into(), "") {
