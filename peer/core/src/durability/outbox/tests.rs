@@ -173,11 +173,11 @@ fn no_transaction_of_a_removed_writer_is_confirmed_before_the_store_is_listed() 
     assert!(outbox.wants_list());
     outbox.list_again(register);
     outbox.listed(list(0), at(2));
-    outbox.covered(None, CopyValue::Counts, at(3), published_from(0), &[]);
+    outbox.covered(Some(register), CopyValue::Counts, at(3), published_from(0), &[]);
     assert_eq!(outbox.len(), 2, "that list is from before the declaration was saved");
     assert!(outbox.wants_list());
     outbox.listed(list(2), at(4));
-    outbox.covered(None, CopyValue::Counts, at(5), published_from(0), &[]);
+    outbox.covered(Some(register), CopyValue::Counts, at(5), published_from(0), &[]);
     assert_eq!(outbox.take_delivered(), [key(1)]);
 }
 
