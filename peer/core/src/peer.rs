@@ -8,6 +8,7 @@
 //! | `messages.rs` | a frame arrives |
 //! | `link_events.rs` | a link opens, becomes active or ends |
 //! | `writes.rs` | a transaction is submitted, or a write to the store completes |
+//! | `reads.rs` | a read from the store completes |
 //! | `verdicts.rs` | a signature has been verified |
 //! | `rounds.rs` | a round of reconciliation starts or ends |
 //! | `participation.rs` | the peer leaves, suspends or rejoins a private register |
@@ -21,6 +22,7 @@ mod holders;
 mod link_events;
 mod messages;
 mod participation;
+mod reads;
 mod register_views;
 #[cfg(test)]
 mod regressions;
@@ -46,7 +48,7 @@ use crate::config::{Identity, ProtocolConfig};
 use crate::context::erasure_table::ErasureTable;
 use crate::context::timers::Timer;
 use crate::context::{Context, Signal, StoreStatus};
-use crate::dissemination::{self, Dissemination, Refetch};
+use crate::dissemination::{Dissemination, Refetch};
 use crate::durability::{Durability, WantedHolders};
 use crate::erasures::{ErasureSource, Erasures};
 use crate::event::{DialError, EvidenceKind, Input, Output, Privacy, Wake};
@@ -291,39 +293,9 @@ impl Peer {
             Input::Verified { op, verdict } => verdicts::deliver_verdict(self, op, verdict),
             Input::Persisted { op, result } => writes::write_completed(self, op, result),
             Input::StoreRoom { body_bytes } => ctx.note_room(body_bytes),
-            Input::Loaded { op, found } if durability.operations.contains(op) => {
-                for (envelope, body) in durability.loaded(op, found, ctx) {
-                    let network = &mut membership.network(links, ctx);
-                    dissemination::push_again(envelope, body, network);
-                }
-            }
-            Input::Loaded { op, found } => {
-                // An own, undelivered transaction whose certificate other peers would refuse is signed again
-                // instead of being sent.
-                let found = durability.withhold_untrusted(found, ctx);
-                dissemination.loaded(op, found, &mut membership.network(links, ctx));
-            }
-            Input::LookedUp { op, held } if durability.operations.contains(op) => {
-                durability.looked_up(op, &held);
-            }
-            Input::LookedUp { op, held } if self.restores.operations.contains(op) => {
-                self.restores.looked_up(op, &held, ctx);
-            }
-            Input::LookedUp { op, held } => {
-                dissemination.looked_up(op, &held, &mut membership.network(links, ctx));
-            }
-            Input::RangesSummarized { op, views } if sync.pages.operations.contains(op) => {
-                if let Some(link) = sync.pages.queue_page(op, views, links) {
-                    dissemination.send_bulk(link, &mut membership.network(links, ctx));
-                }
-            }
-            Input::RangesSummarized { op, views } if sync.downloads.operations.contains(op) => {
-                sync.downloads.request_page(op, views, &mut sync.schedule, links, ctx);
-            }
-            Input::RangesSummarized { op, views } if durability.trimming.operations.contains(op) => {
-                durability.trimming.listed(op, views, ctx);
-            }
-            Input::RangesSummarized { op, views } => sync.inspected(op, views, dissemination, links, ctx),
+            Input::Loaded { op, found } => reads::loaded(self, op, found),
+            Input::LookedUp { op, held } => reads::looked_up(self, op, &held),
+            Input::RangesSummarized { op, views } => reads::ranges_summarized(self, op, views),
             Input::Expired { op, result } if durability.trimming.operations.contains(op) => {
                 durability.trimming.trimmed(op, result, ctx);
             }
