@@ -9,7 +9,7 @@ use crate::links::Session;
 use crate::types::bounds::CHUNK_BYTES;
 use crate::view::BacklogView;
 
-/// A shorter transfer is not worth reporting.
+/// A shorter transfer is not worth reporting, unless the line is slow.
 const TIME_LEFT_MIN: Duration = Duration::from_secs(2);
 
 /// A transfer counts as stalled after this time without an acknowledgement. Guess: several chunks on the

@@ -4,7 +4,9 @@
 //!
 //! A copy that *counts* proves that the transaction is delivered, so that this peer need not keep it. A peer
 //! whose copies count is a *destination*. A copy at any other peer with durable storage is only a *second
-//! copy*.
+//! copy*. A destination is a durable peer that is not draining, and that no remembered peer outranks. A peer
+//! ranks higher if it keeps the register for longer than this peer. If this peer can only dial out, being
+//! outside this peer's LAN is the second criterion.
 
 use std::time::Duration;
 

@@ -18,8 +18,9 @@ use crate::view::DeliveryWait;
 /// Most peers that a message names.
 const NAMED_MAX: usize = 3;
 
-/// Tells the outbox which of its registers have a linked destination. If a register waits for a peer with a
-/// longer retention, asks for a link to such a peer, because a large network may have none by itself.
+/// Tells the outbox which registers with second copies have a linked destination. The outbox asks about such
+/// transactions only while a destination is linked. If a register waits for a peer with a longer retention,
+/// asks for a link to such a peer, because a large network may have none by itself.
 pub(super) fn find_linked(outbox: &mut Outbox, links: &Links, ctx: &mut Context) {
     let (linked, unlinked): (Vec<_>, Vec<_>) = outbox
         .list_copied()

@@ -1,6 +1,7 @@
 //! The state of a drain, in which this peer accepts no more submissions and waits until peers that stay in
 //! the network hold all its transactions. Tracks the transactions that no staying peer is known to hold;
-//! `hand_over.rs` runs the drain.
+//! `hand_over.rs` runs the drain. The caller reports only copies at *destinations*: peers that are meant to
+//! keep the transactions, and are not draining themselves.
 //!
 //! Works on ids, peers and times, not links. The first complete reconciliation round (a comparison of both
 //! stores) with a staying peer after the drain began shows which ids that peer lacks; these are then queried
@@ -25,8 +26,8 @@ pub(crate) struct Drain {
     pub(crate) leave: bool,
     /// `Event::Drained` was emitted.
     pub(crate) is_reported: bool,
-    /// When the drain began. It begins only once all submissions that were accepted earlier are stored. Only
-    /// rounds that began later count.
+    /// When the drain began. It begins only once this peer's record announces it, and all submissions that
+    /// were accepted earlier are stored. Only rounds that began later count.
     pub(super) began: Option<Time>,
     /// When the last reconciliation round for the drain was opened.
     pub(crate) opened: Option<Time>,

@@ -1,5 +1,5 @@
 //! Collects the transactions that this peer sends (*pushes*) first on a new link, ahead of the rest of its
-//! outbox. The outbox lists the transactions submitted here that no other peer is known to hold.
+//! outbox. The outbox lists the transactions submitted here that are not known to be delivered.
 //!
 //! A subscription that has seen nothing of an origin (a publishing peer) begins with the first transaction
 //! that arrives. That must be the one with the lowest sequence number. The outbox knows only times and ids,

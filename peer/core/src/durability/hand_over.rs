@@ -56,8 +56,9 @@ fn can_take_over_open(session: &Session, drain: &Drain, ctx: &Context) -> bool {
     drain.is_staying(&session.peer.id) && is_destination(session, None, ctx) && holds_all_open(session, ctx)
 }
 
-/// Advances a drain, which begins once it `may_begin`. Returns whether it is done and the other peers must
-/// now be told to forget this peer.
+/// Advances a drain, which begins once it `may_begin`: this peer's record announces the drain, and no
+/// accepted submission is still in progress. Returns whether it is done and the other peers must now be told
+/// to forget this peer.
 pub(super) fn advance(drain: &mut Drain, may_begin: bool, ctx: &mut Context) -> bool {
     if drain.is_done() {
         if !std::mem::replace(&mut drain.is_reported, true) {

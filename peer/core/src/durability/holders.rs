@@ -258,7 +258,8 @@ impl Holders {
         None
     }
 
-    /// Records a holder of a transaction. Returns the answers to the waits that this completes.
+    /// Records a holder of a transaction. The caller has checked that the copy is durable and counts. A
+    /// transaction that is not tracked is ignored. Returns the answers to the waits that this completes.
     pub(crate) fn confirmed(&mut self, holder: Holder, id: &TxId, now: Time) -> Vec<HoldersAnswer> {
         let Some(entry) = self.known.get_mut(id) else { return Vec::new() };
         if entry.peers.len() < HOLDERS_MAX as usize && !entry.peers.contains(&holder.peer.prefix()) {

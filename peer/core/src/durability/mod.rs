@@ -143,7 +143,7 @@ impl Durability {
     }
 
     /// Returns the number of callers that wait for holders, if `submit` would wait too and other peers
-    /// confirm too slowly; otherwise `None`.
+    /// confirm too slowly; otherwise `None`. With `Some`, the peer refuses the submission as busy.
     pub(crate) fn overload(
         &mut self,
         submit: &Submit,

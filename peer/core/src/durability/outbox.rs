@@ -300,9 +300,10 @@ impl Outbox {
         self.tracked.get(id)?.publication()
     }
 
-    /// Records that another peer reports holding a transaction. A copy is *expiring* if it is too old to
-    /// spread. Such a copy counts only while the transaction is being republished, which gives all peers time
-    /// to get it. Otherwise retention would delete the transaction at once.
+    /// Records that another peer reports holding a transaction. A destination's copy (`Counts`) removes the
+    /// entry, and an `Interim` copy makes it copied. A copy is *expiring* if it is too old to spread. Such a
+    /// copy counts only while the transaction is being republished, which gives all peers time to get it.
+    /// Otherwise retention would delete the transaction at once.
     pub(crate) fn confirmed(&mut self, id: &TxId, copy: CopyValue) {
         let Some(tracked) = self.tracked.get(id).filter(|tracked| !tracked.is_returned) else { return };
         match copy {

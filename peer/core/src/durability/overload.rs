@@ -2,7 +2,8 @@
 //!
 //! The peer counts as overloaded when confirmations have been slow for a while. It then limits the number of
 //! waiting submissions to the number that were confirmed within the last [`QUEUE_TIME`], and refuses the
-//! rest. By Little's law, each accepted submission then waits about that long, whatever the load.
+//! rest. By Little's law, each accepted submission then waits about that long, whatever the load. Submissions
+//! that wait for no confirmation are never refused by this rule.
 
 use std::collections::VecDeque;
 use std::time::Duration;

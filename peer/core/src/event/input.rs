@@ -5,9 +5,10 @@
 //! verify, store, load or dial. A result carries the token `op` of its effect.
 //!
 //! A *link* is a connection to another peer, and a *frame* is one message on it. A *holder* of a transaction
-//! is a peer that has it on disk. The *outbox* lists this peer's transactions that have no other known
-//! holder. A *declaration* is the signed member list of a private register, and an *erasure* is an owner's
-//! signed order to remove transaction bodies. A *record* is a peer's signed description of itself.
+//! is a peer that has it on disk. The *outbox* lists this peer's transactions that are not known to be
+//! delivered to a holder that is meant to keep them. A *declaration* is the signed member list of a private
+//! register, and an *erasure* is an owner's signed order to remove transaction bodies. A *record* is a peer's
+//! signed description of itself.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -387,7 +388,8 @@ pub struct Submit {
     /// their keys take.
     pub is_ordered: bool,
     /// How many other holders the caller will wait for. The submission is refused if its register is private
-    /// and has fewer other members.
+    /// and has fewer other members. Unless this is 0, it is also refused as busy while other peers confirm
+    /// too slowly.
     pub holders_wanted: u32,
 }
 

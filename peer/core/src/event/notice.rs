@@ -163,8 +163,8 @@ pub enum Event {
         /// Transactions published before this time are gone.
         floor: WallTime,
     },
-    /// This peer republished its own transaction: no other peer held it, and it had become too old for them
-    /// to accept.
+    /// This peer republished its own transaction: it was not delivered, and other peers would refuse its age
+    /// or its certificate.
     PublishedAgain { id: TxId },
     /// A received transaction is older than this peer retains. The sender is not at fault: its retention is
     /// longer.

@@ -138,7 +138,7 @@ pub enum Output {
         item: Verifiable,
     },
     /// Store a transaction durably. A local submission is also added to the outbox, the store's list of
-    /// transactions that no other peer is known to hold, which retention skips. If the transaction is already
+    /// transactions that are not known to be delivered, which retention skips. If the transaction is already
     /// stored, the later publication replaces the earlier one.
     Persist {
         /// Answered by `Persisted`.
@@ -164,7 +164,7 @@ pub enum Output {
         /// The republished envelope.
         envelope: Arc<Envelope>,
     },
-    /// Remove these transactions from the outbox, because other peers hold them; not answered.
+    /// Remove these transactions from the outbox, because they are delivered or discarded; not answered.
     RemoveFromOutbox(Vec<SyncKey>),
     /// List the outbox, after all earlier requests have been applied.
     ListOutbox {
@@ -414,7 +414,7 @@ pub enum SubmitRefused {
         /// Length of the submitted key.
         bytes: usize,
     },
-    /// Too many submissions are under way.
+    /// Too many submissions are under way, or too many wait for holders while other peers confirm slowly.
     #[error("{pending} submissions are under way, which is this peer's limit: try again in {} ms", retry_after.as_millis())]
     Busy {
         /// Number of pending submissions.

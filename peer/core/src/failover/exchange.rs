@@ -71,7 +71,8 @@ pub struct ExchangeMessage {
     pub is_complete: bool,
     /// The changed parts of replicas, each with the name of its cursor.
     pub updates: Vec<(String, CursorReplica)>,
-    /// Hashes of the names of the cursors that have consumers at the sender.
+    /// Hashes of the names of the cursors that have consumers at the sender. The caller fills this in and
+    /// reads it, to tell a redirected client whether its cursor is in use.
     pub in_use: Vec<u64>,
 }
 
@@ -281,7 +282,8 @@ impl CursorExchange {
     }
 
     /// Whether this keeper is cut off: it hears no other keeper, and either one has fallen silent without
-    /// handing over, or this peer has no connection at all.
+    /// handing over, or this peer has no connection at all. The keeper goes on serving, but clients should
+    /// prefer another peer.
     pub fn is_alone(&self, has_links: bool, now: Time) -> bool {
         let is_missed =
             |remote: &Remote| !has_links || remote.heard.is_some() && remote.phase != Phase::Leaving;

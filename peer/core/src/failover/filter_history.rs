@@ -2,8 +2,9 @@
 //! never silently *passes* (skips) transactions that an earlier filter selects.
 //!
 //! Say that a cursor reads `orders`, and a second job uses its name for `refunds`. The cursor then holds the
-//! orders back instead of passing them. If it has to pass them after all, it records that here, and the next
-//! subscriber of `orders` gets a *gap*: a notice that it has missed transactions.
+//! orders back instead of passing them. If it has to pass them after all, for example because it has held
+//! back too many, it records that here, and the next subscriber of `orders` gets a *gap*: a notice that it
+//! has missed transactions.
 //!
 //! Events are ordered by *stamps*: Unix times in milliseconds, each of which is higher than all stamps that
 //! the history already has.

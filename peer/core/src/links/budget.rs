@@ -39,7 +39,7 @@ const FIRST_CHUNKS_BYTES: u32 = CHUNKS_PUSHED_MAX * CHUNK_BYTES;
 const SWARM_TIME: Duration = Duration::from_secs(2);
 const SWARM_WINDOW_BYTES: u32 = 32 * CHUNK_BYTES;
 /// Bounds on unacknowledged bulk frames on one link. The maximum is less than the remote peer admits
-/// (`PENDING_MAX`).
+/// (`PENDING_MAX` in `dissemination/tables/intake.rs`).
 const FRAMES_MIN: u32 = 768;
 const FRAMES_MAX: u32 = 6144;
 /// Concurrent store loads for one link: enough to keep a disk busy, few enough to be fair.

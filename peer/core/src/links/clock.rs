@@ -96,7 +96,8 @@ pub(crate) struct ClockWatch {
 
 impl ClockWatch {
     /// Reports when the local wall clock becomes wrong or right again. Returns whether it has just become
-    /// right. `offsets_ms`: how far it is ahead of each linked peer.
+    /// right; the caller then checks the transactions again that were held back as dated in the future.
+    /// `offsets_ms`: how far it is ahead of each linked peer.
     pub(crate) fn check(&mut self, offsets_ms: Vec<i64>, ctx: &mut Context) -> bool {
         // `ctx.clock` decides how far the local clock is trusted, and needs the comparison for that.
         if let Comparison { offset_ms: Some(lead_ms), apart, .. } = self.compare(offsets_ms.clone()) {

@@ -3,7 +3,7 @@
 //!
 //! The side that dialled sends a hello, and the other side answers with its own. No other message but a
 //! goodbye or an acknowledgement may come before the hello, and a second hello is a protocol violation.
-//! Numbered frames are acknowledged.
+//! Numbered frames are acknowledged here, except transactions, which are acknowledged once they are stored.
 
 use std::sync::Arc;
 

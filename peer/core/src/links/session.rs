@@ -442,6 +442,8 @@ impl Session {
     }
 
     /// Forgets the round-trip time until the next pong, so that a slow link times out as soon as any other.
+    /// Used when two processes may have the identity of the remote peer, to find out soon whether this one is
+    /// dead.
     pub(crate) fn forget_rtt(&mut self) {
         self.rtt = Rtt::default();
     }
@@ -459,7 +461,7 @@ impl Session {
     }
 
     /// Records whether the remote peer requests anything in this round of reconciliation. Returns whether it
-    /// did in the last one.
+    /// did in the last one. Once it stops requesting, this peer may open a round to confirm what it holds.
     pub(crate) fn note_fetches(&mut self, wants: bool) -> bool {
         std::mem::replace(&mut self.fetches, wants)
     }

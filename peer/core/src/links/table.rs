@@ -262,7 +262,7 @@ impl Links {
     }
 
     /// The median, over the responsive linked peers, of the number of sent or deferred transactions (pushes)
-    /// that a peer has yet to acknowledge.
+    /// that a peer has yet to acknowledge. Flow control delays new submissions by this number.
     pub(crate) fn count_backlog(&self, ctx: &Context) -> usize {
         let answering = self
             .active()

@@ -137,7 +137,9 @@ impl RecentTransactions {
         status_of(self.states.get(id), now.max(self.forgotten_until))
     }
 
-    /// Whether a transaction has been durable for so long that every store read includes it.
+    /// Whether a transaction has been durable for so long that every store read includes it. If a read of its
+    /// time range still lacks the transaction, reconciliation concludes that it was republished, and fetches
+    /// it.
     pub(crate) fn is_settled(&self, id: &TxId, now: Time) -> bool {
         let state = self.states.get(id).map(|entry| entry.state);
         matches!(state, Some(State::Held(since)) if since + SETTLED_AFTER <= now)

@@ -222,7 +222,8 @@ impl Swarm {
         }
     }
 
-    /// Records a verified chunk that was missing.
+    /// Records a verified chunk that was missing. Only a chunk that its sender had offered counts as progress
+    /// for `is_stalled`.
     pub(crate) fn add_chunk(&mut self, index: u32, from: &PeerId, now: Time) {
         self.held.insert(index);
         self.revision += 1;

@@ -141,8 +141,8 @@ impl Transfer {
         self.unlinked(holder);
     }
 
-    /// Adds a holder if the transfer has no holder left, or no link to any. A dropped holder is not added
-    /// before its time.
+    /// Adds a holder if the transfer has no holder left, or no link to any. Unlike `add_holder`, it does not
+    /// add a dropped holder before its time.
     pub(super) fn resume(&mut self, holder: PeerId, now: Time) {
         self.dropped.retain(|_, until| until.is_none_or(|until| now < until));
         if (self.holders.is_empty() || self.is_interrupted())
@@ -220,8 +220,9 @@ impl Transfer {
         index < self.count && is_known && self.piece(index).is_none()
     }
 
-    /// Stores a chunk and returns the links that wait for it; `None` if it does not match the root. Memory
-    /// grows with the chunks received, not with the size that a header claims.
+    /// Stores a chunk and returns the links that wait for it; `None` if it does not match the root. The
+    /// caller checks `wants` first, and drops the sender as a holder on `None`. Memory grows with the chunks
+    /// received, not with the size that a header claims.
     pub(super) fn put(&mut self, index: u32, mut piece: ReceivedChunk, now: Time) -> Option<Vec<LinkId>> {
         let leaf = tree::leaf(piece.data.plain());
         let at = index.into();

@@ -79,7 +79,8 @@ impl Page {
     }
 
     /// Takes the next step. While the link `is_busy`, a transaction may merely be queued, so only the first
-    /// question and this peer's own transactions are sent.
+    /// question and this peer's own transactions are sent. `is_own` is true for the transactions that are
+    /// still in this peer's outbox: submitted here, and not known to be delivered.
     pub(super) fn step(&mut self, is_busy: bool, is_own: impl Fn(&TxId) -> bool, now: Time) -> PageStep {
         if self.unconfirmed.is_empty() {
             return PageStep::Finish;

@@ -79,7 +79,8 @@ impl LinkRegisters {
         }
     }
 
-    /// Takes the registers that `note_untrusted` has recorded since the last call.
+    /// Takes the registers that `note_untrusted` has recorded since the last call. The caller requests their
+    /// declarations again after the trusted roots have changed.
     pub(crate) fn take_untrusted(&mut self) -> Vec<RegisterId> {
         std::mem::take(&mut self.untrusted).into_iter().collect()
     }
@@ -94,7 +95,8 @@ impl LinkRegisters {
         }
     }
 
-    /// Whether `set_refused_headers` has named this transaction of this register recently.
+    /// Whether `set_refused_headers` has named this transaction of this register recently. Reconciliation
+    /// then hides the transaction, or the remote peer would request it again and again.
     pub(crate) fn refuses_header(&self, register: RegisterId, id: &TxId, now: Time) -> bool {
         self.refused_headers.get(&register).is_some_and(|(ids, until)| now < *until && ids.contains(id))
     }

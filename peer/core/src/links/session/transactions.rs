@@ -17,7 +17,8 @@ const REFUSED_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct LinkTransactions {
     /// The remote peer's last announcement (a list of new transaction ids) had no sequence number, which
-    /// means that it went to only a few peers.
+    /// means that it went to only a few peers. Neighbours may then lack a transaction that this peer fetches
+    /// from the remote peer, so this peer announces it to them.
     pub(crate) announces_sparsely: bool,
     /// From when envelopes sent here may carry a certificate reference. `None`: references are not supported,
     /// or no hello has arrived.
