@@ -48,7 +48,8 @@ pub trait StoreView {
     /// Whether the transaction at this position is one that the disk had lost and has received again, and
     /// that the cursor had already acknowledged.
     fn is_repeat_for(&self, cursor: &str, position: u64) -> bool;
-    /// Whether retention may have removed a selected transaction at or after this position.
+    /// Whether a selected transaction at or after this position may be gone, for example because retention
+    /// has removed it or the disk has lost it. `true` may be wrong, but `false` is certain.
     fn may_have_removed(&self, from: u64, selection: &Selection) -> bool;
     /// The numbers of the transactions that retention has removed.
     fn removed_ranges(&self) -> Arc<RemovedRanges>;

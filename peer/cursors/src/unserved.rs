@@ -26,7 +26,9 @@ pub(crate) struct UnservedCursors {
 }
 
 impl UnservedCursors {
-    /// Takes all unserved cursors, each with its server, and claims those that have waited long enough.
+    /// Takes all unserved cursors, each with its server, and claims those that have waited long enough. The
+    /// caller reports only cursors whose subscriber has asked for a pattern, because a subscriber that names
+    /// its registers is redirected to a member.
     pub(crate) fn update(
         &mut self,
         cx: &mut Context<'_>,

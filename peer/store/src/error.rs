@@ -8,8 +8,8 @@ use rustix::io::Errno;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::TxId;
 
-/// Why a store could not be opened. Nothing was changed, except that a missing directory may have been
-/// created.
+/// Why a store could not be opened. Files may have changed before the failure: for example, an import of an
+/// old store may be partly done.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The file or folder is not a Sorcha store.

@@ -18,8 +18,9 @@ pub struct CursorFilter {
     /// Further registers, with `*` for any text.
     #[prost(string, repeated, tag = "3")]
     pub patterns: Vec<String>,
-    /// The subscriber has asked for the patterns, whereas otherwise they are its rights. Peers before 0.4.0
-    /// ignore this field, which selects nothing.
+    /// Whether the subscriber has asked for the patterns; otherwise they come from its rights. It does not
+    /// affect matching. If it is set, a member of a matching private register takes the cursor over from a
+    /// serving peer that lacks that register. Peers before 0.4.0 ignore this field.
     #[prost(bool, tag = "4")]
     pub has_requested_patterns: bool,
 }

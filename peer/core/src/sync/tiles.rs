@@ -85,7 +85,9 @@ pub(super) struct Tiles {
     next: usize,
     /// The number of tiles in the last question. After `apply`, the number of tiles that replaced them.
     asked: usize,
-    /// Transactions in the compared tiles that the remote peer lacks; `None` if they are not all known.
+    /// Transactions in the compared tiles that the remote peer lacks; `None` if they are not all known. Only
+    /// a complete list lets the sweep prove that the remote peer holds this peer's other transactions, which
+    /// the outbox and a drain wait for.
     pub(super) missing_remotely: Option<Vec<TxId>>,
 }
 

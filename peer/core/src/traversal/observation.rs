@@ -47,7 +47,9 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
     }
 }
 
-/// How this peer's NAT maps ports. Only links that leave from the same local port can be compared.
+/// How this peer's NAT maps ports. Only links that leave from the same local port can be compared. The result
+/// decides whether hole punching is tried: not while it is `Unknown`, nor between two peers that are both
+/// `Varying`.
 pub(super) fn own_mapping(links: &Links) -> NatMapping {
     // Each entry is the local address of a link, and the public port that its observer sees.
     let observed =

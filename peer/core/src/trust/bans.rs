@@ -98,7 +98,8 @@ impl Bans {
         (new, gone)
     }
 
-    /// Removes and returns the expired bans.
+    /// Removes and returns the expired bans. The look-ups above do not check `until`, so a ban stays in force
+    /// until this call removes it.
     pub(crate) fn ended(&mut self, now: WallTime) -> Vec<Ban> {
         let over = |ban: &Ban| ban.until.is_some_and(|until| until <= now);
         let ended: Vec<_> = self.bans.iter().filter(|(_, ban)| over(ban)).map(|(key, _)| *key).collect();

@@ -220,7 +220,7 @@ pub struct RegisterCounts {
     /// The register has no owner, or another peer claims its ownership.
     pub to_recover: usize,
     /// Not a count: the XOR of the ids of the held registers, except those that this peer's own operator has
-    /// founded.
+    /// founded. The operator compares it between peers when it chooses the source of a backup.
     pub foreign_digest: u128,
 }
 

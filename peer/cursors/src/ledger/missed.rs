@@ -24,6 +24,7 @@ impl MissedNumbers {
     }
 
     /// Whether all these numbers are missed, and later transactions of their origin prove that they existed.
+    /// Only then is a subscriber's gap marked as `removed`.
     pub fn is_proven(&self, stream: &Stream, numbers: Run) -> bool {
         self.gaps.get(stream).is_some_and(|gaps| gaps.covers(numbers))
     }

@@ -59,7 +59,8 @@ pub(crate) struct Row {
     pub(crate) extent: Extent,
     /// The size that counts towards the retention limit ([`counted_bytes`]).
     pub(crate) bytes: u32,
-    /// Whether the transaction arrived long after its publication.
+    /// Whether the transaction arrived long after its publication, and so presumably by reconciliation. A
+    /// subscription that skips the transaction learns from this flag that missing numbers may still arrive.
     pub(crate) is_reconciled: bool,
 }
 
