@@ -11,7 +11,8 @@ const SEGMENT_BYTES_MIN: u64 = 256 * 1024;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     /// A segment of this size is sealed (closed for writing). This bounds the time of a start, which reads
-    /// the open segment at about 300 MB a second (measured).
+    /// the open segment at about 300 MB a second (measured). The writer checks the size after each batch of
+    /// writes, so a segment may exceed it by one batch.
     pub(crate) segment_bytes: u64,
     /// A segment with this many transactions or idempotency keys is sealed. Each entry of the open segment
     /// takes 100 bytes of memory.

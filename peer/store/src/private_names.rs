@@ -49,7 +49,8 @@ impl PrivateNames {
         registers.push(NamedRegister { id: first.declaration.id(), full_name, founded });
     }
 
-    /// When the private register with this full name was founded; `None`: there is none.
+    /// When the private register with this full name was founded; `None`: there is none. The API hides an
+    /// open transaction that has this name only if the peer received it at or after that time.
     pub fn founded(&self, full_name: &str) -> Option<WallTime> {
         let (_, name) = full_name.split_once('/')?;
         let all = self.0.read();

@@ -114,7 +114,8 @@ impl WriteQueue {
         }
     }
 
-    /// Adds an operation, or refuses it at once where the queue is full or closed.
+    /// Adds an operation, or refuses it at once where the queue is full or closed. A refused operation
+    /// without a `reply` is dropped silently.
     pub(crate) fn push(&self, operation: WriteOperation, reply: Option<Reply<Outcome>>) {
         let mut state = self.state.lock();
         let count = state.requests.len();

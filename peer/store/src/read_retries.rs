@@ -25,7 +25,8 @@ impl ReadRetries {
     }
 
     /// Calls `read`, and retries it with backoff while the disk reports an unreadable sector. Other errors
-    /// are returned immediately.
+    /// are returned immediately. The patience is zero unless the store is being opened, so a running store
+    /// makes only one attempt.
     pub(crate) fn run<T>(&self, read: impl Fn() -> Result<T, StoreError>) -> Result<T, StoreError> {
         let began = Instant::now();
         let patience = *self.patience.lock();

@@ -1,6 +1,7 @@
 //! The end of the log in memory, from which subscribers that keep up are served without a read of the disk.
 //!
-//! The writer thread adds the transactions of each group (batch of operations) once it is durable.
+//! The writer thread adds the transactions of each group (batch of operations) once it is durable. It clears
+//! this cache when a group may have changed earlier transactions, or when there is no subscriber.
 
 use std::collections::VecDeque;
 
@@ -37,7 +38,8 @@ impl RecentLog {
         self.0.clear();
     }
 
-    /// At most `limit` transactions after `position`; `None` unless the first of them is here.
+    /// At most `limit` transactions after `position`; `None` unless the first of them is here. After `None`,
+    /// the caller reads the log from the disk.
     pub(crate) fn after(&self, position: u64, limit: usize) -> Option<Vec<LogItem>> {
         let first = position.checked_add(1)?.checked_sub(self.0.front()?.position)?;
         let first = usize::try_from(first).ok().filter(|first| *first < self.0.len())?;

@@ -57,7 +57,8 @@ pub struct RecoveredState {
 /// The sender of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
-    /// A client of this peer. The string is its idempotency key, and is empty if the client gave none.
+    /// A client of this peer. The string is its idempotency key, and is empty if the client gave none. A new
+    /// transaction from a client stays in the outbox until another peer is known to hold it.
     Client(String),
     /// Another peer.
     Peer,

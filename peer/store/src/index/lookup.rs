@@ -75,7 +75,8 @@ fn tree_key(kind: u8, rest: &[u8]) -> Vec<u8> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Search {
     /// Only the entries in memory, which are those of the segments after [`Lookup::covered`]. This never
-    /// reads the disk.
+    /// reads the disk. The writer uses it when the tree need not be searched, for example for a transaction
+    /// that is newer than all sealed segments.
     Recent,
     /// The entries in memory, and then the tree.
     All,

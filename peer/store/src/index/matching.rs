@@ -86,7 +86,8 @@ impl<'a> Matcher<'a> {
     }
 
     /// Resolves each name to both its private and its open register. Transactions that were stored under a
-    /// name before a private register took that name then stay readable.
+    /// name before a private register took that name then stay readable. Reads use this, and their caller
+    /// filters the result again; counts use `exact`.
     pub(crate) fn wide(filter: &'a CursorFilter, private_id: impl Fn(&str) -> Option<RegisterId>) -> Self {
         let mut matcher = Self::exact(filter, private_id);
         matcher.named.extend(filter.registers.iter().map(|name| open_register(name)));

@@ -1,5 +1,6 @@
 //! Collects the sequence numbers of the transactions that a subscriber's filter skips, and joins consecutive
-//! numbers into ranges (*runs*).
+//! numbers into ranges (*runs*). Without these ranges, a subscription would take the skipped numbers for
+//! missing transactions.
 //!
 //! Each origin (publishing peer) numbers its transactions anew in each incarnation (start); such a numbering
 //! is a *series*. A scan passes tens of thousands of index rows, so the caller looks a series up once, and a

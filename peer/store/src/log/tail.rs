@@ -19,7 +19,8 @@ pub(crate) struct Tail {
     pub(crate) segment_bytes: u64,
     /// The last assigned position.
     pub(crate) head: u64,
-    /// The position just before the first one that is assigned after the peer's last start.
+    /// The position just before the first one that is assigned after the peer's last start. Positions jump
+    /// forward at a start; if the log loses the record of that start, this still tells where the jump ended.
     pub(crate) run_head: u64,
     /// The number of the peer's last start.
     pub(crate) incarnation: u64,

@@ -6,7 +6,8 @@
 //!
 //! A segment is rewritten if a part of it must stay: transactions that no other peer holds yet (the outbox),
 //! registers with a longer retention, or idempotency keys. The more must stay, the longer the rewrite is
-//! delayed. This limits write amplification, and still no removed byte stays on disk for more than an hour.
+//! delayed. This limits write amplification, and still no removed byte stays on disk for more than an hour,
+//! unless the rewrite fails or is blocked, for example by a lack of disk space.
 //!
 //! On a full disk the delay is dropped. If there is no room to copy all that must stay, the segment is
 //! compacted piece by piece (`split`).

@@ -4,6 +4,7 @@
 //!
 //! A disk's read error may be temporary. The repair of a segment with unreadable pages is therefore postponed
 //! until each of those pages has failed in every scan for minutes. Meanwhile, only reads of those pages fail.
+//! After the repair, the omitted transactions count as lost, and the peer requests them from other peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,7 +3,8 @@
 //!
 //! Needed are the transactions that the store still keeps, and the idempotency keys that have not expired.
 //! The kept transactions include those that are *set aside*: hidden from readers, because their private
-//! register does not allow them at present.
+//! register does not allow them at present. Records of state changes, such as a cursor's progress, are not
+//! copied, because compaction rewrites only segments that a snapshot of the state covers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

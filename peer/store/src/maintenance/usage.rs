@@ -18,7 +18,8 @@ pub(super) const SHARED_FRAMES_BYTES: u64 = 64 * 1024;
 pub(super) struct Usage {
     pub(super) names: Vec<FileName>,
     /// How many index entries are still needed, for transactions or idempotency keys. A key and its
-    /// transaction count once.
+    /// transaction count once. At 0, compaction deletes the segment without copying anything, once a snapshot
+    /// covers it.
     pub(super) entries: u64,
     /// The bytes of the transactions and idempotency keys that are still needed.
     pub(super) needed_bytes: u64,

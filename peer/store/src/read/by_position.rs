@@ -2,7 +2,8 @@
 //! transactions; `Positions` says whether a subscriber has missed transactions there.
 //!
 //! A gap may contain a damaged transaction that is being fetched from other peers. `check_gap` then fails the
-//! read with `Refetching`, and `Shared::read` waits and retries.
+//! read with `Refetching`, and `Shared::read` waits and retries. Once that wait is over, `check_gap` lets the
+//! reader pass, and the transaction gets a new position if it returns later.
 
 use sorcha_peer_core::delivery::SkippedNumbers;
 

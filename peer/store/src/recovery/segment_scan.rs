@@ -26,8 +26,9 @@ pub(crate) struct ScannedSegment {
     pub(crate) intact_bytes: u64,
     /// The offsets of the pages that the disk failed to read.
     pub(crate) unreadable_pages: BTreeSet<u64>,
-    /// Transactions share certificates and the ends of signatures, which the segment stores twice. For each
-    /// one whose first copy is damaged, this maps that copy's offset to the offset of an intact copy.
+    /// Transactions share certificates and the ends of signatures, which the segment stores in several
+    /// copies. For each one whose first copy is damaged, this maps that copy's offset to the offset of an
+    /// intact copy.
     pub(crate) substitutes: BTreeMap<u32, u32>,
 }
 

@@ -5,9 +5,9 @@
 //! and leave a *headroom* for indices and cursors. What is left at the end is the *reserve*: room for a
 //! start, a snapshot, the records of retention, and one compaction.
 //!
-//! A placeholder file (see `reserve_file`) occupies the reserve, so that other programs cannot take it. Each
-//! write holds a [`Loan`] while it runs. If the free space does not cover the loans, the placeholder is
-//! deleted. It is created again when the last loan ends.
+//! A placeholder file (see `reserve_file`) occupies the reserve, so that other programs cannot take it. A
+//! write to the log, a snapshot and a compaction each hold a [`Loan`] while they run. If the free space does
+//! not cover the loans, the placeholder is deleted. It is created again when the last loan ends.
 
 mod disk_space;
 mod reserve_file;
@@ -184,7 +184,8 @@ impl Room {
         self.measure(&mut account).map_or(u64::MAX, |space| account.bytes_for(purpose, space))
     }
 
-    /// Fails with `StoreFault::Full` unless `bytes` may be written for this purpose.
+    /// Fails with `StoreFault::Full` unless `bytes` may be written for this purpose. It does not set the
+    /// bytes aside. A refusal of transactions makes `is_full` true until that many bytes fit.
     pub(crate) fn check(&self, purpose: Purpose, bytes: u64) -> Result<(), StoreError> {
         if bytes == 0 || bytes <= self.bytes_for(purpose) {
             return Ok(());

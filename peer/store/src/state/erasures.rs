@@ -71,7 +71,8 @@ impl Erasures {
         self.unsaved.extend(erased_ids(signed).map(|id| (signed.erasure.register, id)));
     }
 
-    /// Whether an erasure names this transaction. An erasure that could not be saved counts too.
+    /// Whether an erasure names this transaction. An erasure that could not be saved counts too, so that the
+    /// peer withholds the body from clients although it is still on the disk.
     pub(crate) fn covers(&self, register: RegisterId, id: &TxId) -> bool {
         self.find(register, id).is_some() || self.unsaved.contains(&(register, *id))
     }

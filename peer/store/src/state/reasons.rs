@@ -27,7 +27,8 @@ pub(crate) struct ReasonFiles {
     pub(crate) has_any: bool,
     /// The segment that is being appended to may contain a reason.
     is_in_open_segment: bool,
-    /// The registers in which a reason was erased from memory since the store was opened.
+    /// The registers in which a reason was erased from memory since the store was opened. A start makes the
+    /// peer purge these registers again, because it has read those reasons from the disk.
     pub(crate) erased_in: BTreeSet<RegisterId>,
 }
 

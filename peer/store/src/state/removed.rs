@@ -7,7 +7,8 @@
 //! For each private register, it keeps the highest removed sequence number of each origin, because the
 //! removal of a writer needs that writer's highest number, even if retention has removed the transaction.
 //!
-//! For cursors that fail over to other peers, it keeps all removed sequence numbers, as *ranges*.
+//! For cursors that fail over to other peers, it keeps the removed sequence numbers, as *ranges*.
+//! `RemovedRanges` limits the number of ranges, and evicts some beyond that limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Decides which write operations the disk has room for. Each operation has a *purpose*, and a disk that
 //! fills up refuses one purpose after another (see `room`). Operations that help to free space, such as
-//! retention, are always tried.
+//! retention, are always tried. Planning checks the room again if an admitted operation copies stored
+//! transactions with their bodies, so such an operation may still be refused.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};

@@ -4,7 +4,8 @@
 //! contents (`publish`), and only then answers the callers.
 //!
 //! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds
-//! the store as it was.
+//! the store as it was. The exception is a retention step that removes nothing: it writes no record, and
+//! raises the retention floor in memory at once.
 
 mod admission;
 pub(crate) mod appender;

@@ -122,7 +122,8 @@ impl Planner<'_> {
     }
 
     /// Stores a transaction; `body` is `None` if it is erased. A transaction that is already stored keeps its
-    /// position, but may get a later envelope or a further idempotency key.
+    /// position, but may get a later envelope or a further idempotency key. This checks neither the signature
+    /// nor the retention floor; the core does that before it asks for the write.
     fn persist(
         &mut self,
         envelope: &Arc<Envelope>,

@@ -2,9 +2,11 @@
 //! removed. Their bytes leave the disk later, with their segment or its compaction.
 //!
 //! The *floor* is the publication time before which the peer keeps and accepts nothing, so no tombstones are
-//! needed. Transactions in the *outbox* (submitted here, and not known to be held by another peer) stay. The
-//! limits and the floor apply to the open registers, which every peer may hold. Each private register (for
-//! members only) has a cut-off time of its own.
+//! needed. An open transaction is removed if it is below the floor, or if it is the oldest while the open
+//! transactions exceed `limits.bytes_max`. `limits.keep_from` protects recent transactions from both rules.
+//! Transactions in the *outbox* (submitted here, and not known to be held by another peer) stay. The limits
+//! and the floor apply to the open registers, which every peer may hold. Each private register (for members
+//! only) has a cut-off time of its own.
 //!
 //! The index consists of *parts*, each for some of the transactions. A *rank* is the index of a row in one of
 //! a part's sort orders. A *label* has what several transactions share: origin, incarnation and register.
@@ -94,7 +96,8 @@ pub(super) fn plan_step(
     }
     if expired.is_empty() && step.floor >= old_floor {
         // Nothing is removed, so nothing is written. The raised floor is recorded when the store closes.
-        // After a crash, the next step raises it again.
+        // After a crash, the next step raises it again. A floor that falls, because a clock had been ahead,
+        // is recorded at once below.
         let mut contents = shared.contents.lock();
         contents.state.is_floor_unrecorded |= step.floor > old_floor;
         contents.state.floor = step.floor;
