@@ -6,6 +6,9 @@
 //! of their address. The largest group loses a member to any smaller group (as in Bitcoin's address tables,
 //! Heilman et al., USENIX Security 2015). Each eviction makes the groups more equal, so evictions end. If all
 //! addresses are in one network, as those of pods are, the network has no effect.
+//!
+//! Within the largest group, the member table evicts the member with the oldest record. It spares members
+//! that are linked, are being dialled, or once had a long-lived link.
 
 use crate::types::{Address, PeerId};
 

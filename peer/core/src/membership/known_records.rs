@@ -1,5 +1,6 @@
 //! The map of all members (known peers) except the local peer, each with its newest record, the description
-//! that it has signed of itself. Digests and counts over the members are updated with each change.
+//! that it has signed of itself. Digests and counts over the members are updated with each change, so that
+//! two peers can compare their members without a scan.
 //!
 //! Peers that start with the same records share one map, copied on write. This matters only in the simulator,
 //! where thousands of peers would otherwise each build and keep a map of thousands of members.
@@ -31,7 +32,8 @@ pub(crate) struct Member {
     /// When the first record with this certificate arrived, in whole seconds; zero if it was loaded at
     /// startup.
     pub(super) certificate_since_s: u32,
-    /// The record's short id in records requests.
+    /// The record's short id in records requests: the first 8 bytes of the hash that the function `mark`
+    /// returns.
     pub(super) mark: [u8; 8],
 }
 
@@ -66,9 +68,11 @@ pub struct KnownRecords {
     all: Arc<BTreeMap<PeerId, Member>>,
     /// The local peer, if the shared map contains it. Every read skips this entry.
     excluded: Option<PeerId>,
-    /// Order-independent digest of the members' records.
+    /// Order-independent digest of the members' records. It changes with each new version of a record.
+    /// Records requests carry it, with this peer's own record added.
     pub(crate) digest: Fingerprint,
-    /// Wrapping sum of the members' id prefixes.
+    /// Wrapping sum of the members' id prefixes. It changes only when a member is added or removed. Pings
+    /// carry it, with this peer's own id added.
     pub(crate) sum: u64,
     /// Number of members with an address in each of `ROWS_MAX` rows (groups by id); empty until the first
     /// member is added.
@@ -89,7 +93,7 @@ impl KnownRecords {
         self.members().map(|(_, member)| &member.record)
     }
 
-    /// A copy without `me`.
+    /// A copy without `me`. Only one peer can be excluded; the member table calls this once, at startup.
     pub(crate) fn without(&self, me: &PeerId) -> Self {
         let mut others = self.clone();
         if let Some(own) = self.get(me) {

@@ -22,7 +22,7 @@ use crate::message::Message;
 use crate::types::LinkId;
 
 /// Sends this peer's renewal to its row and to one peer of every other row. Sends nothing and returns `false`
-/// if a link for that is missing, or the network has several sites.
+/// if a link for that is missing, or the network has several sites. The caller then gossips the renewal.
 pub(super) fn send_own(
     record: &Arc<SignedRecord>,
     directory: &Directory,

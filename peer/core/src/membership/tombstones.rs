@@ -1,8 +1,9 @@
 //! Remembers the peers that have left the network, or that this peer has dropped from its member table.
 //!
 //! Other peers may still gossip the last *record* (signed self-description) of such a peer. A tombstone stops
-//! that record from adding the peer again. The tombstone is removed when a newer record arrives or the peer
-//! itself connects.
+//! that record from adding the peer again. The tombstone is removed when a newer record arrives, or when a
+//! dropped peer connects and sends its last record itself. Tombstones do not expire; only `TOMBSTONES_MAX`
+//! limits them.
 //!
 //! After a network partition, each side has dropped peers that are still alive. So a dropped peer is dialled
 //! again when another peer still offers its record, and now and then by `Search`.

@@ -1,5 +1,6 @@
-//! Holds received *records* (the signed self-descriptions of peers) while their signatures and certificates
-//! are being verified.
+//! Holds received *records* (the signed self-descriptions of peers) while the driver (the code that does the
+//! I/O) verifies their signatures and certificates. Gossip brings several copies of each record, so a copy
+//! that arrives meanwhile is dropped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,6 +4,9 @@
 //! each round of successful dials, and halves when a peer answers but sends no hello in time. So when many
 //! peers start on machines busy with handshakes, they slow down instead of timing out and retrying. Addresses
 //! that do not answer at all do not affect the limit.
+//!
+//! `DialScheduler` applies the limit. The dials to members of private registers have a separate, fixed limit
+//! (`co_members.rs`).
 
 use std::time::Duration;
 

@@ -31,7 +31,8 @@ pub(crate) fn sum_parts(entries: impl Iterator<Item = (u8, u64)>, parts: usize) 
 }
 
 /// Returns the parts whose checksums differ, in ascending order, each as the range of first bytes of its
-/// keys.
+/// keys. The caller computes `ours` with as many parts as `theirs` has. Decoding has already checked that
+/// number.
 pub(crate) fn find_differing(ours: &[u64], theirs: &[u64]) -> Vec<RangeInclusive<u8>> {
     let parts = theirs.len();
     let differing = (0..parts).filter(|part| ours[*part] != theirs[*part]);

@@ -1,11 +1,13 @@
 //! The types that describe a ban: the banned peer or IP network, who imposed the ban, and when it ends. They
-//! are shared by the core, the code that does its I/O, and the user interfaces.
+//! are shared by the core, the code that does its I/O, and the user interfaces. `trust/bans.rs` holds the
+//! bans, and `peer/bans.rs` enforces them and lifts the expired ones.
 
 pub use sorcha_text::IpNetwork as Network;
 
 use crate::types::{PeerId, WallTime};
 
-/// The words by which a banned peer recognises the refusal. All released versions send them.
+/// A banned peer recognises the refusal by searching its text for these words. All released versions send
+/// them, so they must not change.
 pub const BAN_NOTICE: &str = "is banned here";
 
 /// The banned peer or network.
@@ -20,7 +22,8 @@ pub enum Subject {
 /// The authority that issued the ban.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum BannedBy {
-    /// The peer itself, based on evidence (docs/operating/remove-access.md). Temporary.
+    /// This peer itself, based on evidence of protocol violations such as bad signatures
+    /// (docs/operating/remove-access.md). Temporary.
     Evidence,
     /// A user, by command line, API or dashboard.
     Person,
@@ -42,7 +45,7 @@ impl BannedBy {
     }
 }
 
-/// One ban.
+/// One ban. A subject can have one ban from each authority, and stays banned until all of them have ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ban {
     /// The banned peer or network.

@@ -108,8 +108,9 @@ pub(crate) struct Sites {
     pub(crate) seniority: Seniority,
 }
 
-/// Ranks the peers of this site that hold all registers. `rank` is how many of them have run longer than this
-/// peer, and `senior` is the one that has run longest.
+/// Ranks the peers of this site that hold all open registers. `rank` is how many of them have run longer than
+/// this peer, and `senior` is the one of those that has run longest. Only the peer of rank 0 fetches a
+/// backlog from other sites at once (`sync/crossing.rs`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Seniority {
     pub(crate) rank: u32,
@@ -122,7 +123,8 @@ impl Sites {
         Self { location, ..Self::default() }
     }
 
-    /// `claimed`: the sites that all members claim, this peer included.
+    /// Derives the sites from `claimed`: those that all members claim, this peer included. The network keeps
+    /// one grid unless sites save copies, or some peers can be dialled only inside their cluster.
     pub(crate) fn new(claimed: &BTreeMap<SiteId, Site>, location: Location) -> Self {
         let peers: usize = claimed.values().map(|site| site.members).sum();
         let allowed = (2 * peers.isqrt()).clamp(SITES_ALLOWED_MIN, SITES_MAX);

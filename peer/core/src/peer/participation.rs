@@ -31,7 +31,8 @@ pub(super) fn start(local: &mut Peer) {
 }
 
 /// Compares the register with each linked member, to find the transactions of which this peer has the only
-/// copy. `is_new` begins a new check, which ignores the results of earlier comparisons.
+/// copy. `is_new` begins a new check, which ignores the results of earlier comparisons. The caller polls the
+/// register's view for the result. Submissions continue during a check.
 pub(super) fn check_copies(local: &mut Peer, id: RegisterId, is_new: bool) {
     let Peer { context: ctx, links, sync, durability, .. } = local;
     let Some(members) = ctx.registers.get(&id).map(|register| register.members.clone()) else { return };
@@ -52,7 +53,9 @@ pub(super) fn change(local: &mut Peer, token: u64, id: RegisterId, change: Parti
     }
 }
 
-/// The participation that results from a change, or the reason why the change is refused.
+/// The participation that results from a change, or the reason why the change is refused. A leave is checked
+/// only for this peer's own undelivered submissions. The caller has already looked for other transactions
+/// without a second copy, with `check_copies`.
 fn decide(local: &Peer, id: RegisterId, change: ParticipationChange) -> Result<Participation, String> {
     let table = &local.context.registers;
     let name = &table.get(&id).ok_or("another register has just taken its name: try again")?.name;
@@ -109,7 +112,7 @@ pub(super) fn register_saved(local: &mut Peer, id: RegisterId) {
         && let Some(register) = ctx.registers.get_mut(&id)
     {
         register.has_transactions = false;
-        // The outbox lists own transactions that no other peer is known to hold. Those of this register are
+        // The outbox lists own transactions that are not known to be delivered. Those of this register are
         // deleted, and can no longer be delivered.
         durability.outbox.list_again(id);
         durability.discard_outbox(&durability.outbox.ids_in(id), ctx);

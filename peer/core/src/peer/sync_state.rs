@@ -1,5 +1,6 @@
-//! Computes the peer's [`SyncState`] from the subsystems that each know a part of it. The rule is stated with
-//! that type. Nothing here changes any state.
+//! Computes the peer's [`SyncState`] from the subsystems that each know a part of it. The peer is synced if
+//! it has a link, its store takes transactions, it has caught up in every register that it shares with a
+//! linked peer, and no body is being fetched. Nothing here changes any state.
 
 use super::Peer;
 use crate::context::register_table::Register;

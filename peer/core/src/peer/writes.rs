@@ -1,8 +1,8 @@
 //! Handles transactions on their way into the store: accepts or refuses each submission, and routes the
 //! result of each write to the subsystem that requested it.
 //!
-//! An *own* transaction is one that was submitted at this peer. It stays in the *outbox* until another peer
-//! is known to hold it.
+//! An *own* transaction is one that was submitted at this peer. It stays in the *outbox* until a
+//! *destination*, a peer that is meant to keep it, is known to hold it.
 //!
 //! A *private register* is a named series of transactions that only its members get. A *purge* removes
 //! deleted bodies of such transactions from the disk.

@@ -4,7 +4,8 @@
 //! The name could belong to a private register that this peer has not heard of, because its disk is new or it
 //! lacks a partner's root certificate. Treating that register as open would send private data to every peer.
 //! So this peer refuses new names of this form until it has learned about trust domains from a linked peer.
-//! It also refuses them while it encounters certificates that it does not trust.
+//! It also refuses them while it encounters certificates that it does not trust. A name is not new if this
+//! peer has published under it in an earlier run, or if its configuration lists it as open (`permission.rs`).
 //!
 //! A private register's name begins with a *trust domain*, here `partner.example`. Linked peers *offer*
 //! (send) the *declarations* of private registers, which are their signed member lists. A *label* is the name

@@ -4,6 +4,9 @@
 //! A pong (the answer to a ping) may carry a digest of the sender's transactions in open registers. If all
 //! pongs since the last periodic round had this peer's own digest, the linked peers hold the same and a round
 //! would find nothing.
+//!
+//! The caller runs the round anyway while this peer is catching up, has undelivered transactions to confirm,
+//! or expects a backlog from its own site.
 
 use crate::context::StoreStatus;
 use crate::message::Fingerprint;

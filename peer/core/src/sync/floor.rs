@@ -15,7 +15,9 @@ pub(crate) fn bound(floor: WallTime) -> SyncBound {
 }
 
 /// Clips the remote peer's ranges at `floor`. Ranges below it are dropped, and the rest of a range that
-/// crosses it counts as different.
+/// crosses it counts as different, because the remote peer's summary also covers the part below the floor.
+/// Only rounds about all open registers are clipped here. In other rounds, the store query has a floor for
+/// each register.
 pub(crate) fn clip_ranges(ranges: Vec<SyncRange>, floor: WallTime) -> Vec<SyncRange> {
     let floor = bound(floor);
     let above = ranges.into_iter().filter(|range| range.upper > floor);

@@ -264,7 +264,7 @@ impl Reconciliation {
     }
 
     /// Decides what follows a round that has ended: fetches its leftover transactions, and may queue another
-    /// round. `has_outbox`: this peer has transactions that no other peer is known to hold.
+    /// round. `has_outbox`: this peer has own transactions that are not known to be delivered.
     pub(crate) fn continue_after(
         &mut self,
         side: Side,

@@ -1,5 +1,8 @@
 //! Classifies an IP address as reachable from the internet, only from its private network, or from no other
 //! machine.
+//!
+//! The peer uses the scope to choose the addresses that it advertises, global ones first, and to reject
+//! implausible addresses that a router or another peer reports.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -21,7 +24,8 @@ impl AddressScope {
         }
     }
 
-    /// `None` if no other machine can reach it: loopback, link-local, multicast, unspecified.
+    /// `None` if the address is of no use to another machine: loopback, multicast, unspecified, reserved, or
+    /// link-local (which works only together with an interface).
     pub fn of(address: IpAddr) -> Option<Self> {
         match address.to_canonical() {
             IpAddr::V4(address) => Self::of_ipv4(address),
