@@ -154,7 +154,7 @@ impl Identity {
 }
 
 /// How far an incarnation may exceed the wall time of its start, in ms; `entropy` picks the offset. Small
-/// enough that a start a minute later has a higher incarnation.
+/// enough that a start 66 s later has a higher incarnation.
 pub const INCARNATION_SPREAD_MS: u64 = 1 << 16;
 
 /// Chooses the incarnation for a start, in ms since the Unix epoch. `last` is the one in the store (0: none).

@@ -1,7 +1,8 @@
 //! Collects the evidence against the local wall clock, and turns it into [`TimeBounds`].
 //!
 //! The wall clock *jumps* if it does not keep pace with the monotonic clock. The linked peers *outvote* it if
-//! most of them agree that it is wrong. Their vote stands until the clock is set, even if the links are lost.
+//! most of them agree that it is wrong. Their vote stands until the clock is set or a later vote replaces it,
+//! even if the links are lost.
 
 use super::bounds::{STEADY_AFTER, TimeBounds};
 use super::linked::{OUTVOTING_PEERS_MIN, extrapolate, remove_lead};

@@ -2,6 +2,10 @@
 //!
 //! Each comparison of stores with another member (a round of reconciliation) shows which transactions that
 //! member lacks. A transaction that all of these members lack has no other known copy.
+//!
+//! Submissions continue during a check, and the check may miss those that are stored after its first round
+//! began. The outbox (this peer's undelivered transactions) covers them: without `--force`, leaving is also
+//! refused while the outbox has a transaction of the register, or a submission to it is under way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +50,8 @@ impl CopyChecks {
         }
     }
 
-    /// Whether the check of one of these sorted registers waits for its first round.
+    /// Whether the check of one of these sorted registers waits for its first round. Reconciliation then
+    /// compares everything, instead of skipping what earlier rounds have compared.
     pub(crate) fn awaits_any(&self, registers: &[RegisterId]) -> bool {
         self.0.iter().any(|(id, check)| check.sole_copies.is_none() && registers.binary_search(id).is_ok())
     }

@@ -179,6 +179,9 @@ impl ErasureTable {
     /// Returns a message for the user if the register's trust domain has no room for a further erasure.
     /// Registers that the administrator has left or resumed do not count towards the domain. A resumed
     /// register has a limit of the same size to itself.
+    ///
+    /// If an erasure from another peer does not fit, the caller suspends the register, because this peer
+    /// would otherwise serve bodies that the other members have deleted.
     pub(crate) fn check_domain_room(
         &self,
         signed: &SignedErasure,

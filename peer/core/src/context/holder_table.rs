@@ -31,7 +31,8 @@ pub(crate) struct HolderTable {
     own_trust_domain: String,
     /// This peer has a configured address, so other peers are expected to come to it.
     has_own_address: bool,
-    /// Whether one of `holders` is an uplink. Cached, because every acknowledgement needs it.
+    /// Whether one of `holders` is an uplink: a peer that this peer has dialled outside its LAN. Cached,
+    /// because every acknowledgement needs it.
     has_uplink: bool,
 }
 

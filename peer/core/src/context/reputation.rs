@@ -8,7 +8,8 @@ use crate::event::EvidenceKind;
 use crate::types::{PeerId, Time};
 use crate::view::Size;
 
-/// From this score on, a peer gets bodies only on request and is not used as a relay.
+/// From this score on, a peer is treated like a silent one: it is the last choice for relaying a push, and is
+/// handed no chunks to pass on. A publishing peer still pushes to it directly.
 pub(crate) const GRAYLISTED: f64 = 50.0;
 /// From this score on, a peer is banned temporarily.
 pub(crate) const BANNED: f64 = 100.0;
@@ -77,7 +78,7 @@ impl Reputation {
         self.scores.get(peer).map_or(0.0, |score| score.decayed_points(now))
     }
 
-    /// Whether the peer gets bodies only on request.
+    /// Whether the peer's score is at least `GRAYLISTED`.
     pub(crate) fn is_graylisted(&self, peer: &PeerId, now: Time) -> bool {
         !self.scores.is_empty() && self.of(peer, now) >= GRAYLISTED
     }

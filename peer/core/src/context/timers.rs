@@ -49,9 +49,11 @@ pub(crate) enum Timer {
     Quarantine,
     /// Forgets peers that have been unreachable for too long.
     Forget,
+    /// Deletes the transactions that are beyond the retention limits.
     Retention,
     /// Ends the bans that have expired.
     Bans,
+    /// Retries failed writes of private registers, and tells their members of changes.
     Registers,
     /// Reports newly durable transactions to the peers that asked about them while they were arriving.
     ConfirmStored,
@@ -59,11 +61,13 @@ pub(crate) enum Timer {
     FlowControl,
     /// Continues submissions that have waited to learn whether their register is open.
     UndecidedSubmissions,
+    /// Retries failed writes of erasures, and sends summaries and confirmations of erasures to members.
     Erasures,
     /// Removes erased bodies from the disk.
     Purge,
     /// Sends `Observe` on the links that leave through this peer's NAT.
     Observe,
+    /// Sends the beacons and dials by which peers on one LAN find each other.
     Neighbours,
     /// Checks the attempts at NAT hole punching.
     Punches,

@@ -253,6 +253,9 @@ impl Announcer {
 
     /// Drops the queued announcements for peers that may just have been removed from register `id`. That also
     /// drops their announcements of other registers; reconciliation brings those transactions.
+    ///
+    /// Later waves and sparse announcements stay queued. They reveal nothing private, because only
+    /// transactions of open registers get them.
     pub(crate) fn register_changed(
         &mut self,
         id: RegisterId,

@@ -129,7 +129,8 @@ impl Announcements {
         waves
     }
 
-    /// Drops the queued short ids of some links, except the sparse ones, which are all of open registers.
+    /// Drops the short ids that wait in the usual batch for some links. Sparse announcements and later waves
+    /// are kept: they are all of open registers, which any peer may know of.
     pub(crate) fn drop_where(&mut self, is_dropped: impl Fn(LinkId) -> bool) {
         self.usual.waiting.retain(|(link, _), _| !is_dropped(*link));
     }

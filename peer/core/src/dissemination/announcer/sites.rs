@@ -1,4 +1,5 @@
-//! Announces the ids of new transactions to peers in other sites. `Announcer` calls this for open registers.
+//! Announces the ids of new transactions to peers in other sites. `Announcer` calls this for received
+//! transactions of open registers, and for all transactions that this peer publishes.
 //!
 //! A *site* is a group of peers that are close to each other, such as one cluster. A transaction normally
 //! enters a site through one peer, the *head*. If the head fails, these announcements let the site fetch the

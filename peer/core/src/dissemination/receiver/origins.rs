@@ -2,7 +2,8 @@
 //! sequence number within one incarnation (one start of that peer). Called for each transaction that is
 //! stored.
 //!
-//! Relaying peers are not tracked: the origin is at fault, not a peer that passes both transactions on.
+//! Relaying peers are not tracked: the origin is at fault, not a peer that passes both transactions on. The
+//! caller only reports an equivocation as an event; both transactions stay stored.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};

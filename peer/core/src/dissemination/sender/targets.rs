@@ -95,8 +95,9 @@ fn to_all(tx: &TxId, neighbours: &[Neighbour], helpers: usize) -> Vec<Target> {
     ranked.iter().enumerate().map(target).collect()
 }
 
-/// Without a grid: picks a replacement for a head that does not acknowledge. It is the last-ranked peer that
-/// can be dialled, because the first-ranked ones are heads already.
+/// Picks a replacement for a head that does not acknowledge, for the pushes that are retried: without a grid,
+/// or on the way to another site. It is the last-ranked peer that can be dialled, because the first-ranked
+/// ones are heads already.
 pub(crate) fn another_head(tx: &TxId, neighbours: &[Neighbour], silent: LinkId) -> Option<LinkId> {
     let serves = |to: &&Neighbour| to.live && to.reachable && to.link != silent;
     neighbours.iter().filter(serves).max_by_key(|to| grid::rank(tx, &to.peer)).map(|to| to.link)
