@@ -31,6 +31,7 @@ pub(crate) struct CopyChecks(BTreeMap<RegisterId, CopyCheck>);
 impl CopyChecks {
     /// Begins a check. Earlier rounds do not count, because their members may have left since.
     pub(crate) fn begin(&mut self, register: RegisterId, now: Time) {
+        self.0.remove(&register);
         let oldest = self.0.iter().min_by_key(|(_, check)| check.since).map(|(id, _)| *id);
         if let Some(oldest) = oldest.filter(|_| self.0.len() >= CHECKS_MAX) {
             self.0.remove(&oldest);
@@ -65,5 +66,20 @@ impl CopyChecks {
     /// ([`RegisterView::uncovered`](crate::view::RegisterView::uncovered)).
     pub(crate) fn sole_copies(&self, register: &RegisterId) -> Option<Vec<TxId>> {
         Some(self.0.get(register)?.sole_copies.as_ref()?.iter().copied().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_that_begins_again_evicts_no_other_one() {
+        let registers: Vec<RegisterId> = (0..CHECKS_MAX as u8).map(|byte| RegisterId([byte; 16])).collect();
+        let mut checks = CopyChecks::default();
+        for register in registers.iter().chain(registers.last()) {
+            checks.begin(*register, Time::ZERO);
+        }
+        assert!(registers.iter().all(|register| checks.is_unsettled(register)));
     }
 }
