@@ -72,7 +72,7 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
                 dissemination.seen.release(&id);
             }
         } else if let Some((envelope, submit)) =
-            submissions.persisted(op, links.clocks(ctx.now).judge_own_date(), ctx)
+            submissions.persisted(op, links.is_clock_too_far_ahead(ctx.now), ctx)
         {
             // Other peers learn of an own transaction only now that it is durable.
             dissemination.own_persisted(&envelope, ctx);

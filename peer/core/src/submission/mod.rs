@@ -27,7 +27,6 @@ use self::domain_knowledge::DomainKnowledge;
 use self::flow_control::FlowControl;
 use self::numbers::{Numbering, Numbers};
 use self::permission::Permissions;
-use crate::clock_trust::DateVerdict;
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Phase};
 use crate::data::envelope::{Envelope, Header, SyncKey};
@@ -354,11 +353,11 @@ impl Submissions {
     }
 
     /// Answers the submission of a transaction that has become durable. Returns the transaction, to be
-    /// published. `date` is what the linked peers would make of its date.
+    /// published. If it `is_dated_ahead`, the linked peers would hold it back.
     pub(crate) fn persisted(
         &mut self,
         op: OpId,
-        date: DateVerdict,
+        is_dated_ahead: bool,
         ctx: &mut Context,
     ) -> Option<(Arc<Envelope>, Submit)> {
         let submission = self.take(op)?;
@@ -374,7 +373,7 @@ impl Submissions {
                 published_unix_ms,
                 is_private,
                 may_be_isolated,
-                is_dated_ahead: date == DateVerdict::TooFarAhead,
+                is_dated_ahead,
             }),
             ctx,
         );
