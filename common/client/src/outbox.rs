@@ -11,7 +11,7 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::text::{self, duration};
-use sorcha_cli::{Cell, Console, Failure, Format, Tone};
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape};
 use sorcha_proto::v1::{
     GetHoldersRequest, GetTransactionRequest, ListOutboxRequest, ListQuarantineRequest, OutboxEntry,
     OutboxIds, QuarantineEntry,
@@ -21,6 +21,7 @@ use crate::client::{Client, PeerConnector};
 use crate::export::{export, export_all, import, list_outbox_ids};
 use crate::ids::TypedId;
 use crate::print_list;
+use crate::wait::describe_deliveries;
 
 /// The subcommands of `outbox`.
 #[derive(Debug, Subcommand)]
@@ -131,6 +132,11 @@ pub async fn outbox(
     };
     if connector.output() != Format::Table {
         return console.value(connector.output(), &outbox);
+    }
+    // The outbox omits transactions that only a neighbour holds. Without this note, a till would look done.
+    let deliveries = client.status().await.map(|status| describe_deliveries(&status)).unwrap_or_default();
+    if !deliveries.is_empty() {
+        console.warn(&format!("copied to another peer, but undelivered: {}", escape::text(&deliveries)));
     }
     if outbox.transactions == 0 {
         return Ok(writeln!(console.out, "the outbox is empty")?);

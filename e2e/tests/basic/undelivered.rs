@@ -78,6 +78,8 @@ fn sales_outlast_their_retention_and_a_drain_until_the_office_has_them() -> anyh
     await_undelivered(first)?;
     let shown = first.cli(&["status"])?.ok()?.text();
     ensure!(shown.contains("undelivered   3 transactions, waiting for office"), "{shown}");
+    let listed = first.cli(&["outbox", "list"])?.ok()?;
+    ensure!(listed.err.contains("undelivered: 3 transactions, waiting for office"), "{listed:?}");
     assert_eq!(metric_sum(first, "sorcha_peer_undelivered_transactions")?, SALES as u64);
     ensure_times_out(first, "wait --synced --timeout 2s", "waiting for office")?;
     for till in [first, second] {
