@@ -52,18 +52,23 @@ pub(crate) struct LinkedClocks {
 impl LinkedClocks {
     /// Compares the local clock with the last reading of each linked peer's clock, advanced to `now`.
     pub(crate) fn new(readings: impl Iterator<Item = Option<Now>>, now: Now) -> Self {
-        let signed = |time: WallTime| i64::try_from(time.as_unix_ms()).unwrap_or(i64::MAX);
         let mut clocks =
             Self { leads_ms: Vec::with_capacity(readings.size_hint().1.unwrap_or(0)), unknown: 0 };
         for reading in readings {
             match reading {
-                Some(reading) => {
-                    clocks.leads_ms.push(signed(now.wall) - signed(extrapolate(reading, now.time)));
-                }
+                Some(reading) => clocks.leads_ms.push(measure_lead_ms(reading, now)),
                 None => clocks.unknown += 1,
             }
         }
         clocks
+    }
+
+    /// Whether [`Self::judge_own_date`] would find the date too far ahead. This runs for each submission, so
+    /// it allocates nothing, and stops at the first clock that agrees.
+    pub(crate) fn are_all_far_behind(readings: impl Iterator<Item = Option<Now>>, now: Now) -> bool {
+        let is_far_behind = |reading: Now| measure_lead_ms(reading, now) > PUBLISHED_AHEAD_MS_MAX as i64;
+        let mut readings = readings.peekable();
+        readings.peek().is_some() && readings.all(|reading| reading.is_some_and(is_far_behind))
     }
 
     /// Recomputes `time.latest`, the upper bound on the true time, from the current links instead of the last
@@ -83,6 +88,12 @@ impl LinkedClocks {
             Some(_) => DateVerdict::Plausible,
         }
     }
+}
+
+/// How far the local clock is ahead of a linked peer's clock, whose last reading is advanced to `now`.
+fn measure_lead_ms(reading: Now, now: Now) -> i64 {
+    let signed = |time: WallTime| i64::try_from(time.as_unix_ms()).unwrap_or(i64::MAX);
+    signed(now.wall) - signed(extrapolate(reading, now.time))
 }
 
 /// What a clock shows that the local `wall` clock leads by `lead_ms`.

@@ -23,7 +23,7 @@ use super::line::LIST_IDS_MIN;
 use super::rtt::MeanRtt;
 use super::session::{AckTiming, Acknowledged, LinkPhase, SentFrame, Session, Sessions};
 use super::window::QUEUE_DELAY_TARGET;
-use crate::clock_trust::{DateVerdict, LinkedClocks};
+use crate::clock_trust::LinkedClocks;
 use crate::context::Context;
 use crate::context::timers::Timer;
 use crate::event::{EvidenceKind, Output, SendPriority, TransportKind};
@@ -261,12 +261,9 @@ impl Links {
         LinkedClocks::new(self.active().map(|session| session.remote_clock), now)
     }
 
-    /// Whether all linked peers would hold back a transaction that the local clock dates now. This runs for
-    /// each submission, so the other links are compared only if the first one finds the clock ahead.
+    /// Whether all linked peers would hold back a transaction that the local clock dates now.
     pub(crate) fn is_clock_too_far_ahead(&self, now: Now) -> bool {
-        let first = LinkedClocks::new(self.active().take(1).map(|session| session.remote_clock), now);
-        first.judge_own_date() == DateVerdict::TooFarAhead
-            && self.clocks(now).judge_own_date() == DateVerdict::TooFarAhead
+        LinkedClocks::are_all_far_behind(self.active().map(|session| session.remote_clock), now)
     }
 
     /// The median, over the responsive linked peers, of the number of sent or deferred transactions (pushes)
