@@ -186,6 +186,10 @@ impl Backup for BackupService {
     async fn restore_records(&self, request: Request<v1::BackupRecords>) -> GrpcResult<v1::RestoreResult> {
         self.record(request.extensions(), "restore.began", RESTORING).await;
         let records = request.into_inner();
+        // A roster can be restored alone, and no call then ends that restore.
+        if records.roster.is_empty() {
+            self.node.transactions().running_restore().note_records();
+        }
         if let Some(roster) = self.roster.as_ref().filter(|_| !records.roster.is_empty()) {
             let restored = roster.restore(records.roster.to_vec()).await;
             restored.map_err(|error| ApiError::new(ErrorKind::Conflict, error.to_string()))?;
@@ -206,6 +210,7 @@ impl Backup for BackupService {
             RESTORING
         };
         self.record(request.extensions(), "restore.began", action).await;
+        self.node.transactions().running_restore().note_transactions();
         Ok(Response::new(restore::restore_transactions(&self.node, request.into_inner()).await?))
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::view::{DuplicateView, OutboxView};
@@ -26,6 +27,8 @@ pub(super) struct Facts {
     pub(super) status: v1::Status,
     /// The location in `backups` that the peer writes itself.
     pub(super) configured_backup: Option<String>,
+    /// For how long an unfinished restore has brought nothing.
+    pub(super) restore_silence: Option<Duration>,
     /// The members of a network that `init` created; empty in other networks.
     pub(super) roster: Arc<v1::MembersResponse>,
     /// The names of the removed members that can still issue valid certificates.

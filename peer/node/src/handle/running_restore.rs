@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use sorcha_peer_core::types::WallTime;
@@ -18,6 +18,7 @@ pub struct RunningRestore(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     began: Option<WallTime>,
+    last_request: Option<Instant>,
     delayed_registers: BTreeSet<String>,
 }
 
@@ -27,9 +28,30 @@ impl RunningRestore {
         self.0.lock().began = Some(now);
     }
 
+    /// Notes that a restore has brought records, such as declarations or cursors.
+    pub fn note_records(&self) {
+        self.0.lock().last_request = Some(Instant::now());
+    }
+
+    /// Notes that transactions have arrived. They alone begin no restore, because `outbox import` sends them
+    /// in the same way.
+    pub fn note_transactions(&self) {
+        if let Some(last_request) = &mut self.0.lock().last_request {
+            *last_request = Instant::now();
+        }
+    }
+
     /// Notes that the restore has ended.
     pub fn finish(&self) {
-        self.0.lock().began = None;
+        let mut state = self.0.lock();
+        state.began = None;
+        state.last_request = None;
+    }
+
+    /// For how long an unfinished restore has brought nothing. `None` if there is no such restore, or if it
+    /// counts as abandoned.
+    pub fn silence(&self) -> Option<Duration> {
+        Some(self.0.lock().last_request?.elapsed()).filter(|silence| *silence < RESTORE_TIME_MAX)
     }
 
     /// When the restore began, unless it has ended or is abandoned.
@@ -58,7 +80,12 @@ mod tests {
         let at = WallTime::from_unix_ms;
         restore.begin(at(1));
         assert_eq!([2, 25 * 3_600_000].map(|now| restore.began_unix_ms(at(now))), [Some(1), None]);
+        restore.note_transactions();
+        assert_eq!(restore.silence(), None);
+        restore.note_records();
+        assert!(restore.silence().is_some());
         restore.finish();
         assert_eq!(restore.began_unix_ms(at(2)), None);
+        assert_eq!(restore.silence(), None);
     }
 }

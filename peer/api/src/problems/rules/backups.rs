@@ -1,5 +1,7 @@
 //! Problems of the backups that this peer writes, or that `sorcha-peer backup write` reports to it.
 
+use std::time::Duration;
+
 use sorcha_peer_node::handle::backup_overdue_at;
 use sorcha_problems::wording::{count, sentence, span};
 use sorcha_problems::{Code, Command, Problem};
@@ -16,12 +18,27 @@ const ERASURE_LOCKED: &str = "erasure-locked";
 /// How long after its start a peer may take to bring its own backup up to date. Guess: it has caught up, and
 /// finished a run.
 const FIRST_RUN_MS: u64 = 60_000;
+/// An unfinished restore that brings nothing for this long was interrupted. Guess: on a slow line, one file
+/// of a backup arrives sooner.
+const RESTORE_SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
 
 pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     let found = facts.status.backups.iter().flat_map(|report| {
         [failing(facts, report), not_whole(facts, report).or_else(|| doubtful(facts, report))]
     });
-    found.flatten().collect()
+    found.flatten().chain(interrupted_restore(facts)).collect()
+}
+
+fn interrupted_restore(facts: &Facts) -> Option<Problem> {
+    let silence = facts.restore_silence.filter(|silence| *silence > RESTORE_SILENCE_MAX)?;
+    let message = format!(
+        "A restore into {} has not finished, and has brought nothing for {}.",
+        facts.status.name,
+        span(silence.as_millis() as u64)
+    );
+    let step =
+        "If the restore was interrupted, run the same restore command again. It skips what has arrived.";
+    Some(Problem::new(Code::BackupNotWhole, "restore", message).with_step(step))
 }
 
 fn name_backup(facts: &Facts, report: &BackupReport) -> String {

@@ -213,6 +213,7 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::BackupFails, "s3://safe", |it| add_backup(it).fault = SECRET.into(), |it| add_backup(it).fault.clear()),
     (Code::BackupFails, "s3://safe", |it| add_backup(it).completed_unix_ms -= 240_001, |it| add_backup(it).completed_unix_ms -= 240_000),
     (Code::BackupNotWhole, "s3://safe", |it| add_backup(it).problems = finding("gap"), |it| add_backup(it).problems.clear()),
+    (Code::BackupNotWhole, "restore", |it| it.restore_silence = Some(Duration::from_secs(601)), |it| it.restore_silence = Some(Duration::from_secs(5))),
 ];
 
 #[test]
