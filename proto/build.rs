@@ -51,6 +51,7 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("ListRegistersResponse", "Registers"),
     ("RemovedWriterTransaction", "RemovedWriterTransaction"),
     ("RestoreRefusal", "RestoreRefusal"),
+    ("Resumption", "Resumption"),
     ("SetAside", "SetAside"),
     ("Status", "Status"),
     ("StoreRoom", "StoreRoom"),
@@ -59,6 +60,7 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("Trace", "Trace"),
     ("Transaction", "Transaction"),
     ("TriedAddress", "TriedAddress"),
+    ("WorkerStatus", "WorkerStatus"),
 ];
 
 /// Description of an id in JSON.
@@ -118,6 +120,8 @@ const JSON_FIELDS: &[(&str, &str)] = &[
     ("Cursor.register_patterns", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     ("Cursor.all_registers", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),
     ("Cursor.stuck", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
+    ("Cursor.workers", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
+    ("Lease.worker", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
     ("Gap.reason", r#"#[serde(skip_serializing_if = "String::is_empty")]"#),
     ("Transaction.headers", r#"#[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]"#),
     ("SubmitResponse.other_body", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),

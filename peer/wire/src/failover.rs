@@ -43,6 +43,7 @@ pub fn exchange_to_proto(message: &ExchangeMessage) -> v1::CursorExchange {
         updates: message.updates.iter().map(|(name, update)| update_to_proto(name, update)).collect(),
         settings: 0,
         in_use: message.in_use.clone(),
+        workers: message.workers.clone(),
     }
 }
 
@@ -62,6 +63,7 @@ pub fn exchange_from_proto(message: v1::CursorExchange) -> Result<ExchangeMessag
         is_complete: message.is_complete,
         updates: message.updates.into_iter().map(update_from_proto).collect::<Result<_, _>>()?,
         in_use: message.in_use,
+        workers: message.workers,
     })
 }
 

@@ -193,6 +193,10 @@ impl Node for NodeService {
         Ok(Response::new(batches::extend(&context, &cursor, done, read_lease(lease_ms)?).await?))
     }
 
+    async fn resume_leases(&self, _: Request<v1::ResumeLeasesRequest>) -> GrpcResult<v1::Resumption> {
+        Err(tonic::Status::unimplemented("this peer does not resume leases"))
+    }
+
     async fn move_cursor(&self, request: Request<v1::MoveCursorRequest>) -> GrpcResult<v1::Cursor> {
         let context = self.context(&request);
         let v1::MoveCursorRequest { cursor, to, to_unix_ms } = request.into_inner();

@@ -20,6 +20,7 @@ const METHODS: &[(&str, Permission)] = &[
     ("Subscribe", Permission::Application),
     ("Take", Permission::Application),
     ("ExtendLease", Permission::Application),
+    ("ResumeLeases", Permission::Application),
     ("ReleaseLeases", Permission::Application),
     ("ListParked", Permission::Application),
     ("RetryParked", Permission::Application),

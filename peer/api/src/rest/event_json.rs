@@ -144,7 +144,7 @@ impl JsonSchema for NamedEvent {
 
 /// Converts a batch to JSON; each event has its name in the field `event`.
 pub(super) fn batch(batch: v1::Batch, cursor: String) -> BatchJson {
-    let v1::Batch { batch, events, acknowledged, warning, duplicate_window_ms } = batch;
+    let v1::Batch { batch, events, acknowledged, warning, duplicate_window_ms, .. } = batch;
     let events = events.into_iter().filter_map(|event| NamedEvent::new(event.event?));
     BatchJson { cursor, batch, acknowledged, warning, duplicate_window_ms, events: events.collect() }
 }

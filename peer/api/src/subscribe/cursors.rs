@@ -78,6 +78,7 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
             registers,
             register_patterns: patterns,
             all_registers,
+            workers: Vec::new(),
         })
     };
     Ok(found.into_iter().filter_map(cursor).collect())
@@ -89,6 +90,7 @@ fn describe_lease(lease: &LeaseStatus) -> v1::Lease {
         events: lease.events as u32,
         age_ms: lease.age.as_millis() as u64,
         expires_in_ms: lease.expires_in.as_millis() as u64,
+        worker: String::new(),
     }
 }
 

@@ -74,6 +74,9 @@ pub struct ExchangeMessage {
     /// Hashes of the names of the cursors that have consumers at the sender. The caller fills this in and
     /// reads it, to tell a redirected client whether its cursor is in use.
     pub in_use: Vec<u64>,
+    /// Hashes of the named workers of the sender's cursors. The caller fills this in and reads it, so that a
+    /// keeper that takes a cursor over waits until those workers have said what they are running.
+    pub workers: Vec<u64>,
 }
 
 /// Where a cursor is served.

@@ -56,6 +56,7 @@ fn message(phase: Phase) -> ExchangeMessage {
         phase,
         is_complete: true,
         in_use: vec![9],
+        workers: vec![10],
         updates: vec![
             ("shop/orders".to_owned(), replica()),
             ("shop/new".to_owned(), CursorReplica::default()),
