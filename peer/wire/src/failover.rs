@@ -44,6 +44,7 @@ pub fn exchange_to_proto(message: &ExchangeMessage) -> v1::CursorExchange {
         settings: 0,
         in_use: message.in_use.clone(),
         workers: message.workers.clone(),
+        new_disk_age_ms: message.new_disk_age_ms,
     }
 }
 
@@ -64,6 +65,7 @@ pub fn exchange_from_proto(message: v1::CursorExchange) -> Result<ExchangeMessag
         updates: message.updates.into_iter().map(update_from_proto).collect::<Result<_, _>>()?,
         in_use: message.in_use,
         workers: message.workers,
+        new_disk_age_ms: message.new_disk_age_ms,
     })
 }
 

@@ -77,6 +77,9 @@ pub struct ExchangeMessage {
     /// Hashes of the named workers of the sender's cursors. The caller fills this in and reads it, so that a
     /// keeper that takes a cursor over waits until those workers have said what they are running.
     pub workers: Vec<u64>,
+    /// Set if the sender has started with a new disk: the time since it caught up, or 0 while it catches up.
+    /// The caller fills this in and reads it, to find the gaps that the sender cannot report.
+    pub new_disk_age_ms: Option<u64>,
 }
 
 /// Where a cursor is served.

@@ -57,6 +57,7 @@ fn message(phase: Phase) -> ExchangeMessage {
         is_complete: true,
         in_use: vec![9],
         workers: vec![10],
+        new_disk_age_ms: Some(11),
         updates: vec![
             ("shop/orders".to_owned(), replica()),
             ("shop/new".to_owned(), CursorReplica::default()),
