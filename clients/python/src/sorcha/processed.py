@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from sorcha.statements import Database as Database
 from sorcha.statements import DatabaseCursor as DatabaseCursor
-from sorcha.statements import Statements, is_sqlite
+from sorcha.statements import Statements
 
 _log = logging.getLogger("sorcha")
 
@@ -113,7 +113,7 @@ class Tables:
 
     async def lock_ids(self, identities: Sequence[Identity]) -> None:
         """Prevents a deadlock with another cursor that gets the same transactions in another order."""
-        if len(identities) > 1 and not is_sqlite(self.statements.connection):
+        if len(identities) > 1 and not self.statements.is_sqlite:
             await self.statements.try_guarded(_LOCK_IDS.format(_list_literals(each.id for each in identities)))
             if keys := _list_literals(each.key_hash or "" for each in identities):
                 cursor = _list_literals([identities[0].cursor])

@@ -6,12 +6,12 @@ import datetime
 import time
 
 from sorcha.cursor import cursor_path, request_json
-from sorcha.database import DatabaseSession, DatabaseSource, open_transaction
+from sorcha.database import DatabaseSession, DatabaseSource
 from sorcha.errors import Refused
 from sorcha.pool import Pool
 from sorcha.processed import ADVISORY_LOCK, Tables
 from sorcha.runtime import pause
-from sorcha.statements import Statements, is_sqlite
+from sorcha.statements import Statements
 
 # Records in one database transaction. Old versions of SQLite accept 999 parameters.
 STEP = 500
@@ -43,7 +43,7 @@ async def prune(
     cursor, now_ms = answer.get("cursor", cursor), round(time.time() * 1000)
     before_ms, deleted = now_ms - round(seconds * 1000), 0
     try:
-        async with session.connect() as statements, open_transaction(statements):
+        async with session.begin() as statements:
             await Tables(statements).create([])
             await statements.create_table("sorcha_processed_at", _STAMP_COLUMNS)
             await statements.execute(_STAMP, now_ms, cursor)
@@ -53,7 +53,7 @@ async def prune(
             while found:
                 # Lets other writers and the event loop have their turn.
                 await pause(pool.runtime, 0.001, stop)
-                async with session.connect() as statements, open_transaction(statements):
+                async with session.begin() as statements:
                     found = await statements.select_column(column, page, cursor, before_ms, found[-1])
                     if found and column == "id":
                         deleted += await _delete_ids(statements, cursor, found)
@@ -65,7 +65,7 @@ async def prune(
 
 
 async def _delete_ids(statements: Statements, cursor: str, ids: list[str]) -> int:
-    if not is_sqlite(statements.connection):
+    if not statements.is_sqlite:
         # Two cursors that prune at once would each leave the shared row to the other.
         await statements.execute(f"SELECT {ADVISORY_LOCK}")
     listed = f"id IN ({_format_parameters(ids)})"

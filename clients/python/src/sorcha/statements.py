@@ -29,6 +29,11 @@ def is_sqlite(connection: object) -> bool:
     return hasattr(type(connection), "total_changes")
 
 
+def number_parameters(statement: str, prefix: str, count: int) -> str:
+    """Replaces each `{}` by a numbered placeholder, such as `$1`."""
+    return statement.format(*(f"{prefix}{number + 1}" for number in range(count)))
+
+
 class Statements:
     """One cursor of a connection. A statement has `{}` for each parameter."""
 
@@ -36,6 +41,10 @@ class Statements:
         self.connection: Any = connection
         self._cursor: Any = cursor
         self.placeholder = placeholder
+
+    @property
+    def is_sqlite(self) -> bool:
+        return is_sqlite(self.connection)
 
     def is_in_transaction(self) -> bool | None:
         """As sqlite3 and psycopg report it; `None` with other drivers."""
@@ -45,6 +54,10 @@ class Statements:
             state = getattr(self.connection, "in_transaction", state)
         return None if state is None else bool(state)
 
+    def may_have_committed(self) -> bool:
+        """Whether a handler may have committed the database transaction that it was given."""
+        return self.is_in_transaction() is False
+
     async def execute(self, statement: str, *parameters: str | int) -> None:
         if not parameters:
             await resolve(self._cursor.execute(statement))
@@ -52,8 +65,7 @@ class Statements:
         if self.placeholder in ("?", "%s"):
             statement = statement.replace("{}", self.placeholder)
         else:
-            prefix = self.placeholder.rstrip("1")
-            statement = statement.format(*(f"{prefix}{number + 1}" for number in range(len(parameters))))
+            statement = number_parameters(statement, self.placeholder.rstrip("1"), len(parameters))
         await resolve(self._cursor.execute(statement, parameters))
 
     async def change(self, statement: str, *parameters: str | int) -> int:
@@ -95,7 +107,7 @@ class Statements:
             f"DO $$ BEGIN {create}; EXCEPTION WHEN insufficient_privilege THEN"
             f" IF to_regclass('{name}') IS NULL THEN RAISE; END IF; END $$"
         )
-        if not is_sqlite(self.connection) and await self.try_guarded(tolerant):
+        if not self.is_sqlite and await self.try_guarded(tolerant):
             return
         # In PostgreSQL the first attempt fails if another worker creates the table at the same time.
         if not await self.try_guarded(create):
