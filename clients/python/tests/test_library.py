@@ -8,6 +8,7 @@ With `sorcha-peer` on the PATH, in this folder:
 import asyncio
 import contextlib
 import io
+import itertools
 import json
 import logging
 import pickle
@@ -16,11 +17,12 @@ import sqlite3
 import subprocess
 import tempfile
 import threading
+import time
 import unittest
 import unittest.mock
 import uuid
 
-from sorcha import AsyncPeer, Closed, Peer, Pending, Refused, Unavailable, UsageError
+from sorcha import AsyncPeer, Closed, Gap, Missed, Peer, Pending, Refused, Unavailable, UsageError
 from sorcha.connect_timeout import ConnectTimeout
 from sorcha.connection import Connection
 from sorcha.endpoint import Endpoint, Settings
@@ -47,16 +49,16 @@ class RouteTest(unittest.TestCase):
 
 class ConnectTimeoutTest(unittest.TestCase):
     @unittest.mock.patch("sorcha.connect_timeout.time")
-    def test_the_timeout_grows_in_an_outage_and_is_short_after_idling(self, time):
-        time.monotonic.return_value = 0
+    def test_the_timeout_grows_in_an_outage_and_is_short_after_idling(self, clock):
+        clock.monotonic.return_value = 0
         timeout = ConnectTimeout()
         for _ in range(10):
             seconds = timeout.begin_attempt()
-            time.monotonic.return_value += seconds
+            clock.monotonic.return_value += seconds
             timeout.note_timeout(seconds)
-            time.monotonic.return_value += 5
+            clock.monotonic.return_value += 5
         self.assertEqual(timeout.begin_attempt(), 10)
-        time.monotonic.return_value += 9
+        clock.monotonic.return_value += 9
         self.assertEqual(timeout.begin_attempt(), 2)
 
 
@@ -258,6 +260,52 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         await self.peer.consume(self.name, self.name, handler=handle, backoff=0.01, stream_bodies=True)
         self.assertEqual(attempts, [(1, True), (2, True)])
 
+    async def test_a_handler_that_blocks_the_event_loop_beyond_its_lease_succeeds_once(self):
+        handled = []
+
+        async def handle(order):
+            handled.append(order.body)
+            if len(handled) == 1:
+                time.sleep(2)
+            else:
+                await self.peer.close()
+
+        await self.peer.submit_many(["first", "second"], self.name)
+        await self.peer.consume(self.name, self.name, handler=handle, lease=1)
+        self.assertEqual(handled, [b"first", b"second"])
+
+    async def test_the_cursor_says_why_its_database_fails(self):
+        def connect():
+            raise ConnectionError("there is no postgres://billing:secret@localhost/shpo")
+
+        await self.peer.submit("x", self.name)
+        # This creates the cursor.
+        await (await self.peer.fetch(self.name, self.name)).close()
+        task = asyncio.create_task(self.peer.consume(self.name, self.name, handler=print, database=connect))
+        for _ in range(600):
+            if stuck := (await self.peer.cursor(self.name)).stuck:
+                break
+            await asyncio.sleep(0.1)
+        self.assertIn("postgres://billing:***@localhost/shpo", stuck)
+        await self.peer.close()
+        await task
+
+    async def test_a_proxy_gets_its_path_and_an_answer_within_15_seconds(self):
+        requests = []
+
+        async def serve(reader, writer):
+            with contextlib.closing(writer):
+                requests.append((await reader.readuntil(b"\r\n\r\n")).decode())
+                writer.write(b"HTTP/1.1 403 Forbidden\r\n\r\n")
+
+        async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+            host = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            async with AsyncPeer(f"http://{host}/shop/sorcha/") as peer:
+                with self.assertRaises(Refused):
+                    await peer.consume("billing", handler=print)
+        self.assertRegex(requests[0], r"^POST /shop/sorcha/v1/cursors/billing/take\?.*&wait=10000&")
+        self.assertIn(f"Host: {host}\r\n", requests[0])
+
     async def test_concurrent_handlers_take_turns_at_sqlite(self):
         handled = []
 
@@ -316,6 +364,21 @@ class BlockingTest(unittest.TestCase):
         with contextlib.closing(sqlite3.connect(":memory:")) as database:
             self.peer.consume(self.name, self.name, handler=handle, database=database, backoff=0.01)
         self.assertEqual(attempts, [1, 2, 3, 4])
+
+    def test_a_loop_warns_when_it_repeats_the_item_at_which_the_last_one_was_left(self):
+        with contextlib.closing(self.peer.subscribe(self.name, self.name)) as orders:
+            [first] = itertools.islice(orders, 1)
+            with self.assertLogs("sorcha") as logs:
+                for again in itertools.islice(orders, 1):
+                    again.ack()
+            self.assertEqual(again.id, first.id)
+            self.assertRegex(logs.output[0], "next.*fetch")
+            self.assertNotEqual(next(orders).id, first.id)
+
+    def test_errors_can_be_sent_to_another_process(self):
+        for error in (Refused(409, "no such register", "register"), Missed(Gap(1, 2, None, True)), Closed()):
+            copy = pickle.loads(pickle.dumps(error))
+            self.assertEqual((type(copy), str(copy), vars(copy)), (type(error), str(error), vars(error)))
 
     def test_a_forgotten_batch_is_returned_with_a_warning(self):
         with self.assertLogs("sorcha"):

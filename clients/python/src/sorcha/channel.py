@@ -23,7 +23,7 @@ STOP_GRACE = 1.5
 # Seconds after a stop at which a long poll is withdrawn. By then the peer has stored the results that it carries.
 WITHDRAW_AFTER = 0.15
 
-_HOST = re.compile(r"\[?(.*?)\]?(?::(\d{1,5}))?")
+_HOST = re.compile(r"\[?(.*?)\]?(?::(\d{1,5}))?(?:/.*)?")
 _STATUS = re.compile(rb"HTTP/1\.([01]) ([1-9]\d\d)(?!\S)")
 _FIELD = re.compile(rb"\n(content-length|transfer-encoding|connection|retry-after|sorcha-alone):([^\r\n]*)")
 _CHUNK = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
@@ -48,7 +48,7 @@ class Channel:
 
     @classmethod
     async def open(cls, runtime: Runtime, host: str, endpoint: Endpoint, timeout: float, stop: Stop) -> Channel:
-        tls, line = endpoint.tls, endpoint.lines[host]
+        tls, line = endpoint.refresh_tls(), endpoint.lines[host]
         began = 0.0
 
         def on_tick() -> None:
@@ -87,7 +87,11 @@ class Channel:
         """Sends `METHOD /path`, and reads the head of the answer. Each line of `headers` ends with CRLF."""
         if token:
             headers += f"Authorization: Bearer {token}\r\n"
-        host = self.host if self.host.isascii() else self.host.encode("idna").decode()
+        host, slash, path = self.host.partition("/")
+        if slash:
+            target = target.replace(" /", f" /{path}/", 1)
+        if not host.isascii():
+            host = host.encode("idna").decode()
         self._keeps_alive = True
         try:
             for part in _frame(f"{target} HTTP/1.1\r\nHost: {host}\r\nAccept-Encoding: identity\r\n{headers}", body):

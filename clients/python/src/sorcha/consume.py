@@ -171,6 +171,7 @@ class WorkerGroup:
             if self._stop.is_set():
                 raise _NotBegun
             has_begun = True
+            self._dispatcher.worker.problem = ""
             await complete("the handler", self._handler(transaction, connection), self._is_async)
             if has_failed():
                 raise _ReportedFailure
@@ -181,10 +182,14 @@ class WorkerGroup:
             if has_begun or isinstance(error, UsageError | _NotBegun):
                 raise
             # An outage of the database says nothing about this transaction, and must not park it.
+            self._dispatcher.worker.problem = f"the database fails: {type(error).__name__}: {error}"
             self._endpoint.warn_rarely(f"the database fails, so cursor {self._options.cursor} waits", f": {error!r}")
             self._dispatcher.queue.drop_waiting()
             await self._back_off()
             raise _NotBegun from error
+        if not has_begun:
+            # The database has answered that the transaction is recorded.
+            self._dispatcher.worker.problem = ""
 
     async def _fail(self, batch: QueuedBatch, index: int, reason: str, error: BaseException | None) -> None:
         if index in batch.delivery.erased:
@@ -198,7 +203,7 @@ class WorkerGroup:
 
     async def _back_off(self) -> None:
         """Keeps the lease meanwhile, because the peer would give the transaction to another consumer at once."""
-        if self._dispatcher.is_ordered:
+        if self._dispatcher.worker.is_ordered:
             self._dispatcher.queue.drop_waiting()
         with contextlib.suppress(Closed):
             await pause(self._runtime, self._options.backoff, self._stop)

@@ -22,8 +22,9 @@ from sorcha.runtime import Stop, pause
 
 _log = logging.getLogger("sorcha")
 
-# Seconds for which a peer without failover waits for the first transaction of a batch.
-TAKE_WAIT = 20
+# Seconds for which a peer without failover waits for the first transaction of a batch. A reverse proxy may give up
+# after 15 s, as Envoy does by default.
+TAKE_WAIT = 10
 # Seconds for which a consumer that ends tries to return its batch.
 LEAVE_PATIENCE = 1
 # The peer counts consumers with another filter for 5 s after they have gone.
@@ -78,7 +79,7 @@ class Consumer:
         conflict_patience: float = CONFLICT_PATIENCE,
     ) -> None:
         self.connection, self.options, self.stop = connection, options, stop
-        self._is_ordered, self._conflict_patience = is_ordered, conflict_patience
+        self.is_ordered, self._conflict_patience = is_ordered, conflict_patience
         self._conflict_since = 0.0
         #: Batches on which the work has ended, and whose results the peer has not confirmed.
         self.finished: list[Lease] = []
@@ -94,7 +95,8 @@ class Consumer:
             query |= {"parkAfter": options.park_after, "backoff": round(options.backoff * 1000)}
         if options.on_erasure is not None:
             query["erasures"] = "true"
-        self._take_target = f"POST {cursor_path(options.cursor)}/take?{urlencode(query, doseq=True)}"
+        self._query = urlencode(query, doseq=True)
+        self._take_target = f"POST {cursor_path(options.cursor)}/take?{self._query}"
 
     async def take(self, size: int, patience: float, wait: float = math.inf) -> Lease | None:
         """Reports the finished batches, and leases the next one. `None`: nothing has come, so ask again."""
@@ -148,19 +150,20 @@ class Consumer:
             lease.extend_at = math.inf
             return
         # An ordered consumer returns a failed transaction together with the later ones.
-        reasons = [] if self._is_ordered else list(lease.reasons.values())
+        reasons = [] if self.is_ordered else list(lease.reasons.values())
         self.connection.stop = self.stop.for_cleanup()
         try:
-            is_extended = await self._send_progress(lease, reasons[0] if reasons else None)
-        except (Unavailable, ValueError):
+            is_kept = await self._send_progress(lease, reasons[0] if reasons else None) or self._recovers(lease)
+        except (Unavailable, ValueError) as error:
+            self._note_outage(error)
             return
         except (Refused, CertificateError) as error:
             # The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
             status = getattr(error, "status", 0)
-            is_extended = status in (401, 404)
+            is_kept = status in (401, 404)
             if status == 404:
                 lease.extend_at = math.inf
-        if not is_extended:
+        if not is_kept:
             lease.note_loss()
 
     async def _send_progress(self, lease: Lease, reason: str | None) -> bool:
@@ -177,9 +180,9 @@ class Consumer:
                 if self._note_unsupported(refused, target):
                     return await attempt()
                 raise
-            for index in failures:
-                del lease.reasons[index]
             if answer["extended"]:
+                for index in failures:
+                    del lease.reasons[index]
                 lease.note_extension(began)
             return bool(answer["extended"])
 
@@ -205,7 +208,7 @@ class Consumer:
                 # The peer has probably got the results, and will refuse them the second time.
                 lease.is_loss_reported = True
             raise
-        if lease is not None:
+        if lease is not None and (answer.get("acknowledged") or not self._recovers(lease)):
             self.finished.remove(lease)
             if not answer.get("acknowledged"):
                 lease.note_loss()
@@ -217,9 +220,9 @@ class Consumer:
 
     async def _attempt(self, lease: Lease | None, size: int, wait: float) -> dict[str, Any]:
         target = self._take_target
-        if size and self._is_ordered and self.supports("ordered"):
+        if size and self.is_ordered and self.supports("ordered"):
             target += "&ordered=true"
-        target += f"&wait={round(wait * 1000)}&max={size}"
+        target += f"&wait={round(wait * 1000)}{self._encode_demand(lease, size)}"
         if lease is not None:
             target += "&" + urlencode(lease.encode_end(self.supports("results")), errors="replace")
         if size and self.connection.route.takes_over:
@@ -236,12 +239,23 @@ class Consumer:
                 raise Refused(refused.status, _NO_ERASURES) from None
             raise
 
+    def _encode_demand(self, ending: Lease | None, size: int) -> str:
+        """The parameters from which the peer decides the size of the next batch."""
+        return f"&max={size}"
+
+    def _note_outage(self, error: Exception) -> None:
+        """An extension has got no answer. An anonymous consumer just waits for the time of the next one."""
+
+    def _recovers(self, lease: Lease) -> bool:
+        """The peer does not know this batch. Returns whether the consumer will ask for it back, as a `Worker` can."""
+        return False
+
     def supports(self, parameter: str) -> bool:
         return self.connection.endpoint.supports(self.connection.route.host, parameter)
 
     def _note_unsupported(self, refused: Refused, target: str) -> bool:
         """Returns whether the peer lacks a parameter without which the request can be made again."""
-        for parameter in ("ordered", "results"):
+        for parameter in ("ordered", "worker", "results"):
             if is_unknown_parameter(refused, parameter) and f"&{parameter}=" in target:
                 self.connection.endpoint.note_unsupported(self.connection.route.host, parameter)
                 return True

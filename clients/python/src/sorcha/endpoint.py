@@ -20,7 +20,7 @@ WARNING_PAUSE = 60
 # Seconds after which a peer that lacked a feature is asked again, because it may have been upgraded.
 FEATURE_RETRY = 60
 DEFAULT_ADDRESS = "127.0.0.1:7451"
-_ADDRESS = re.compile(r"(?:(https?)://)?([\w.:%\[\]-]+)/*")
+_ADDRESS = re.compile(r"(?:(https?)://)?([\w.:%\[\]-]+(?:/[A-Za-z0-9._~%!$&'()*+;=:@-]+)*)/*")
 
 
 @dataclass(frozen=True)
@@ -42,7 +42,7 @@ class Endpoint:
         self._file_token = ""
         self._warned: dict[str, float] = {}
         self._unsupported: dict[tuple[str, str], float] = {}
-        #: Each is `HOST:PORT`.
+        #: Each is `HOST:PORT`, followed by a path if a reverse proxy serves the peer below one.
         self.hosts, is_secure = _parse_addresses(settings.address)
         if not is_secure and (settings.ca or settings.ca_file):
             raise ValueError(
@@ -50,6 +50,7 @@ class Endpoint:
             )
         #: `None` with plain HTTP, which has no failover.
         self.tls = _create_context(settings) if is_secure else None
+        self._tls_class = ssl.SSLContext
         #: The index of the host at which new connections start.
         self.preferred = 0
         #: When a peer failed last. Connections that were idle then probably lead to it.
@@ -74,6 +75,13 @@ class Endpoint:
         if not is_header_value(token := token.strip()):
             raise ValueError("the token has characters other than visible ASCII: check where it comes from")
         return token
+
+    def refresh_tls(self) -> ssl.SSLContext | None:
+        """Returns `tls`. gevent replaces the classes of `ssl`, and a context from before that can no longer connect."""
+        if self.tls is not None and self._tls_class is not ssl.SSLContext:
+            self.tls = _create_context(self.settings)
+            self._tls_class = ssl.SSLContext
+        return self.tls
 
     def warn_rarely(self, text: str, detail: str = "") -> None:
         """Logs a text unless it was logged within `WARNING_PAUSE`."""

@@ -11,6 +11,10 @@ class Refused(Exception):
         self.status = status
         self.field = field
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """A `multiprocessing.Pool` hangs if it cannot unpickle the error of a task."""
+        return type(self), (self.status, *self.args[:1]), vars(self)
+
 
 class WrongPort(Refused):
     """The address is that of a peer, but this port does not serve the client."""

@@ -37,7 +37,11 @@ class Lease:
         self.has_failed_together = False
         #: Once the peer has got `results`, counts would refer to other events.
         self.uses_results = False
-        self.is_loss_reported = False
+        #: The number of events, from the first, that `consume` has handed to its handlers.
+        self.begun = 0
+        #: How often a peer has refused the final results, because it has not known the batch.
+        self.refusals = 0
+        self.is_lost = self.is_loss_reported = False
         self.progressed_at = time.monotonic()
         self.note_extension(self.progressed_at)
         self.schedule_extension()
@@ -63,7 +67,17 @@ class Lease:
         self.safe_until, self.extend_at = -math.inf, math.inf
         if not self.is_loss_reported:
             _log.warning("the lease of a batch is lost, so its transactions may come again: cursor %s", self._cursor)
-        self.is_loss_reported = True
+        self.is_lost = self.is_loss_reported = True
+
+    def list_begun(self, with_acknowledged: bool) -> list[str]:
+        """By index, the ids of the begun transactions. Gaps, erasures and failures that the peer knows are empty."""
+
+        def is_listed(index: int) -> bool:
+            result = self.results[index]
+            return result == UNSETTLED or (with_acknowledged if result == ACKNOWLEDGED else index in self.reasons)
+
+        events = enumerate(self.events[: self.begun])
+        return [each["id"] if each["event"] == "transaction" and is_listed(index) else "" for index, each in events]
 
     def encode_progress(self, has_results: bool, reason: str | None) -> tuple[dict[str, object], list[int]]:
         """The parameters of an extension, and the failures in them. A request has room for one `reason`."""

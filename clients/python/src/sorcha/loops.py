@@ -19,6 +19,12 @@ from sorcha.pool import Pool
 from sorcha.runtime import Stop, pause, run_blocking
 from sorcha.transaction import Batch, Transaction
 
+_LEFT = "the consumer has left its loop"
+_REPEATS = (
+    "cursor {} repeats the item at which the last loop was left, as by break, islice or an exception:"
+    " to go on after that item, call next() on the subscription itself, or use fetch"
+)
+
 
 class _RunDelivery(Delivery):
     """Transactions that the program gets together, and that fail together unless they are acknowledged."""
@@ -56,23 +62,36 @@ class _RunDelivery(Delivery):
             # The peer takes each failure between acknowledgements for the fault of that very transaction.
             rest = [index for index in rest if index in self.failures] or rest
         for index in rest:
-            lease.fail(index, "the consumer has left its loop" if self.failure is None else self.failure)
+            lease.fail(index, _LEFT if self.failure is None else self.failure)
 
 
-def read_runs(pool: Pool, options: Options, run_max: int, stop: Stop) -> Generator[Batch, None, None]:
-    """Yields runs of at most `run_max` transactions until `stop` is set."""
-    consumer = Consumer(pool.connect(), options, stop)
-    try:
-        while not stop.is_set():
-            try:
-                lease = run_blocking(consumer.take(options.size, math.inf))
-            except Closed:
-                return
-            if lease is not None:
-                yield from _read_batch(pool, consumer, lease, run_max)
-    finally:
-        run_blocking(consumer.leave())
-        consumer.connection.close()
+class RunReader:
+    """Serves the loops over one subscription, one after another."""
+
+    def __init__(self, pool: Pool, options: Options, run_max: int, stop: Stop) -> None:
+        self._pool, self._options, self._run_max, self._stop = pool, options, run_max, stop
+        #: The last loop was left at a transaction that the program has neither acknowledged nor failed.
+        self._will_repeat = False
+
+    def read(self) -> Generator[Batch, None, None]:
+        """Yields runs of at most `run_max` transactions until `stop` is set."""
+        if self._will_repeat:
+            # Python does not say whether an exception has ended a loop. Even after `islice` or `next` has ended one,
+            # the program may still fail at the item, so the library cannot acknowledge it.
+            self._pool.endpoint.warn_rarely(_REPEATS.format(self._options.cursor))
+        consumer, lease = Consumer(self._pool.connect(), self._options, self._stop), None
+        try:
+            while not self._stop.is_set():
+                try:
+                    lease = run_blocking(consumer.take(self._options.size, math.inf))
+                except Closed:
+                    return
+                if lease is not None:
+                    yield from _read_batch(self._pool, consumer, lease, self._run_max)
+        finally:
+            self._will_repeat = lease is not None and _LEFT in lease.reasons.values()
+            run_blocking(consumer.leave())
+            consumer.connection.close()
 
 
 def _read_batch(pool: Pool, consumer: Consumer, lease: Lease, run_max: int) -> Generator[Batch, None, None]:

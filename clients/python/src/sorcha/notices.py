@@ -57,6 +57,10 @@ class Missed(Exception):
         super().__init__(f"{which} {cause}: pass on_missed to continue without them")
         self.gap = gap
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """A `multiprocessing.Pool` hangs if it cannot unpickle the error of a task."""
+        return type(self), (self.gap,), vars(self)
+
 
 async def handle_notice(
     event: dict[str, Any],

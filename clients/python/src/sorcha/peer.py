@@ -16,7 +16,7 @@ from sorcha.consumer import Options, Selection
 from sorcha.cursor import CursorInfo, move_cursor, read_cursor
 from sorcha.endpoint import DEFAULT_ADDRESS, Settings
 from sorcha.fetch import FetchedBatch, fetch
-from sorcha.loops import read_runs
+from sorcha.loops import RunReader
 from sorcha.notices import Erasure, Gap
 from sorcha.pool import Pool
 from sorcha.prune import prune
@@ -169,7 +169,8 @@ class Peer(Client):
 
         With `database`, the handler also gets a connection with an open transaction. The library skips what is recorded
         there, and commits the handler's work together with its record. `database` is a connection, a function that
-        opens one, or a pool. For the other parameters see `batches`.
+        opens one, a pool, or a function that begins a framework's transaction, such as SQLAlchemy's `engine.begin` or
+        Django's `transaction.atomic`. For the other parameters see `batches`.
         """
         selection = Selection(register, register_patterns)
         options = Options(cursor, selection, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
@@ -246,9 +247,10 @@ class Peer(Client):
         selection = Selection(register, register_patterns)
         options = Options(cursor, selection, start, on_missed, lease, 100, work_max, park_after, backoff, on_erasure)
         stop = Stop(self._pool.consumer_stop)
+        reader = RunReader(self._pool, options, 1, stop)
 
         def read() -> Generator[Transaction, None, None]:
-            with contextlib.closing(read_runs(self._pool, options, 1, stop)) as runs:
+            with contextlib.closing(reader.read()) as runs:
                 for run in runs:
                     yield run[0]
 
@@ -286,5 +288,5 @@ class Peer(Client):
         """
         selection = Selection(register, register_patterns)
         options = Options(cursor, selection, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
-        pool, stop = self._pool, Stop(self._pool.consumer_stop)
-        return Subscription(lambda: read_runs(pool, options, size, stop), stop)
+        stop = Stop(self._pool.consumer_stop)
+        return Subscription(RunReader(self._pool, options, size, stop).read, stop)

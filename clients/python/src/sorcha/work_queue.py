@@ -25,15 +25,13 @@ class WorkQueue:
     """Hands out events in order. A gap or an erasure runs while nothing else does."""
 
     def __init__(self, concurrency: int, dispatcher: Signal, stop: Stop) -> None:
-        self._concurrency, self._dispatcher, self._stop = concurrency, dispatcher, stop
+        self.concurrency, self._dispatcher, self._stop = concurrency, dispatcher, stop
         self._lock = threading.Lock()
         #: Only the last one has waiting events.
         self._batches: list[QueuedBatch] = []
         self._idle: list[Signal] = []
         self._running = 0
         self._is_exclusive = False
-        #: The events that the workers have finished.
-        self.finished_count = 0
 
     def add(self, batch: QueuedBatch) -> None:
         with self._lock:
@@ -56,7 +54,9 @@ class WorkQueue:
                     batch.running += 1
                     if self._idle:
                         self._note_busy(worker, is_last_event=len(batch.waiting) == 1)
-                    return batch, batch.waiting.popleft()
+                    index = batch.waiting.popleft()
+                    batch.lease.begun = index + 1
+                    return batch, index
             if worker not in self._idle:
                 self._idle.append(worker)
                 self._dispatcher.notify()
@@ -68,14 +68,17 @@ class WorkQueue:
             for batch in self._batches:
                 batch.waiting.clear()
             if self._stop.is_set():
-                self._wake_workers(self._concurrency)
+                self._wake_workers(self.concurrency)
+
+    def count_free(self) -> int:
+        return self.concurrency - self._running
 
     def collect(self) -> tuple[list[Lease], list[Lease], bool]:
         """Removes the finished leases. Returns them, the others, and whether a worker needs a further batch."""
         with self._lock:
             finished = [each.lease for each in self._batches if not each.running and not each.waiting]
             self._batches = [each for each in self._batches if each.running or each.waiting]
-            is_busy = self._running == self._concurrency or self._is_exclusive
+            is_busy = self._running == self.concurrency or self._is_exclusive
             has_waiting = any(each.waiting for each in self._batches)
             return finished, [each.lease for each in self._batches], not is_busy and not has_waiting
 
@@ -88,11 +91,10 @@ class WorkQueue:
 
     def _end_event(self, batch: QueuedBatch) -> None:
         self._running -= 1
-        self.finished_count += 1
         batch.running -= 1
         if self._is_exclusive:
             self._is_exclusive = False
-            self._wake_workers(self._concurrency)
+            self._wake_workers(self.concurrency)
         if not batch.waiting:
             self._dispatcher.notify()
 

@@ -1,0 +1,136 @@
+"""The consumer behind `consume`, which the peer knows by name.
+
+The peer divides the work among its named workers. If it does not know a batch, because the lease has expired or
+another peer has granted it, the worker resumes the batch: it lists the transactions that it has begun.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import re
+import secrets
+import socket
+import time
+from typing import Any
+from urllib.parse import urlencode
+
+from sorcha.connection import Connection
+from sorcha.consumer import LEAVE_PATIENCE, Consumer, Options
+from sorcha.cursor import cursor_path
+from sorcha.errors import CertificateError, Closed, Refused, Unavailable, is_unknown_route
+from sorcha.lease import REASON_CHARS_MAX, Lease
+from sorcha.runtime import Stop
+from sorcha.work_queue import WorkQueue
+
+# The peer's limits.
+SLOTS_MAX = 100_000
+RESUMED_IDS_MAX = 16_000
+HOST_NAME_CHARS_MAX = 60
+# How often a batch is resumed for results that the peer still does not accept. Guess.
+RESUMES_MAX = 3
+# The smallest `max` of an unordered worker at a peer before 0.4.0, which does not choose the size of a batch. Guess.
+FIXED_SIZE = 32
+
+# The error of a database driver may quote its connection string.
+_PASSWORD = re.compile(r"(?<=:)[^\s:/]\S*(?=@)|(?<=password=)\S+", re.IGNORECASE)
+
+
+class Worker(Consumer):
+    """At a peer before 0.4.0 it works as an anonymous consumer."""
+
+    def __init__(self, connection: Connection, options: Options, stop: Stop, queue: WorkQueue) -> None:
+        is_ordered = queue.concurrency == 1 and not options.park_after
+        super().__init__(connection, options, stop, is_ordered, conflict_patience=math.inf)
+        self._queue = queue
+        self._name = f"{socket.gethostname()[:HOST_NAME_CHARS_MAX]}-{os.getpid()}-{secrets.token_hex(3)}"
+        #: The batches on which handlers still work.
+        self.running: list[Lease] = []
+        #: Why no handler can begin; empty if one can.
+        self.problem = ""
+        #: No other request is made until `resume` has succeeded.
+        self.needs_resume = False
+
+    async def resume(self, patience: float) -> None:
+        """Finds the peer that serves the cursor, and gets the leases of all held batches back."""
+        if (leases := self._list_held()) and self.supports("worker"):
+            # The events that no handler has begun come again from the peer.
+            self._queue.drop_waiting()
+            self.connection.stop = self.stop.for_cleanup()
+            try:
+                await self.connection.retry(patience, lambda: self._attempt_resume(leases))
+            except (Refused, CertificateError) as error:
+                if isinstance(error, Refused) and is_unknown_route(error):
+                    # The next extension or result shows whether this older peer still knows a batch.
+                    self.connection.endpoint.note_unsupported(self.connection.route.host, "worker")
+                else:
+                    for lease in leases:
+                        lease.note_loss()
+            self.finished = [lease for lease in self.finished if not lease.is_lost]
+        self.needs_resume = False
+
+    async def _attempt_resume(self, leases: list[Lease]) -> None:
+        began = time.monotonic()
+        target = f"POST {cursor_path(self.options.cursor)}/resume?{self._query}{self._encode_worker(len(leases))}"
+        if self.is_ordered:
+            target += "&ordered=true"
+        if self.connection.route.takes_over:
+            target += "&takeOver=true"
+        # A transaction that is left out is only processed again.
+        has_room = sum(lease.begun for lease in leases) <= RESUMED_IDS_MAX
+        batches = [{"batch": lease.batch, "ids": lease.list_begun(with_acknowledged=has_room)} for lease in leases]
+        body = json.dumps({"batches": batches}, separators=(",", ":")).encode()
+        answer = await self.connection.json(target, "lost", "Content-Type: application/json\r\n", body)
+        for lease in leases:
+            if lease.batch in answer["lost"]:
+                lease.note_loss()
+            else:
+                lease.note_extension(began)
+                lease.schedule_extension()
+
+    async def _request(self, size: int, patience: float, wait: float) -> dict[str, Any]:
+        if self.needs_resume:
+            await self.resume(patience)
+            if not size and not self.finished:
+                return {}
+        try:
+            # A request without events cannot take a cursor over, so it soon leaves the retries to `resume`.
+            answer = await super()._request(size, patience if size else min(patience, LEAVE_PATIENCE), wait)
+        except Unavailable as error:
+            self._note_outage(error)
+            raise
+        self.needs_resume |= bool(answer.get("resume"))
+        return answer
+
+    def _encode_demand(self, ending: Lease | None, size: int) -> str:
+        if self.supports("worker"):
+            return f"{self._encode_worker(sum(lease is not ending for lease in self._list_held()))}&max={size}"
+        return f"&max={size if self.is_ordered else min(size, max(FIXED_SIZE, 2 * self._queue.concurrency))}"
+
+    def _encode_worker(self, held: int) -> str:
+        # An older peer names the first parameter that it does not know, so `worker` comes first.
+        query = {
+            "worker": self._name,
+            "slots": min(self._queue.concurrency, SLOTS_MAX),
+            "free": min(self._queue.count_free(), SLOTS_MAX),
+            "held": held,
+        }
+        if problem := self.problem:
+            query["problem"] = _PASSWORD.sub("***", " ".join(problem.split()))[:REASON_CHARS_MAX]
+        return "&" + urlencode(query, errors="replace")
+
+    def _list_held(self) -> list[Lease]:
+        """Leaves out a batch without progress, which is no longer extended, until its handlers have ended."""
+        renewed = [lease for lease in self.running if lease.extend_at != math.inf]
+        return renewed + [lease for lease in self.finished if not lease.is_lost]
+
+    def _note_outage(self, error: Exception) -> None:
+        self.needs_resume |= self.supports("worker") and not isinstance(error, Closed)
+
+    def _recovers(self, lease: Lease) -> bool:
+        if lease in self.finished:
+            lease.refusals += 1
+        is_recoverable = self.supports("worker") and lease.refusals <= RESUMES_MAX and not lease.is_loss_reported
+        self.needs_resume |= is_recoverable
+        return is_recoverable
