@@ -48,7 +48,10 @@ def open_database(peer: AnyPeer, url: str) -> Any:
 
 
 def make_handler(options: dict[str, Any], is_async: bool) -> Callable[..., Any]:
-    """The events in `slow` wait while the file `hold` exists. Those that begin with `bad` fail up to `badAttempts`."""
+    """The events in `slow` wait while the file `hold` exists, and the others take `seconds`.
+
+    Those that begin with `bad` fail up to `badAttempts`.
+    """
 
     async def handler(event: Transaction, database: Any = None) -> None:
         body = event.body.decode()
@@ -59,6 +62,8 @@ def make_handler(options: dict[str, Any], is_async: bool) -> Callable[..., Any]:
             say("begun", body, event.attempt)
             while os.path.exists(options["hold"]):
                 await resolve((asyncio.sleep if is_async else time.sleep)(0.05))
+        elif "seconds" in options:
+            await resolve((asyncio.sleep if is_async else time.sleep)(options["seconds"]))
         if not body.startswith(options.get("bad", ())) or event.attempt > options.get("badAttempts", event.attempt):
             say("done", body, event.attempt, *(f"{name}={value}" for name, value in sorted(event.headers.items())))
             return

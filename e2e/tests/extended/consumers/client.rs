@@ -75,6 +75,15 @@ impl Client {
         Ok(built[variant].clone().map(|client| Self { test, ..client }))
     }
 
+    /// Turns Python's client into the driver of `sorcha-peer consume`, which has only the job `handle`.
+    pub(crate) fn for_command(&self) -> Self {
+        let mut client =
+            self.with("SORCHA_PEER", &programs::directory().join("sorcha-peer").display().to_string());
+        client.program.pop();
+        client.program.push(repository().join("e2e/tests/clients/worker_command.py"));
+        client
+    }
+
     /// The same client with the token of an application.
     pub(crate) fn with_token(&self, token: &str) -> Self {
         self.with("TOKEN", token)

@@ -31,6 +31,7 @@ mod slow_lines;
 mod submitting;
 mod tls;
 mod tls_mock;
+mod workers;
 
 use std::thread::ScopedJoinHandle;
 use std::time::Duration;
@@ -80,6 +81,7 @@ type Case = fn(&Client) -> anyhow::Result<()>;
 fn run_case(language: Language, test: &'static str, case: Case) -> anyhow::Result<()> {
     match Client::current(language, test)? {
         Ok(client) if test.starts_with("asyncio::") => case(&client.with("ASYNC", "1")),
+        Ok(client) if test.starts_with("command::") => case(&client.for_command()),
         Ok(client) => case(&client),
         Err(reason) => sorcha_e2e::skip!(test, reason),
     }
@@ -197,9 +199,25 @@ suite! { [asyncio: Python] {
     submitting::a_frozen_peer_ends_a_submission_after_its_patience,
     tls::a_wrong_root_or_name_is_a_final_error,
     tls::submissions_share_a_connection_and_follow_the_token_file,
+    workers::four_workers_share_the_jobs,
+    workers::a_stopped_peer_keeps_the_order,
+    workers::a_stopped_peer_starts_no_running_job_again,
+    workers::an_order_that_kills_its_worker_is_parked_alone,
+    workers::a_success_after_the_lease_counts,
+}}
+
+// `sorcha-peer consume --exec`, through a driver in Python.
+suite! { [command: Python] {
+    workers::four_workers_share_the_jobs,
+    workers::a_stopped_peer_keeps_the_order,
+    workers::a_stopped_peer_starts_no_running_job_again,
+    workers::an_order_that_kills_its_worker_is_parked_alone,
+    workers::a_success_after_the_lease_counts,
 }}
 
 suite! { [only_python: Python] {
+    postgres::frameworks_commit_each_transaction_once,
+    tls::a_client_from_before_the_patches_of_gevent_works,
     handlers::a_handler_that_cannot_run_acknowledges_nothing,
     mistakes::a_key_or_register_that_is_no_text_is_converted_or_refused,
 }}
@@ -254,4 +272,9 @@ side_by_side! {
     routing::clients_leave_a_peer_that_is_cut_off_and_return_if_no_other_is_left,
     routing::a_standby_takes_a_cursor_over_only_when_it_is_no_longer_in_use,
     postgres::migrated_tables_serve_a_role_that_may_create_none_without_deadlocks,
+    workers::four_workers_share_the_jobs,
+    workers::a_stopped_peer_keeps_the_order,
+    workers::a_stopped_peer_starts_no_running_job_again,
+    workers::an_order_that_kills_its_worker_is_parked_alone,
+    workers::a_success_after_the_lease_counts,
 }

@@ -12,7 +12,7 @@ use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{ports, programs, skip, wait};
 
 use crate::consumers::STEP_MAX;
-use crate::consumers::client::{Client, await_line, await_while};
+use crate::consumers::client::{Client, await_line, await_while, repository};
 use crate::consumers::databases::consume_and_prune;
 use crate::consumers::installing::read_code_block;
 use crate::consumers::leases::read_cursor;
@@ -215,4 +215,15 @@ pub(crate) fn migrated_tables_serve_a_role_that_may_create_none_without_deadlock
     assert_eq!(postgres.query("SELECT count(*), count(DISTINCT event) FROM handled")?, "4|4\n");
     consume_through_outage(client, &postgres, &peer, &url)?;
     consume_in_opposite_orders(client, &postgres, &url)
+}
+
+pub(crate) fn frameworks_commit_each_transaction_once(client: &Client) -> anyhow::Result<()> {
+    let Some(programs) = Postgres::find() else {
+        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
+    };
+    let postgres = Postgres::start(programs)?;
+    let tests = repository().join("clients/python/tests");
+    let script = r#""$PROGRAM" -B -S -m unittest frameworks"#;
+    client.with("DATABASE_URL", &postgres.url).run_script(script, &tests)?.ok()?;
+    Ok(())
 }

@@ -142,3 +142,16 @@ pub(crate) fn a_running_worker_follows_a_rotated_token(client: &Client) -> anyho
         !printed(workers, "done event-1").is_empty()
     })
 }
+
+/// `gunicorn --preload --worker-class gevent` imports the application first, and patches `ssl` afterwards.
+pub(crate) fn a_client_from_before_the_patches_of_gevent_works(client: &Client) -> anyhow::Result<()> {
+    const SCRIPT: &str = r#""$PROGRAM" -S -c 'import sorcha, gevent.monkey
+peer = sorcha.Peer.from_env()
+gevent.monkey.patch_all()
+print(gevent.spawn(peer.submit, "order").get())'"#;
+    let root = Root::new()?;
+    let directory = tempfile::tempdir()?;
+    let mock = TlsMock::start(&root, |_, socket| reply(socket, "200 OK", SUBMITTED))?;
+    assert_eq!(root.connect(client, &[&mock]).run_script(SCRIPT, directory.path())?.ok()?.text(), "9f\n");
+    Ok(())
+}
