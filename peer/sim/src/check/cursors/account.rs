@@ -33,8 +33,8 @@ pub(super) struct IdentityRecord {
     pub(super) filtered: BTreeSet<usize>,
     /// Before the earliest transaction of the keeper at which a client has created or moved the cursor.
     pub(super) before_earliest: BTreeSet<usize>,
-    /// Removed at that keeper before the start, but stored there again, for example after their origin had
-    /// republished them. The cursor may pass the removed copies, and still owes the transactions.
+    /// Removed at a keeper before the cursor started there, but stored there again, for example after their
+    /// origin had republished them. The cursor may pass the removed copies, and still owes the transactions.
     pub(super) returned: BTreeSet<usize>,
     pub(super) acknowledged: BTreeMap<usize, Confirmation>,
     /// When each claim was first stored.

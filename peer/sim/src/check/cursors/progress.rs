@@ -77,8 +77,15 @@ impl ProgressCheck<'_> {
         };
         let record = self.account.record(identity);
         record.before_earliest.extend((0..self.catalog.next_index()).filter(is_early));
+        self.note_returned(identity);
+    }
+
+    /// Records the transactions that retention has removed at this keeper, and that it has stored again.
+    fn note_returned(&mut self, identity: CursorIdentity) {
+        let store = &self.keeper.disk.store;
         let removed = store.log.removed_within((1, store.log.head()));
-        record.returned.extend(self.catalog.indices(removed.filter(|entry| store.holds(&entry.id()))));
+        let returned = self.catalog.indices(removed.filter(|entry| store.holds(&entry.id())));
+        self.account.record(identity).returned.extend(returned);
     }
 
     /// Compares the keeper's disk with its state `before` the last commit. Returns what the cursor has passed
@@ -117,6 +124,7 @@ impl ProgressCheck<'_> {
 
     /// The cursor is new on this disk. Records what lies before its start.
     fn note_creation(&mut self, identity: CursorIdentity, cursor: &StoredCursor) {
+        self.note_returned(identity);
         let store = &self.keeper.disk.store;
         let is_latest = self.mix.cursors.iter().any(|cursor| cursor.name == self.name && cursor.from_latest);
         let may_leave_out = is_latest || self.mix.has_moves && identity.life > 0;
