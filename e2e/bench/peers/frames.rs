@@ -85,6 +85,7 @@ pub(crate) fn hello() -> v1::Frame {
             erasures: false,
             holds: None,
             quiet: false,
+            is_hub: false,
         }),
     )
 }

@@ -14,8 +14,8 @@ use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::keeping::Keeping;
 use sorcha_peer_core::message::{
-    BacklogMessage, BacklogPage, BacklogRequest, Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message,
-    Missing, PingNotice, Push, Sync, SyncBound, SyncContent, SyncRange,
+    BacklogMessage, BacklogPage, BacklogRequest, Fingerprint, Frame, GoodbyeReason, Hello, Hubs, Marks,
+    Message, Missing, PingNotice, Push, Sync, SyncBound, SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Codings, Payload};
 use sorcha_peer_core::register::RegisterId;
@@ -256,7 +256,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         Body::Hello(hello) => Message::Hello(self::hello(hello)?),
         Body::AckOnly(v1::Ack {}) => Message::Ack,
         Body::Ping(ping) => {
-            Message::Ping { nonce: ping.nonce, members: ping.members, notice: ping_notice(ping.notice()) }
+            Message::Ping { nonce: ping.nonce, members: ping.members, notice: ping_notice(&ping) }
         }
         Body::Pong(pong) => Message::Pong {
             nonce: pong.nonce,
@@ -409,16 +409,18 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         traversal: Extension::Traversal.is_in(&hello.extensions),
         backlog_pages: Extension::Backlog.is_in(&hello.extensions),
         quiet: hello.quiet,
+        is_hub: hello.is_hub,
     })
 }
 
-fn ping_notice(notice: v1::ping::Notice) -> Option<PingNotice> {
+fn ping_notice(ping: &v1::Ping) -> Option<PingNotice> {
     use v1::ping::Notice;
-    match notice {
+    match ping.notice() {
         Notice::Unspecified => None,
         Notice::Watch => Some(PingNotice::Watch),
         Notice::Unwatch => Some(PingNotice::Unwatch),
         Notice::Alarm => Some(PingNotice::Alarm),
+        Notice::Hubs => Some(PingNotice::Hubs(Hubs::from_prefixes(ping.hubs.iter().copied()))),
     }
 }
 

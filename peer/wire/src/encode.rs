@@ -174,6 +174,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
             codings: hello.codings.iter().map(|coding| self::coding(coding).into()).collect(),
             references: hello.references,
             quiet: hello.quiet,
+            is_hub: hello.is_hub,
             extensions: Extension::list(&[
                 (Extension::Registers, hello.holds.is_some()),
                 (Extension::ChunkOffer, hello.offers),
@@ -193,7 +194,17 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
         }),
         Message::Ack => Body::AckOnly(v1::Ack {}),
         Message::Ping { nonce, members, notice } => {
-            Body::Ping(v1::Ping { nonce: *nonce, members: *members, notice: ping_notice(*notice).into() })
+            let hubs = if let Some(PingNotice::Hubs(hubs)) = notice {
+                hubs.prefixes().collect()
+            } else {
+                Vec::new()
+            };
+            Body::Ping(v1::Ping {
+                nonce: *nonce,
+                members: *members,
+                notice: ping_notice(*notice).into(),
+                hubs,
+            })
         }
         Message::Pong { nonce, members, clock, transactions } => Body::Pong(v1::Pong {
             nonce: *nonce,
@@ -363,6 +374,7 @@ fn ping_notice(notice: Option<PingNotice>) -> v1::ping::Notice {
         Some(PingNotice::Watch) => Notice::Watch,
         Some(PingNotice::Unwatch) => Notice::Unwatch,
         Some(PingNotice::Alarm) => Notice::Alarm,
+        Some(PingNotice::Hubs(_)) => Notice::Hubs,
     }
 }
 

@@ -70,6 +70,11 @@ impl HolderTable {
         self.own_keeping.limits_open() || self.own_keeping.private_age.is_some()
     }
 
+    /// Whether this peer has a configured address, as opposed to a detected one or none.
+    pub(crate) fn has_own_address(&self) -> bool {
+        self.has_own_address
+    }
+
     /// Whether this peer reaches the peers outside its LAN only by dialling out.
     pub(crate) fn dials_out(&self) -> bool {
         self.has_uplink && !self.has_own_address

@@ -37,7 +37,7 @@ use crate::data::envelope::{Header, SignedRecord};
 use crate::data::erasure::SignedErasure;
 use crate::data::register::RegisterId;
 use crate::event::{Event, EvidenceKind, Output, StoreFault};
-use crate::message::Push;
+use crate::message::{Hubs, Push};
 use crate::network::path::LocalAddress;
 use crate::network::site::Sites;
 use crate::retention::{RUN_INTERVAL, RetentionWindow, StoredFloor};
@@ -175,6 +175,8 @@ pub(crate) struct Context {
     pub(crate) registers: RegisterTable,
     pub(crate) erasures: ErasureTable,
     pub(crate) holders: HolderTable,
+    /// The peers that spread this peer's transactions; empty unless it has a thin line (`links/hubs.rs`).
+    pub(crate) hubs: Hubs,
     /// Kept up to date by the membership subsystem.
     pub(crate) sites: Sites,
     /// Where this peer listens on its LANs.
@@ -203,6 +205,7 @@ impl Context {
     ) -> Self {
         Self {
             holders: HolderTable::new(&config, &identity.uri),
+            hubs: Hubs::default(),
             config,
             me: identity.peer(),
             uri: identity.uri,

@@ -15,10 +15,12 @@
 //! | `sender/` | pushes and relays; hands out this peer's large bodies; serves requests |
 //! | `announcer/` | announces stored transactions |
 //! | `holds.rs` | answers which transactions this peer stores |
+//! | `hub_routes.rs` | lets a peer on a thin line leave the spreading to a peer with a better line |
 //! | `tables/` | what several parts consult: known and arriving transactions, the loss estimate |
 
 mod announcer;
 mod holds;
+mod hub_routes;
 mod neighbours;
 mod receiver;
 mod salts;
@@ -48,8 +50,8 @@ use crate::data::erasure::{SignedErasure, erased_ids};
 use crate::data::payload::Payload;
 use crate::data::register::{RegisterId, StoredAs};
 use crate::event::{Loaded, Verdict};
-use crate::links::Links;
 use crate::links::budget::{Item, Lane};
+use crate::links::{Links, Session};
 use crate::membership::Network;
 use crate::message::{Push, short_id};
 use crate::types::{LinkId, Now, OpId, PeerId, TxId};
@@ -122,7 +124,12 @@ impl Dissemination {
         self.seen.held(id, published, ctx.now.time);
         ctx.store.held += 1;
         ctx.store.note_transaction(envelope.header().private);
-        ctx.registers.note_stored(envelope.header().private);
+        let private = envelope.header().private;
+        // The outbox keeps a transaction of this peer until a peer beyond the line has it.
+        let register = private.filter(|_| !ctx.hubs.is_empty()).and_then(|id| ctx.registers.get(&id));
+        let has_hub =
+            register.is_some_and(|register| register.members.iter().any(|peer| ctx.hubs.contains(peer)));
+        ctx.registers.note_stored(private, has_hub);
     }
 
     /// Records that a transaction of this peer is durable.
@@ -203,6 +210,16 @@ impl Dissemination {
         self.misses.disturb(ctx.now.time);
         if self.bodies.len() > 0 {
             ctx.wake_at(Timer::Bodies, ctx.now.time);
+        }
+    }
+
+    /// Handles the end of the link to a hub, a peer that spreads this peer's transactions. Announces those
+    /// that the hub has not acknowledged.
+    pub(crate) fn hub_link_ended(&mut self, session: &mut Session, net: &mut Network<'_>) {
+        for push in session.unacknowledged() {
+            if hub_routes::is_left_to_hub(&push, session, net.ctx) {
+                self.announcer.announce_past_hub(&push.envelope, session.link, net);
+            }
         }
     }
 
@@ -388,13 +405,19 @@ impl Dissemination {
     ) {
         let Some(DisseminationOperation::Persist(id)) = self.operations.end(op) else { return };
         let (tables, sender, receiver) = &mut self.split();
-        if let Some(stored) = receiver.persisted(id, is_durable, &is_wanted, tables, net) {
+        if let Some(mut stored) = receiver.persisted(id, is_durable, &is_wanted, tables, net) {
             // A transaction that came only by reconciliation is not passed on: the other peers probably have
             // it.
             if stored.pushed || !is_wanted(&id) {
                 sender.flood_shortcuts(&stored, tables, net);
             }
             self.confirmations.add(&stored, net.ctx);
+            // The peers that get the transaction from a hub need no announcement.
+            let hub = hub_routes::find_spreading_hub(&stored, net.links, net.ctx);
+            if let Some(hub) = hub {
+                stored.holders.extend(hub_routes::list_served(hub, net.links));
+            }
+            net.ctx.registers.note_stored(stored.push.envelope.header().private, hub.is_some());
             // An erased transaction is not announced, because a member that runs version 0.1.0 would fetch it
             // in vain.
             if !net.ctx.erasures.covers(&stored.push.envelope) {
@@ -428,7 +451,9 @@ impl Dissemination {
     /// On `Timer::Resend`: retries unacknowledged pushes, and continues bulk transfers.
     pub(crate) fn resend(&mut self, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
-        sender.resend(tables, net);
+        for (hub, push) in sender.resend(tables, net) {
+            self.announcer.announce_past_hub(&push.envelope, hub, net);
+        }
     }
 
     pub(crate) fn send_announcements(&mut self, links: &mut Links, ctx: &mut Context) {

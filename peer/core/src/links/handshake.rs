@@ -44,6 +44,7 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
         erasures: true,
         holds: Some(ctx.config.holds.clone()),
         quiet: true,
+        is_hub: ctx.holders.has_own_address(),
     }
 }
 

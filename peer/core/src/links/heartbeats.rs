@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use super::clock::measure_offset_ms;
+use super::hubs;
 use super::quiet::{QuietLimits, QuietLink};
 use super::session::{CHECKS_PER_INTERVAL, LinkPhase, LivenessVerdict, Session};
 use super::table::Links;
@@ -61,6 +62,7 @@ impl Heartbeats {
                 session.liveness.postpone(now.since(due), now);
             }
         }
+        hubs::update(links, ctx);
         choose_watcher(links, ctx);
         self.report_missing_pongs(links, now, interval);
         let mut next: Option<Time> = None;
@@ -162,8 +164,7 @@ impl Heartbeats {
         }
     }
 
-    /// Handles a received ping: applies its notice (watch, unwatch or alarm), and notes which side pings
-    /// next.
+    /// Handles a received ping: applies its notice, and notes which side pings next.
     pub(crate) fn receive_ping(
         &mut self,
         link: LinkId,
@@ -172,6 +173,10 @@ impl Heartbeats {
         ctx: &mut Context,
     ) {
         let now = ctx.now.time;
+        if let Some(PingNotice::Hubs(list)) = notice {
+            // This ping is sent out of turn, and is no heartbeat.
+            return hubs::receive_list(link, list, links, ctx);
+        }
         if notice == Some(PingNotice::Alarm) && !self.quiet_limits.is_alarmed(now) {
             self.raise_alarm(links, now, ctx.config.discovery.heartbeat_interval);
             ctx.wake_at(Timer::Liveness, now);
@@ -212,7 +217,7 @@ impl Heartbeats {
 /// Chooses this peer's watcher: the responsive linked peer with the next higher id, wrapping around. The
 /// watched links thus form long chains: if a peer fails together with its watcher, the first live peer along
 /// the chain raises the alarm. Peers that can be dialled are preferred, because any other peer may have no
-/// second link to carry its alarm.
+/// second link to carry its alarm. A peer on a thin line prefers a hub, on which it relies for transactions.
 fn choose_watcher(links: &mut Links, ctx: &Context) {
     let now = ctx.now.time;
     let interval = ctx.config.discovery.heartbeat_interval;
@@ -220,9 +225,10 @@ fn choose_watcher(links: &mut Links, ctx: &Context) {
         .active()
         .filter(|session| session.liveness.quiet.is_some() && !session.is_suspect(now, interval));
     let watcher = candidates.min_by_key(|session| {
-        // Sort key: first the peers that can be dialled, then the ids above this peer's, then the lowest id.
+        // Sort key: first the hubs, then the other peers that can be dialled, then the ids above this peer's,
+        // then the lowest id.
         let is_indirect = !session.reachable || session.transport == TransportKind::Relayed;
-        (is_indirect, session.peer.id < ctx.me, session.peer.id)
+        (!ctx.hubs.contains(&session.peer.id), is_indirect, session.peer.id < ctx.me, session.peer.id)
     });
     let watcher = watcher.map(|session| session.link);
     for session in links.iter_mut() {

@@ -13,7 +13,8 @@
 //! the network path under a link, from which follows how many ids one message lists (at least
 //! `LIST_IDS_MIN`). `budget.rs`, `backlog_queue.rs` and `window.rs` queue and pace the bulk data of one link.
 //! `quiet.rs` decides which idle links are pinged seldom. `black_holes.rs` handles paths that silently drop
-//! large packets, and `rtt.rs` estimates round trips.
+//! large packets, and `rtt.rs` estimates round trips. `hubs.rs` finds the peers that spread transactions for
+//! a peer on a thin line.
 //!
 //! A `Session` is the state of one link. *Bulk data* means chunks of large bodies, and stored transactions
 //! that a remote peer has requested. An *alarm* makes every peer check all its links after one peer has
@@ -27,6 +28,7 @@ mod bulk_scheduler;
 mod clock;
 pub(crate) mod handshake;
 mod heartbeats;
+pub(crate) mod hubs;
 mod line;
 mod pings;
 mod quiet;

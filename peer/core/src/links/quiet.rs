@@ -43,6 +43,11 @@ pub(crate) struct QuietLink {
     notified_is_watcher: bool,
     /// The remote peer has chosen this peer as its watcher.
     is_watched: bool,
+    /// Both peers are linked to the same hub, a peer that spreads transactions for them. The link is then only
+    /// a spare, and is pinged every `QUIET_MAX`.
+    pub(super) shares_hub: bool,
+    /// An earlier link to the remote peer was cut in the long silence of a spare link.
+    was_cut_as_spare: bool,
     /// Set while the remote peer has yet to be told of an alarm, with how soon to tell it.
     alarm: Option<Urgency>,
     /// Which side pings next. The sides take turns, so that their pings do not cross and both measure the
@@ -76,13 +81,23 @@ enum Turn {
     Remote,
 }
 
+/// The time between the pings of a quiet link that is not a spare.
+fn quiet_pause(interval: Duration) -> Duration {
+    (interval * QUIET_INTERVALS).min(QUIET_MAX).max(interval)
+}
+
 impl QuietLink {
     /// The silence after which the link is pinged. `last_received` is the last sign of life, and `interval`
     /// the usual heartbeat interval.
     pub(super) fn pause(&self, last_received: Time, interval: Duration) -> Duration {
         let is_quiet = last_received >= self.quiet_from && !self.is_watch_link() && self.probed.is_none();
-        let pause =
-            if is_quiet { (interval * QUIET_INTERVALS).min(QUIET_MAX).max(interval) } else { interval };
+        let pause = if !is_quiet {
+            interval
+        } else if self.shares_hub && !self.was_cut_as_spare {
+            QUIET_MAX.max(interval)
+        } else {
+            quiet_pause(interval)
+        };
         // The side whose turn it is pings a sixteenth earlier. That lead is longer than most one-way delays:
         // 0.3 s or more by default.
         if self.turn == Turn::Local { pause * 15 / 16 } else { pause }
@@ -131,7 +146,7 @@ impl QuietLink {
             Some(PingNotice::Watch) => self.is_watched = true,
             Some(PingNotice::Unwatch) => self.is_watched = false,
             Some(PingNotice::Alarm) => self.alarm = None,
-            None => {}
+            Some(PingNotice::Hubs(_)) | None => {}
         }
         if is_latest {
             self.count_ping(Turn::Remote, Turn::Local);
@@ -177,15 +192,25 @@ impl QuietLink {
     }
 }
 
+/// A link that has ended during a long silence.
+#[derive(Debug, Clone, Copy)]
+struct Cut {
+    /// The number of the remote peer's start.
+    incarnation: u64,
+    /// Until when links to that peer are pinged more often.
+    until: Time,
+    /// The silence was longer than that of a usual quiet link, so later links may still be quiet.
+    was_spare: bool,
+}
+
 /// What keeps links from being quiet: an alarm, and paths that cut idle connections.
 #[derive(Debug, Default)]
 pub(crate) struct QuietLimits {
     /// When the current or last alarm ends.
     alarm_until: Time,
     /// Peers whose link ended during a longer silence than it had survived before, so the network may cut
-    /// idle connections to them. Each has its incarnation (the number of its start), and the time until which
-    /// its links are not quiet.
-    cut: BTreeMap<PeerId, (u64, Time)>,
+    /// idle connections to them.
+    cut: BTreeMap<PeerId, Cut>,
 }
 
 impl QuietLimits {
@@ -196,13 +221,17 @@ impl QuietLimits {
     /// Creates the heartbeat state of a new link to this incarnation of a peer.
     pub(super) fn start_link(&self, peer: &PeerId, incarnation: u64, now: Time) -> QuietLink {
         // If the peer has restarted since, the restart explains the lost link, and the limit does not apply.
-        let cut = self.cut.get(peer).filter(|(cut_incarnation, _)| *cut_incarnation == incarnation);
-        let quiet_from = cut.map_or(self.alarm_until, |(_, until)| self.alarm_until.max(*until));
-        QuietLink { quiet_from: quiet_from.max(now + NEW_LINK_PERIOD), ..QuietLink::default() }
+        let cut = self.cut.get(peer).filter(|cut| cut.incarnation == incarnation && now < cut.until);
+        let barred_until = cut.filter(|cut| !cut.was_spare).map_or(Time::ZERO, |cut| cut.until);
+        QuietLink {
+            quiet_from: self.alarm_until.max(barred_until).max(now + NEW_LINK_PERIOD),
+            was_cut_as_spare: cut.is_some(),
+            ..QuietLink::default()
+        }
     }
 
     /// Handles the end of a link that had been [idle](QuietLink::idle) for this long. If the link had never
-    /// survived such a silence, links to its peer are not quiet for `CUT_LINK_PERIOD`.
+    /// survived such a silence, links to its peer are pinged more often for `CUT_LINK_PERIOD`.
     pub(super) fn end_link(
         &mut self,
         (peer, incarnation): (PeerId, u64),
@@ -214,9 +243,10 @@ impl QuietLimits {
         if idle <= link.longest_idle.max(interval) {
             return;
         }
-        self.cut.insert(peer, (incarnation, now + CUT_LINK_PERIOD));
+        let was_spare = idle > quiet_pause(interval) + interval;
+        self.cut.insert(peer, Cut { incarnation, until: now + CUT_LINK_PERIOD, was_spare });
         if self.cut.len() > CUT_PEERS_MAX
-            && let Some((&oldest, _)) = self.cut.iter().min_by_key(|(_, (_, until))| *until)
+            && let Some((&oldest, _)) = self.cut.iter().min_by_key(|(_, cut)| cut.until)
         {
             self.cut.remove(&oldest);
         }

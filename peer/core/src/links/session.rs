@@ -11,6 +11,7 @@
 mod acks;
 mod capabilities;
 mod downloads;
+mod hubs;
 mod in_flight;
 mod liveness;
 mod registers;
@@ -32,6 +33,7 @@ use self::acks::Acks;
 pub(crate) use self::capabilities::Capabilities;
 use self::downloads::LinkDownloads;
 pub(crate) use self::downloads::Series;
+use self::hubs::LinkHubs;
 pub(crate) use self::in_flight::{Acknowledged, SENDS_MAX, SentFrame};
 use self::in_flight::{InFlight, Overdue, WATCHED_MAX};
 use self::liveness::Liveness;
@@ -161,6 +163,7 @@ pub(crate) struct Session {
     /// The grid does not count it.
     pub(crate) visit: bool,
     pub(crate) capabilities: Capabilities,
+    pub(crate) hubs: LinkHubs,
     pub(crate) transactions: LinkTransactions,
     pub(crate) registers: LinkRegisters,
     pub(crate) traversal: LinkTraversal,

@@ -14,6 +14,7 @@
 
 pub(crate) mod digests;
 mod fingerprint;
+mod hubs;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use self::fingerprint::Fingerprint;
+pub use self::hubs::{HUBS_MAX, Hubs};
 use crate::data::chunk_set::ChunkSet;
 use crate::data::envelope::{Carried, Envelope, SignedRecord};
 use crate::data::erasure::ErasureMessage;
@@ -309,6 +311,8 @@ pub struct Hello {
     pub holds: Option<OpenRegisters>,
     /// The sender needs no heartbeat on an idle link, and follows a [`PingNotice`].
     pub quiet: bool,
+    /// The sender has a configured address, and offers to spread the transactions of peers on thin lines.
+    pub is_hub: bool,
 }
 
 /// What a ping tells a peer that supports quiet links, which are pinged seldom while they are idle.
@@ -322,6 +326,8 @@ pub enum PingNotice {
     /// Some peer has failed to answer a ping. The receiver checks all its links, and passes the alarm on to
     /// the peers at their other ends.
     Alarm,
+    /// The sender is linked to these hubs, and gets the transactions that they spread.
+    Hubs(Hubs),
 }
 
 /// A member that is reported as unreachable.

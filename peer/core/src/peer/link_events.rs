@@ -7,7 +7,7 @@ use super::holders::HolderTracker;
 use crate::context::timers::Timer;
 use crate::dissemination;
 use crate::event::{Event, LinkOrigin, LinkUp};
-use crate::links::{LinkChoice, Session, handshake};
+use crate::links::{LinkChoice, Session, handshake, hubs};
 use crate::message::{GoodbyeReason, Hello};
 use crate::registers;
 use crate::types::{LinkId, PeerId, Time};
@@ -78,6 +78,10 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     for id in local.trust.quarantine.published_by(peer) {
         dissemination.seen.end_refusal(&id);
     }
+    // Before the first round, so that the remote peer knows this peer's hubs when it finds differences.
+    if hubs::has_thin_line(ctx) {
+        hubs::update(links, ctx);
+    }
     sync.link_ready(peer, links, ctx);
     durability.link_ready(link, links, ctx);
     dissemination.link_ready(ctx);
@@ -91,6 +95,10 @@ pub(super) fn end_link(local: &mut Peer, link: LinkId, reason: String) {
     let reason = session.closure.reason.take().unwrap_or(reason);
     // The link's share of the bulk budget is now free for other links.
     dissemination.send_bulk(link, &mut membership.network(links, ctx));
+    if session.hubs.is_own_hub {
+        dissemination.hub_link_ended(&mut session, &mut membership.network(links, ctx));
+        hubs::update(links, ctx);
+    }
     local.pings.link_ended(link, ctx);
     local.heartbeats.link_ended(&session, links, ctx);
     membership.duplicates.link_ended(&session, &membership.directory, links, ctx);

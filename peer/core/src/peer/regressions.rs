@@ -84,6 +84,7 @@ fn hello(network: &str) -> Message {
         erasures: false,
         holds: None,
         quiet: false,
+        is_hub: false,
     })
 }
 

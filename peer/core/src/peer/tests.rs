@@ -128,6 +128,7 @@ fn message() -> impl Strategy<Value = Message> {
                 erasures: true,
                 holds: Some(OpenRegisters::All),
                 quiet: true,
+                is_hub: false,
             })
         },
     );
@@ -318,6 +319,7 @@ fn hello() -> Message {
         erasures: true,
         holds: Some(OpenRegisters::All),
         quiet: false,
+        is_hub: false,
     })
 }
 

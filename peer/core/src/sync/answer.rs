@@ -122,7 +122,7 @@ impl Reconciliation {
         }
         // The length of a gap is not known yet, so it counts as larger than any limit.
         let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
-        if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
+        if !step.want.is_empty() && self.leaves_to_nearer_peer(link, side, count, links, ctx) {
             return self.record_and_send(link, side, Step::nothing_compared(), StepKind::Reply, links, ctx);
         }
         let is_sample = self.schedule.get(link, side).zip(links.get(link)).is_some_and(|(round, session)| {
@@ -187,15 +187,15 @@ impl Reconciliation {
         if let Some(round) = self.schedule.progress(link, Side::Own, ctx.now.time) {
             catch_up::note_missing(round, requests.want.len(), first_list, session, ctx);
         }
-        if !self.leaves_to_own_site(link, Side::Own, requests.want.len(), links, ctx) {
+        if !self.leaves_to_nearer_peer(link, Side::Own, requests.want.len(), links, ctx) {
             requests.send(link, &mut self.schedule, links, ctx);
         }
     }
 
-    /// Whether to get `count` missing transactions from this peer's own site instead of over this link
-    /// (`crossing.rs`). Marks the round as deferred if so. For private registers, also queues a round with a
-    /// local member.
-    fn leaves_to_own_site(
+    /// Whether to get `count` missing transactions from this peer's own site (`crossing.rs`), LAN or hub
+    /// (`detours.rs`) instead of over this link. Marks the round as deferred if so. For private registers,
+    /// also queues a round with a local member.
+    fn leaves_to_nearer_peer(
         &mut self,
         link: LinkId,
         side: Side,
@@ -206,6 +206,10 @@ impl Reconciliation {
         let (Some(session), Some(round)) = (links.get(link), self.schedule.get_mut(link, side)) else {
             return false;
         };
+        if self.detours.defers(session, round, count, links, ctx) {
+            round.is_deferred = true;
+            return true;
+        }
         if !round.is_private() {
             round.is_deferred = self.crossing.defers(session, count, links, ctx);
             return round.is_deferred;

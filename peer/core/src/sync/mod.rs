@@ -21,6 +21,7 @@ mod agreement;
 mod answer;
 mod catch_up;
 mod crossing;
+mod detours;
 mod downloads;
 mod floor;
 mod gap;
@@ -40,6 +41,7 @@ use rand::Rng;
 use self::agreement::Agreement;
 use self::catch_up::CatchUp;
 use self::crossing::{LOCAL_ROUND_INTERVAL, Partner, PrivateCrossing, SiteCrossing};
+use self::detours::Detours;
 use self::downloads::Downloads;
 use self::pages::PageServer;
 use self::ranges::{ListedRange, Step};
@@ -51,7 +53,7 @@ use crate::context::{Context, Operations};
 use crate::data::register::{RegisterKind, Scope};
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Event, Output, RangeQuery, SendPriority};
-use crate::links::Links;
+use crate::links::{Links, Session};
 use crate::message::{BacklogMessage, Message, Sync, SyncBound, SyncRange};
 use crate::types::bounds::{SYNC_IDS_MAX, SYNC_LISTS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId};
@@ -99,6 +101,7 @@ pub(crate) struct Reconciliation {
     pub(crate) agreement: Agreement,
     pub(crate) crossing: SiteCrossing,
     private_crossing: PrivateCrossing,
+    detours: Detours,
     pub(crate) catch_up: CatchUp,
     pub(crate) sweeps: Sweeps,
     pub(crate) downloads: Downloads,
@@ -111,6 +114,7 @@ impl Reconciliation {
     pub(crate) fn link_ready(&mut self, peer: PeerId, links: &Links, ctx: &mut Context) {
         if let Some(session) = links.active_link_to(&peer) {
             self.catch_up.link_ready(session, ctx);
+            self.detours.link_ready(session, &mut self.schedule, links, ctx);
         }
         // The peer with the lower id opens the round. A peer that has not caught up always opens one.
         if ctx.me < peer || !self.catch_up.is_caught_up {
@@ -147,7 +151,7 @@ impl Reconciliation {
         let mut turns = Vec::new();
         for peer in scope::next_co_members(links, ctx) {
             let is_skipped = may_skip
-                && links.active_link_to(&peer).is_some_and(|session| scope::is_settled(session, ctx));
+                && links.active_link_to(&peer).is_some_and(|session| scope::is_settled(session, links, ctx));
             if !is_skipped {
                 self.schedule.enqueue(peer, RegisterKind::Private);
             }
@@ -158,6 +162,7 @@ impl Reconciliation {
 
     /// Ends the rounds of a closed link.
     pub(crate) fn link_ended(&mut self, link: LinkId, links: &mut Links, ctx: &mut Context) {
+        self.detours.link_ended(link);
         for (side, round) in self.schedule.remove_link(link) {
             if side.is_download() {
                 self.downloads.end(link, &round, links, ctx);
@@ -297,6 +302,7 @@ impl Reconciliation {
         // transactions whose push was in flight: under load every round finds some.
         let pushed = if self.catch_up.is_caught_up { round.pushed } else { 0 };
         let has_brought = round.received > pushed;
+        self.detours.round_ended(round, has_brought, side == Side::Own, ctx.now.time);
         if !round.is_private() {
             let is_complete = side == Side::Own && (round.is_complete() || round.ends_sweep());
             self.crossing.round_ended(&round.peer, has_brought, is_complete, links, ctx);
@@ -331,6 +337,7 @@ impl Reconciliation {
 
     /// Opens the rounds that are due.
     pub(crate) fn open_rounds(&mut self, links: &mut Links, ctx: &mut Context) {
+        let detours_due = self.detours.advance(&mut self.schedule, ctx.now.time);
         if self.sweeps.have_priority(ctx.now.time) {
             self.sweeps.open_step(&mut self.schedule, links, ctx);
         }
@@ -340,7 +347,7 @@ impl Reconciliation {
                 self.catch_up.skip(session, kind, links, ctx);
                 continue;
             };
-            if sources::is_paused(&self.schedule, session, kind, ctx.now.time) {
+            if self.is_paused(session, kind, ctx.now.time) {
                 continue;
             }
             let link = session.link;
@@ -355,6 +362,13 @@ impl Reconciliation {
         }
         self.sweeps.open_step(&mut self.schedule, links, ctx);
         ctx.reset_timer(Timer::SyncRound, self.schedule.next_timeout(ctx.now.time));
+        ctx.wake_at(Timer::SyncRound, detours_due);
+    }
+
+    /// Whether this peer neither opens nor answers rounds on a link for now, because it expects what they
+    /// would find from a download or from a cheaper source.
+    fn is_paused(&self, session: &Session, kind: RegisterKind, now: Time) -> bool {
+        sources::is_paused(&self.schedule, session, kind, now) || self.detours.pauses(session.link, kind)
     }
 
     /// Requests the fingerprint of the store, for the first message of a round.
@@ -484,7 +498,7 @@ impl Reconciliation {
         let Some(session) = links.get(link) else { return false };
         let compared = scope::shared_with(session, opening.scope.kind(), ctx);
         let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
-        if sources::is_paused(&self.schedule, session, opening.scope.kind(), ctx.now.time) {
+        if self.is_paused(session, opening.scope.kind(), ctx.now.time) {
             return false;
         }
         let is_started =

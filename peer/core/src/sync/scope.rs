@@ -14,6 +14,7 @@ use super::round::Round;
 use crate::context::Context;
 use crate::data::register::{RegisterId, RegisterKind, Scope, Selection};
 use crate::event::{RangeDetail, RangeView};
+use crate::links::hubs::{is_served_by, list_hub_links};
 use crate::links::{Links, Session};
 use crate::message::{SyncContent, SyncRange};
 use crate::network::grid;
@@ -25,6 +26,13 @@ const CO_MEMBERS_MAX: usize = 16;
 /// After a private register changes, this many periodic rounds run before any may be skipped. Guess: enough
 /// to repair a few lost frames.
 const QUIET_INTERVALS_MIN: u32 = 3;
+/// How long a comparison of quiet private registers lasts, in sync intervals, if a hub serves both peers and
+/// is a member too. Each of them compares with the hub more often, so this only guards against a faulty hub.
+/// Guess: a quarter of an hour.
+const SERVED_INTERVALS: u32 = 90;
+/// The same between a hub and a peer on a thin line, if the two are the only members. Each then keeps its
+/// transactions in its outbox until the other has them. Guess: two minutes.
+const PAIR_INTERVALS: u32 = 12;
 /// With more links than this, `random_partner` first tries one random link, which usually fits and saves a
 /// scan of all sessions. Guess.
 const LINKS_SCANNED_MAX: usize = 128;
@@ -167,8 +175,10 @@ pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context)
 
 /// Whether the periodic comparison of private registers with this peer can be skipped: a recent one found
 /// nothing missing, and the registers have been quiet.
-pub(super) fn is_settled(session: &Session, ctx: &Context) -> bool {
-    let is_recent = |at| ctx.now.time.since(at) < ctx.config.sync_interval * SKIPPED_MAX;
+pub(super) fn is_settled(session: &Session, links: &Links, ctx: &Context) -> bool {
+    let shared = session.shared_registers(ctx);
+    let intervals = count_settled_intervals(session, &shared, links, ctx);
+    let is_recent = |at| ctx.now.time.since(at) < ctx.config.sync_interval * intervals;
     let is_quiet = |id| {
         ctx.registers.get(&id).is_some_and(|register| {
             register.quiet_intervals > QUIET_INTERVALS_MIN
@@ -178,7 +188,23 @@ pub(super) fn is_settled(session: &Session, ctx: &Context) -> bool {
     };
     session.registers.compared_at.is_some_and(is_recent)
         && session.registers.refused.is_empty()
-        && session.shared_registers(ctx).into_iter().all(is_quiet)
+        && shared.into_iter().all(is_quiet)
+}
+
+/// For how many sync intervals a comparison of the `shared` private registers lasts. Comparisons over a thin
+/// line last longer. A *hub* is a peer with a better line, which *serves* the peers that are linked to it.
+fn count_settled_intervals(session: &Session, shared: &[RegisterId], links: &Links, ctx: &Context) -> u32 {
+    let is_pair = |id: &RegisterId| ctx.registers.get(id).is_some_and(|register| register.members.len() == 2);
+    let covers = |hub: &Session| {
+        is_served_by(session, &hub.peer.id) && shared.iter().all(|id| hub.may_know(Some(*id), ctx))
+    };
+    if session.hubs.joins_client_and_hub() {
+        if shared.iter().all(is_pair) { PAIR_INTERVALS } else { SKIPPED_MAX }
+    } else if list_hub_links(links, ctx).any(covers) {
+        SERVED_INTERVALS
+    } else {
+        SKIPPED_MAX
+    }
 }
 
 /// Chooses linked peers so that they include a member of each private register, as far as `CO_MEMBERS_MAX`

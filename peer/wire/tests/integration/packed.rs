@@ -162,6 +162,7 @@ fn codings_of_later_versions_are_passed_over_and_an_older_peer_names_none() {
         erasures: false,
         holds: None,
         quiet: false,
+        is_hub: false,
     });
     let codings = |named: Vec<i32>| {
         let read = read(hello.clone(), |body| {

@@ -61,6 +61,7 @@ fn hello(holds: Option<OpenRegisters>) -> Hello {
         erasures: false,
         holds,
         quiet: false,
+        is_hub: false,
     }
 }
 

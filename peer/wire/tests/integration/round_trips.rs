@@ -232,6 +232,7 @@ fn message() -> impl Strategy<Value = Message> {
                         erasures: number.is_multiple_of(11),
                         holds,
                         quiet: number.is_multiple_of(5),
+                        is_hub: number.is_multiple_of(13),
                     })
                 }
             ),
@@ -434,6 +435,7 @@ fn a_field_beyond_its_bound_is_refused_by_name() {
         erasures: false,
         holds: None,
         quiet: false,
+        is_hub: false,
     });
     check(
         |body| {

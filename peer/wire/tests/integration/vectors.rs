@@ -139,6 +139,7 @@ fn hello(codings: Codings, references: bool) -> Hello {
         erasures: false,
         holds: None,
         quiet: false,
+        is_hub: false,
     }
 }
 

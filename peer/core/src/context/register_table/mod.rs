@@ -193,14 +193,15 @@ impl RegisterTable {
         })
     }
 
-    /// Records that a transaction is stored; `private` as in its header.
-    pub(crate) fn note_stored(&mut self, private: Option<RegisterId>) {
+    /// Records that a transaction is stored; `private` as in its header. `is_spread_by_hub`: another peer
+    /// sees to it that the other members get the transaction.
+    pub(crate) fn note_stored(&mut self, private: Option<RegisterId>, is_spread_by_hub: bool) {
         if let Some(register) = private.and_then(|id| self.get_mut(&id)) {
             register.has_transactions = true;
             // A third member may have missed this transaction, so the register is no longer quiet. With two
             // members that cannot happen: either the other member has sent the transaction, or this peer's
             // outbox keeps it until the other member has it.
-            if register.members.len() > 2 {
+            if register.members.len() > 2 && !is_spread_by_hub {
                 register.quiet_intervals = 0;
             }
         }

@@ -80,7 +80,7 @@ fn another_register_takes_the_name_from_a_removed_member_only_if_it_holds_nothin
         let mut table = RegisterTable::default();
         let first = next(&founded("orders", ALICE), &[ME]);
         table.admit(first.clone(), Provenance::Peer, ME).unwrap();
-        table.note_stored(has_transactions.then(|| first.declaration.id()));
+        table.note_stored(has_transactions.then(|| first.declaration.id()), false);
         table.admit(next(&first.declaration, &[]), Provenance::Peer, ME).unwrap();
         let admitted = table.admit(next(&founded("orders", BOB), &[ME]), Provenance::Peer, ME);
         assert_eq!(admitted.is_err(), has_transactions);

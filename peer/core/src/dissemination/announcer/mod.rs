@@ -22,6 +22,7 @@ use self::queue::{
     AGE_MS_MAX, Announcements, BATCH_DELAY, BATCH_DELAY_DIRECT, BATCH_DELAY_SUCCESSORS, WAVES, WAVES_LOSSY,
 };
 pub(super) use self::sparse::uses_sparse_mode;
+use super::hub_routes::is_from_client;
 use super::neighbours::{is_neighbour, member_links, shortcut_links};
 use super::salts::{self, SaltCache, ShortId};
 use super::tables::intake::Incoming;
@@ -68,6 +69,12 @@ impl Announcer {
         if now.wall.as_unix_ms().saturating_sub(published.as_unix_ms()) > AGE_MS_MAX {
             return;
         }
+        // For a peer on a thin line, this peer has pushed the transaction on all its links, with retries.
+        if is_from_client(&incoming.push, net.links)
+            && (envelope.header().private.is_some() || net.directory.routing_grid.len() <= 1)
+        {
+            return;
+        }
         let salt = self.salts.get(&net.ctx.config.network, now.wall);
         let short = (salt, short_id(salt, &id));
         if envelope.header().private.is_some() {
@@ -105,6 +112,24 @@ impl Announcer {
             sites::announce_to_substitutes(envelope, |_| true, short, &mut self.queue, net);
             self.set_timer(net.ctx);
         }
+    }
+
+    /// Announces a transaction of this peer on all links but `hub`, whose remote peer was to spread it and has
+    /// not acknowledged it. Pushes would be quicker, but the cause may be a congested line.
+    pub(crate) fn announce_past_hub(&mut self, envelope: &Envelope, hub: LinkId, net: &mut Network<'_>) {
+        let header = envelope.header();
+        if !net.ctx.registers.is_valid(header) || net.ctx.erasures.covers(envelope) {
+            return;
+        }
+        let now = net.ctx.now;
+        let salt = self.salts.get(&net.ctx.config.network, now.wall);
+        let short = short_id(salt, &envelope.id());
+        for session in
+            net.links.active().filter(|session| session.link != hub && session.takes(header, net.ctx))
+        {
+            self.queue.add(session.link, salt, short, now.time + BATCH_DELAY);
+        }
+        self.set_timer(net.ctx);
     }
 
     /// In a small network with little loss: announces to the peers with the next ids.

@@ -70,14 +70,15 @@ impl Receiver {
             session.rows = push.rows;
         }
         let from = session.peer.id;
+        let is_from_client = session.hubs.is_client;
         if !check_header(link, &push, from, net) || !check_register(link, sequence, &push, net) {
             return;
         }
         if push.envelope.header().private.is_some() {
             // In a private register this peer relays only for a member in another site (group of nearby
-            // peers), and only within its own site. So it ignores `onward`, the further sites that the sender
-            // asks it to push to.
-            push.head = push.head && net.directory.is_foreign(&from, net.ctx);
+            // peers) or on a thin line, and only within its own site. So it ignores `onward`, the further
+            // sites that the sender asks it to push to.
+            push.head = push.head && (is_from_client || net.directory.is_foreign(&from, net.ctx));
             push.onward = Box::default();
         }
         // A frame with a body is acknowledged only once the transaction is durable. A frame without a body
@@ -266,7 +267,6 @@ impl Receiver {
             return None;
         }
         net.ctx.store.held += 1;
-        net.ctx.registers.note_stored(header.private);
         // Reports an origin that has given two transactions the same sequence number.
         if let Some(first) = self.origins.record(header, id) {
             let origin = header.origin;

@@ -8,6 +8,9 @@
 //! each push: with the body or followed by chunks, and with the certificate in full or by its digest (a
 //! reference).
 //!
+//! A peer on a thin line is the *client* of a *hub*, a peer with a better line. It pushes its transactions to
+//! the hub, which spreads them (`hub_routes.rs`).
+//!
 //! The origin is the peer that published a transaction, and its holders are the peers known to have it. A
 //! site is a group of nearby peers with a grid of its own; *foreign* means of another site. A shortcut is a
 //! link between two peers that cannot be dialled.
@@ -38,6 +41,7 @@ pub(super) use self::server::FetchRequest;
 use self::server::Server;
 use self::targets::Target;
 use super::announcer::uses_sparse_mode;
+use super::hub_routes::{choose_hub, is_from_client, is_left_to_hub};
 use super::neighbours::{Neighbour, foreign_neighbours, member_links, neighbours, shortcut_links};
 use super::tables::Tables;
 use super::tables::intake::{Incoming, VerifiedPart};
@@ -50,6 +54,7 @@ use crate::event::{SendPriority, TransportKind};
 use crate::links::Session;
 use crate::links::backlog_queue::DeferredPush;
 use crate::links::budget::Lane;
+use crate::links::hubs::is_served_by;
 use crate::links::session::{AckTiming, LinkPhase, SENDS_MAX, SentFrame};
 use crate::membership::Network;
 use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
@@ -90,6 +95,10 @@ impl Sender {
             Some(_) => member_targets(&push.envelope, net),
             None => open_targets(&push.envelope, tables.misses.heads(), net),
         };
+        // While many pushes are lost, the direct ones are worth their cost.
+        if let Some(hub) = choose_hub(header, net.links, net.ctx).filter(|_| !tables.misses.is_lossy()) {
+            leave_to_hub(hub, &mut targets, net);
+        }
         let goes_to_all = header.private.is_none() && net.directory.routing_grid.rows <= 1;
         self.seeder.start(&push.envelope, &mut targets, net);
         if !is_awaited {
@@ -255,8 +264,14 @@ impl Sender {
         }
     }
 
-    /// Retries pushes that were not acknowledged in time, and continues bulk transfers.
-    pub(crate) fn resend(&mut self, tables: &mut Tables<'_>, net: &mut Network<'_>) {
+    /// Retries pushes that were not acknowledged in time, and continues bulk transfers. Returns the pushes
+    /// that a hub was to spread and has not acknowledged, each with the link to that hub.
+    pub(crate) fn resend(
+        &mut self,
+        tables: &mut Tables<'_>,
+        net: &mut Network<'_>,
+    ) -> Vec<(LinkId, Arc<Push>)> {
+        let mut unspread = Vec::new();
         for link in net.links.ids() {
             let Some(session) = net.links.get_mut(link) else { continue };
             let is_ready = session.phase == LinkPhase::Ready;
@@ -269,6 +284,13 @@ impl Sender {
             // The remote peer was to relay these pushes and has not acknowledged them, so another peer is
             // asked to.
             for push in overdue.to_substitute {
+                if net.links.get(link).is_some_and(|session| is_left_to_hub(&push, session, net.ctx)) {
+                    unspread.push((link, Arc::clone(&push)));
+                    // Only a hub relays a private transaction within a site.
+                    if push.envelope.header().private.is_some() {
+                        continue;
+                    }
+                }
                 let candidates = substitute_candidates(link, &push, net);
                 if let Some(other) = targets::another_head(&push.envelope.id(), &candidates, link) {
                     // Counts as the last send, so that the substitute head gets no retries.
@@ -281,7 +303,24 @@ impl Sender {
             net.links.recount_bulk(link);
             self.server.send_bulk(link, tables, net);
         }
+        unspread
     }
+}
+
+/// Replaces the targets that a hub serves by that hub, which is asked to spread the transaction. If the hub
+/// serves none of them, they stay as they are.
+fn leave_to_hub(hub: &Session, targets: &mut Vec<Target>, net: &Network<'_>) {
+    let is_served = |target: &Target| {
+        net.links.get(target.link).is_some_and(|session| is_served_by(session, &hub.peer.id))
+    };
+    if !targets.iter().any(is_served) {
+        return;
+    }
+    targets.retain(|target| target.link != hub.link && !is_served(target));
+    for target in targets.iter_mut() {
+        target.head = false;
+    }
+    targets.push(Target::head(hub.link, 1));
 }
 
 /// Whether a link leads to another site.
@@ -335,7 +374,8 @@ fn member_targets(envelope: &Envelope, net: &Network<'_>) -> Vec<Target> {
     targets
 }
 
-/// The targets of a head: its row, or its whole site if the transaction comes from another site.
+/// The targets of a head: its row, or its whole site if the transaction comes from another site or from a
+/// client.
 fn head_targets(push: &Push, holders: &[PeerId], heads: f64, net: &Network<'_>) -> Vec<Target> {
     let id = push.envelope.id();
     let header = push.envelope.header();
@@ -348,8 +388,11 @@ fn head_targets(push: &Push, holders: &[PeerId], heads: f64, net: &Network<'_>) 
         return members.map(|session| Target::plain(session.link, 1)).collect();
     }
     let mut candidates = neighbours(header, net.links, net.ctx);
-    // A push from another site has one row. This peer then spreads it in its own grid as an origin would.
-    if push.rows <= 1 && holders.iter().any(|peer| net.directory.is_foreign(peer, net.ctx)) {
+    // A push from another site or from a client has one row. This peer then spreads it in its own grid as an
+    // origin would.
+    let is_from_other_site =
+        push.rows <= 1 && holders.iter().any(|peer| net.directory.is_foreign(peer, net.ctx));
+    if is_from_other_site || is_from_client(push, net.links) {
         candidates.retain(|to| !holders.contains(&to.peer));
         return grid_targets(&id, heads, &candidates, net);
     }
@@ -421,6 +464,8 @@ fn send_push(
     let envelope = carried_on(link, &push.envelope, reference, net.links, net.ctx);
     net.links.send(link, SendPriority::Push, Message::Push(Push::clone(&push).with(envelope)), net.ctx);
     let Some(session) = net.links.get_mut(link) else { return };
+    // No announcement covers for a push that is lost between a hub and its client.
+    let may_retry = may_retry || session.hubs.joins_client_and_hub();
     session.expect_answer(net.ctx.now.time, AckTiming::Soon);
     session.transactions.last_pushed_own = own_id.or(session.transactions.last_pushed_own);
     if may_retry || is_own {

@@ -32,6 +32,8 @@ pub(crate) struct Capabilities {
     pub(crate) reads_offers: bool,
     /// Both peers read the messages with which peers behind NATs arrange links.
     pub(crate) traverses: bool,
+    /// The remote peer offers to spread the transactions of peers on thin lines.
+    pub(crate) is_hub: bool,
     /// The open registers that the remote peer holds.
     pub(crate) holds: OpenRegisters,
     /// Compressions that both peers support.
@@ -49,6 +51,7 @@ impl Default for Capabilities {
             sends_pages: false,
             reads_offers: false,
             traverses: false,
+            is_hub: false,
             holds: OpenRegisters::default(),
             codings: Codings::default(),
         }
@@ -67,6 +70,7 @@ impl Capabilities {
             sends_pages: theirs.backlog_pages,
             reads_offers: theirs.offers && ours.offers,
             traverses: theirs.traversal && ours.traversal,
+            is_hub: theirs.is_hub && theirs.quiet,
             holds: theirs.holds.clone().unwrap_or_default(),
             codings: theirs.codings.and(ours.codings),
         }

@@ -53,6 +53,7 @@ pub(super) fn hello() -> Frame {
         erasures: false,
         holds: None,
         quiet: false,
+        is_hub: false,
         traversal: false,
     };
     Frame { sequence: 0, ack: 0, ack_bits: 0, message: Message::Hello(hello) }

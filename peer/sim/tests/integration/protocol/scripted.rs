@@ -125,6 +125,7 @@ impl Script {
                 erasures: false,
                 holds: None,
                 quiet: false,
+                is_hub: false,
             }),
         );
     }
