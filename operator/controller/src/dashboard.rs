@@ -89,5 +89,5 @@ fn member(pod: &Pod, scope: &CaScope) -> NetworkMember {
         address: address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
     };
     let pool = pod.labels().get(LABEL_POOL).cloned().unwrap_or_default();
-    NetworkMember { pool, peer, port: address.map(|_| PORT_PEER) }
+    NetworkMember { pool, peer, port: address.map(|_| PORT_PEER), local_admin_port: None }
 }

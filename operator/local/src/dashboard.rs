@@ -57,6 +57,7 @@ pub fn local_member(pool: &str, name: &str, uri: &str, port: Option<u16>) -> Net
         pool: pool.to_owned(),
         peer: PeerAddress { pod, pod_uid: String::new(), uri, address },
         port,
+        local_admin_port: None,
     }
 }
 

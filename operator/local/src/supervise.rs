@@ -468,7 +468,9 @@ impl Supervisor {
         endpoints.problems = self.monitor.list_own_problems();
         let peers = self.fleet.planned().iter().zip(&endpoints.peers).map(|(peer, endpoint)| {
             let port = endpoint.pid.map(|_| peer.ports.peer);
-            local_member(&peer.pool, &peer.name, &peer.uri, port)
+            let mut member = local_member(&peer.pool, &peer.name, &peer.uri, port);
+            member.local_admin_port = Some(peer.ports.admin);
+            member
         });
         self.dashboard_source.update(RunningNetwork {
             network: self.manifest.name().to_owned(),

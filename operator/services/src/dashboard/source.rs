@@ -31,6 +31,8 @@ pub struct NetworkMember {
     pub peer: PeerAddress,
     /// Port of its TLS address; none while it does not run.
     pub port: Option<u16>,
+    /// Its admin port, which serves its dashboard, if the peer runs on this machine.
+    pub local_admin_port: Option<u16>,
 }
 
 /// Finds networks and their peers.

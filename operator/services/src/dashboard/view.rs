@@ -77,17 +77,21 @@ impl Poll {
     /// The response for the page. It has the previous result of a peer that has not answered yet.
     fn to_json(&self, network: &NetworkRef) -> Value {
         let answers = self.answers.lock().clone();
-        let peers = self.members.peers.iter().map(|NetworkMember { pool, peer, .. }| {
-            // An empty `silent` without a `report` tells the page that the peer's first answer is still
-            // awaited.
-            let mut shown = json!({ "name": peer.pod, "pool": pool, "uri": peer.uri, "silent": "" });
-            match answers.get(&peer.pod).map(|answer| &**answer) {
-                Some(Ok(report)) => shown["report"] = summarise_report(report),
-                Some(Err(why)) => shown["silent"] = json!(why),
-                None => {}
-            }
-            shown
-        });
+        let peers =
+            self.members.peers.iter().map(|NetworkMember { pool, peer, local_admin_port, .. }| {
+                // An empty `silent` without a `report` tells the page that the peer's first answer is still
+                // awaited.
+                let mut shown = json!({ "name": peer.pod, "pool": pool, "uri": peer.uri, "silent": "" });
+                if let Some(port) = local_admin_port {
+                    shown["dashboard"] = json!(format!("http://127.0.0.1:{port}/dashboard/"));
+                }
+                match answers.get(&peer.pod).map(|answer| &**answer) {
+                    Some(Ok(report)) => shown["report"] = summarise_report(report),
+                    Some(Err(why)) => shown["silent"] = json!(why),
+                    None => {}
+                }
+                shown
+            });
         let conditions = self.members.status.conditions.iter().map(
             |it| json!({ "type": it.type_, "status": it.status, "reason": it.reason, "message": it.message }),
         );
