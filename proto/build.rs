@@ -13,6 +13,7 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("BootstrapAddress", "Bootstrap"),
     ("CaughtUp", "CaughtUp"),
     ("Cursor", "Cursor"),
+    ("CursorProgress", "CursorProgress"),
     ("Cursors", "Cursors"),
     ("DeliveryWait", "DeliveryWait"),
     ("DrainResponse", "Drain"),
@@ -52,6 +53,8 @@ const JSON_MESSAGES: &[(&str, &str)] = &[
     ("RemovedWriterTransaction", "RemovedWriterTransaction"),
     ("RestoreRefusal", "RestoreRefusal"),
     ("Resumption", "Resumption"),
+    ("SearchMatch", "SearchMatch"),
+    ("SearchResponse", "Search"),
     ("SetAside", "SetAside"),
     ("Status", "Status"),
     ("StoreRoom", "StoreRoom"),
@@ -127,6 +130,11 @@ const JSON_FIELDS: &[(&str, &str)] = &[
     ("SubmitResponse.other_body", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),
     ("SubmitResponse.headers_accepted", "#[serde(skip)]"),
     ("Trace.position", "#[serde(skip)]"),
+    ("Trace.cursors", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
+    (
+        "SearchMatch.transaction",
+        r#"#[serde(serialize_with = "crate::json::message")] #[schemars(with = "Transaction")]"#,
+    ),
     ("Transaction.body", "#[serde(skip)]"),
 ];
 

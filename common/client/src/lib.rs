@@ -29,6 +29,7 @@ mod register_effects;
 mod register_list;
 mod register_removals;
 pub mod registers;
+pub mod search;
 pub mod several;
 pub mod status;
 pub mod submit;

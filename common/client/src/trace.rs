@@ -1,5 +1,6 @@
 //! The command `trace`: shows how a transaction reached a peer from its origin (the peer at which it was
-//! submitted), and which other peers have it on disk. Asks one peer, or with `--all` every peer.
+//! submitted), which other peers have it on disk, and which cursors have passed it. Asks one peer, or with
+//! `--all` every peer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -137,8 +138,15 @@ pub async fn trace(
         ("durable here", format!("{}{after}", text::time(transaction.received_unix_ms))),
         ("came", came),
         ("held by", holders),
+        ("cursors", escape::text(&describe_cursors(&trace))),
     ];
     console.fields(14, &lines)
+}
+
+/// Such as `archive (passed), billing (waiting)`. Empty if no cursor selects the transaction.
+fn describe_cursors(trace: &Trace) -> String {
+    let cursors = trace.cursors.iter().map(|cursor| format!("{} ({})", cursor.name, cursor.state));
+    cursors.collect::<Vec<_>>().join(", ")
 }
 
 pub(crate) async fn read_trace(client: &Client, id: Bytes, wait: Duration) -> Result<Trace, Failure> {
@@ -238,5 +246,13 @@ fn show(
     console.table(
         &["PEER", "HOLDS IT", "AFTER", "CAME FROM"],
         answers.iter().map(row).chain(partners.rows(is_private)),
-    )
+    )?;
+    let mut separator = "\n";
+    for PeerTrace { peer, trace, .. } in answers {
+        if let Some(trace) = trace.as_ref().filter(|trace| !trace.cursors.is_empty()) {
+            let line = escape::text(&format!("cursors at {peer}: {}", describe_cursors(trace)));
+            writeln!(console.out, "{}{line}", std::mem::take(&mut separator))?;
+        }
+    }
+    Ok(())
 }

@@ -25,6 +25,7 @@ mod overload;
 mod readers;
 mod registers;
 mod retention;
+mod search;
 mod submit_many;
 mod terminal;
 mod traces;

@@ -42,6 +42,7 @@ use sorcha_client::get::{self, GetArgs};
 use sorcha_client::links;
 use sorcha_client::outbox::{self, HoldersArgs, OutboxVerb};
 use sorcha_client::ping::{self, PingArgs};
+use sorcha_client::search::{self, SearchArgs};
 use sorcha_client::submit::{self, SubmitArgs};
 use sorcha_client::tail::{self, TailArgs};
 use sorcha_client::trace::{self, TraceArgs};
@@ -124,7 +125,9 @@ enum Verb {
     Events(EventsArgs),
     /// Write the body of a transaction to standard output or a file
     Get(GetArgs),
-    /// Show where and when a transaction was submitted, and which peers have it
+    /// Find stored transactions by text, header and time, the newest first
+    Search(SearchArgs),
+    /// Show where and when a transaction was submitted, which peers have it, and which cursors have passed it
     Trace(TraceArgs),
     /// Show how many other peers have stored a transaction on disk
     Holders(HoldersArgs),
@@ -256,6 +259,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
         Verb::Tail(args) => tail::tail(&cluster.answering_peer().await?, &args, console).await,
         Verb::Events(args) => events::events(&cluster.selected_peer().await?, &args, console).await,
         Verb::Get(args) => get::get(&cluster.answering_peer().await?, &args, console).await,
+        Verb::Search(args) => search::search(&cluster.answering_peer().await?, &args, console).await,
         Verb::Trace(args) if args.all => {
             let peers = cluster.all_peers().await?;
             Box::pin(trace::everywhere(peers, &args, global.output, console)).await

@@ -24,6 +24,7 @@ use crate::publish::ack_level::HolderWaits;
 use crate::publish::body_budget::BodyBudget;
 use crate::shares::Shares;
 use crate::subscribe::stream_slots::StreamSlots;
+use crate::transactions::search::SearchQueue;
 
 /// State of the local API, which the dashboard shares. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -41,6 +42,7 @@ pub struct LocalApi {
     submissions: Shares,
     pub(crate) holder_waits: HolderWaits,
     pub(crate) streams: Arc<StreamSlots>,
+    pub(crate) searches: SearchQueue,
     pub(crate) cursors: Arc<CursorDriver>,
     pub(crate) mutes: Arc<Mutes>,
     pub(crate) metrics: Metrics,
@@ -69,6 +71,7 @@ impl LocalApi {
             submissions: Shares::new(limits.submissions_max),
             holder_waits: HolderWaits::default(),
             streams: Arc::default(),
+            searches: SearchQueue::default(),
             shutdown,
         }
     }

@@ -14,6 +14,7 @@ use sorcha_client::get::GetArgs;
 use sorcha_client::outbox::{HoldersArgs, OutboxVerb};
 use sorcha_client::ping::PingArgs;
 use sorcha_client::registers::RegisterVerb;
+use sorcha_client::search::SearchArgs;
 use sorcha_client::submit::SubmitArgs;
 use sorcha_client::tail::TailArgs;
 use sorcha_client::trace::TraceArgs;
@@ -82,7 +83,9 @@ pub(super) enum Command {
     Tail(TailArgs),
     /// Print or save the body of a transaction
     Get(GetArgs),
-    /// Show where a transaction came from, when it arrived, and which peers hold it
+    /// Find stored transactions by text, header and time, the newest first
+    Search(SearchArgs),
+    /// Show where a transaction came from, which peers hold it, and which cursors have passed it
     Trace(TraceArgs),
     /// Print the peer's events, such as new connections, bans and faults
     Events(EventsArgs),
@@ -296,6 +299,7 @@ impl Command {
             | Self::Submit(_)
             | Self::Tail(_)
             | Self::Get(_)
+            | Self::Search(_)
             | Self::Trace(_)
             | Self::Events(_)
             | Self::Holders(_)

@@ -100,7 +100,7 @@ use self::log::change::{Change, LossRecord, PositionSet};
 use self::log::record::Record;
 use self::open::Settings;
 use self::operation::{Outcome, WriteOperation};
-use self::read::{by_id, by_position, numbers, summaries};
+use self::read::{by_id, by_position, numbers, scan, summaries};
 use self::shared::Shared;
 use self::state::erasures::confirmations_to_change;
 
@@ -109,10 +109,12 @@ pub use self::directory::is_in_use;
 pub use self::error::OpenError;
 pub use self::filter::CursorFilter;
 pub use self::import::{ImportProgress, estimate_import_bytes, has_store};
+pub use self::index::matching::Direction;
 pub use self::index::open_totals::{OPEN_REGISTERS_MAX, OpenRegisterList, OpenTotal};
 pub use self::operation::Reply;
 pub use self::private_names::PrivateNames;
 pub use self::read::removed_writers::RemovedWriterTransaction;
+pub use self::read::scan::ScannedTransaction;
 pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,
 };
@@ -478,6 +480,35 @@ impl Store {
         filter: &CursorFilter,
     ) -> Result<Vec<StoredTransaction>, StoreFault> {
         self.shared.read(|| by_position::read_last_matching(&self.shared, position, limit, filter))
+    }
+
+    /// For a search: the first `limit` transactions of a run of positions that may match a filter, in the
+    /// given direction. A name in the filter matches both the open and the private register that have it.
+    pub fn scan(
+        &self,
+        run: Run,
+        direction: Direction,
+        filter: &CursorFilter,
+        limit: usize,
+    ) -> Result<Vec<ScannedTransaction>, StoreFault> {
+        self.shared.read(|| scan::read_batch(&self.shared, run, direction, filter, limit))
+    }
+
+    /// Like [`Self::body_part`], without a look-up by id. It may return a body that was erased after the
+    /// scan, so check [`Self::is_erased`] before revealing anything of it.
+    pub fn scanned_body_part(
+        &self,
+        scanned: &ScannedTransaction,
+        start: u64,
+        length: usize,
+    ) -> Result<Option<Bytes>, StoreFault> {
+        // The segment may be damaged, or a compaction may have replaced it. A read by id handles both.
+        scanned.read_body(start, length).or_else(|_| self.body_part(&scanned.id(), start, length))
+    }
+
+    /// The number of transactions in a run of positions.
+    pub fn count_in(&self, (from, to): Run) -> Result<u64, StoreFault> {
+        self.read_contents(|contents| contents.state.positions.held.range_cardinality(from..=to))
     }
 
     /// The log after `position`: at most `limit` transactions, and the gaps before, between and after them.

@@ -30,7 +30,7 @@ use crate::store_reads::{BODY_CHUNK_BYTES_MAX, BodyReader, check_not_erased};
 use crate::subscribe::take_request::{BatchResult, read_lease, read_results};
 use crate::subscribe::{batches, cursors, filter, parked, subscription};
 use crate::transactions::lookup::{self, IdPrefix};
-use crate::transactions::{open_registers, trace};
+use crate::transactions::{open_registers, search, trace};
 use crate::view;
 
 /// Bytes of a message besides its body: register, key, framing.
@@ -267,6 +267,14 @@ impl Node for NodeService {
             transaction.body = body.freeze();
         }
         Ok(Response::new(transaction))
+    }
+
+    async fn search_transactions(
+        &self,
+        request: Request<v1::SearchRequest>,
+    ) -> GrpcResult<v1::SearchResponse> {
+        let context = self.context(&request);
+        Ok(Response::new(search::search(&context, &self.api.searches, request.into_inner()).await?))
     }
 
     async fn trace_transaction(&self, request: Request<v1::TraceRequest>) -> GrpcResult<v1::Trace> {

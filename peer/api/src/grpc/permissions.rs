@@ -29,6 +29,7 @@ const METHODS: &[(&str, Permission)] = &[
     ("DropFailing", Permission::Application),
     ("MoveCursor", Permission::Application),
     ("GetTransaction", Permission::Application),
+    ("SearchTransactions", Permission::Application),
     ("ListPeers", Permission::Application),
     ("TraceTransaction", Permission::Application),
     ("GetHolders", Permission::Application),

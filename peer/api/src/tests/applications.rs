@@ -301,7 +301,7 @@ fn only_the_listed_routes_are_open_to_callers_without_the_admin_token() {
     assert_eq!(
         ids(Permission::Application),
         "submit submitPrivate submitMany awaitHolders \
-         listTransactions getTransaction getTransactionBody getHolders traceTransaction subscribe listCursors \
+         listTransactions getTransaction getTransactionBody getHolders traceTransaction searchTransactions subscribe listCursors \
          getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked parkFailing dropFailing \
          moveCursor listRegisters listOpenRegisters getRegister listErasures listPeers"
     );

@@ -19,6 +19,7 @@ mod port_limits;
 mod port_tokens;
 mod problems;
 mod rest;
+mod search;
 mod server_sent_events;
 mod shared_cursor;
 mod submit_many;

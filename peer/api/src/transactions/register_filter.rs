@@ -69,23 +69,33 @@ impl RegisterFilter {
     /// Fails where a subscriber would wait for ever: for an open register that this peer does not hold, or
     /// without any right to read.
     pub(crate) fn check_subscription(&self) -> Result<(), ApiError> {
-        if self.access.readable().is_some_and(<[String]>::is_empty) {
-            return Err(self
-                .access
-                .refuse("read any register: add one to its `read` in listen.applicationsFile"));
-        }
-        let node = &self.node;
-        let is_missing = |label: &&String| {
-            node.registers().is_partial()
-                && !node.registers().settings().configured.hold.contains(*label)
-                && !node.registers().is_private_name(label)
-        };
-        let Some(label) = self.names().iter().find(is_missing) else { return Ok(()) };
+        self.check_any_right()?;
+        let Some(label) = self.find_not_held() else { return Ok(()) };
         let message = format!(
             "this peer does not hold register '{}': subscribe at another peer, or add it to registers.hold",
             excerpt(label)
         );
         Err(ApiError { field: Some("register"), ..ApiError::new(ErrorKind::Conflict, message) })
+    }
+
+    /// Fails if the caller may read no register at all.
+    pub(crate) fn check_any_right(&self) -> Result<(), ApiError> {
+        if self.access.readable().is_some_and(<[String]>::is_empty) {
+            return Err(self
+                .access
+                .refuse("read any register: add one to its `read` in listen.applicationsFile"));
+        }
+        Ok(())
+    }
+
+    /// The first named open register that this peer does not hold, because it holds only some.
+    pub(crate) fn find_not_held(&self) -> Option<&String> {
+        let node = &self.node;
+        self.names().iter().find(|label| {
+            node.registers().is_partial()
+                && !node.registers().settings().configured.hold.contains(*label)
+                && !node.registers().is_private_name(label)
+        })
     }
 
     fn is_by_rights(&self) -> bool {

@@ -1,4 +1,5 @@
-//! Answers where a transaction came from, and which other peers have it on disk (its holders).
+//! Answers where a transaction came from, which other peers have it on disk (its holders), and which cursors
+//! have passed it.
 
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use sorcha_settings::HOLDERS_MAX;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::{HolderWaits, parse_wait};
+use crate::transactions::cursor_progress;
 use crate::transactions::lookup::{IdPrefix, find_transaction};
 use crate::view;
 
@@ -60,6 +62,7 @@ pub(crate) async fn trace(
         None => ("unknown", None, 0),
     };
     let (from, holders) = node.transactions().locate(id, brought_by).await?;
+    let cursors = cursor_progress::list(context, &stored).await?;
     Ok(v1::Trace {
         transaction: Some(view::transaction(&stored)),
         way: word.to_owned(),
@@ -67,5 +70,6 @@ pub(crate) async fn trace(
         hops,
         holders,
         position: stored.position,
+        cursors,
     })
 }

@@ -30,9 +30,11 @@ use crate::filter::CursorFilter;
 const LABELS_AT_ONCE_MAX: u32 = 1024;
 
 /// The order in which a search goes through the positions.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Direction {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    /// The oldest first.
     Ascending,
+    /// The newest first.
     Descending,
 }
 

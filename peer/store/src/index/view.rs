@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use roaring::RoaringTreemap;
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, WallTime};
@@ -181,6 +182,15 @@ impl View {
 
     /// Reads the transactions at ascending positions. Skips positions that have none.
     pub(crate) fn read(&self, positions: &[u64]) -> Result<Vec<Transaction>, StoreError> {
+        self.read_with(positions, |segment, extent, frame| Transaction::decode(segment, extent, &frame))
+    }
+
+    /// Like [`Self::read`], but passes the frame of each transaction to `decode`, which must verify it.
+    pub(crate) fn read_with<T>(
+        &self,
+        positions: &[u64],
+        decode: impl Fn(&Arc<Segment>, Extent, Bytes) -> Result<T, StoreError>,
+    ) -> Result<Vec<T>, StoreError> {
         let mut located: Vec<(&Arc<Segment>, Extent)> = Vec::new();
         let mut last: Option<&Part> = None;
         for position in positions {
@@ -204,7 +214,7 @@ impl View {
                     // record alone.
                     Err(_) => segment.read(extent.offset.into(), extent.bytes as usize)?,
                 };
-                transactions.push(Transaction::decode(segment, *extent, &frame)?);
+                transactions.push(decode(segment, *extent, frame)?);
             }
             rest = later;
         }

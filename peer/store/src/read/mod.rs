@@ -7,4 +7,5 @@ pub(crate) mod by_id;
 pub(crate) mod by_position;
 pub(crate) mod numbers;
 pub(crate) mod removed_writers;
+pub(crate) mod scan;
 pub(crate) mod summaries;

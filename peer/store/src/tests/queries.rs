@@ -5,6 +5,7 @@ use sorcha_peer_core::failover::Numbered;
 
 use super::retention::expire;
 use super::*;
+use crate::{CursorFilter, Direction, ScannedTransaction};
 
 const ORDERS: &str = "test/orders";
 
@@ -108,4 +109,35 @@ fn a_cursor_refuses_acknowledgements_that_add_up_to_too_many_runs() {
     assert_eq!(acknowledge((1..=runs).map(|run| (2 * run, 2 * run)).collect()), Ok(()));
     assert!(matches!(acknowledge([(2 * runs + 2, 2 * runs + 2)].into()), Err(StoreFault::Refused(_))));
     store.close();
+}
+
+#[test]
+fn a_scan_reads_headers_and_bodies_in_both_directions() {
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = open(directory.path());
+        save(&store, update(ORDERS, &[(OTHER, ALL)]));
+        let make = |number: u64| match number % 4 {
+            0 => private(ORDERS, OTHER, number, number),
+            1 => transaction(number, number, vec![number as u8; 5_000]),
+            _ => small(number),
+        };
+        let all: Vec<Transaction> = (1..=80).map(make).collect();
+        persist_in_groups(&store, &all);
+        let everything = CursorFilter::default();
+        for scanned in store.scan((1, 80), Direction::Ascending, &everything, 100).expect("readable") {
+            let (envelope, body) = &all[scanned.position() as usize - 1];
+            assert_eq!((scanned.id(), &scanned.header), (envelope.id(), envelope.header()));
+            assert_eq!(store.scanned_body_part(&scanned, 0, 10_000), Ok(Some(body.bytes().clone())));
+        }
+        let orders = CursorFilter { registers: vec![ORDERS.to_owned()], ..CursorFilter::default() };
+        let positions = |direction, filter| -> Vec<u64> {
+            let batch = store.scan((9, 70), direction, filter, 3).expect("readable");
+            batch.iter().map(ScannedTransaction::position).collect()
+        };
+        assert_eq!(positions(Direction::Ascending, &everything), [9, 10, 11]);
+        assert_eq!(positions(Direction::Descending, &orders), [68, 64, 60]);
+        assert_eq!(store.count_in((9, 99)), Ok(72));
+        store.close();
+    }
 }

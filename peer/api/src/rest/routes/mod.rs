@@ -12,6 +12,7 @@ mod ping;
 mod problems;
 mod quarantine;
 mod registers;
+mod search;
 mod status;
 mod submit;
 mod submit_many;
@@ -39,6 +40,7 @@ pub(crate) fn all() -> Vec<Route> {
         submit_many::routes(),
         holders::routes(),
         transactions::routes(),
+        search::routes(),
         subscribe::routes(),
         cursors::routes(),
         registers::routes(),

@@ -87,7 +87,7 @@ pub(super) fn routes() -> Vec<Route> {
             .example("curl 'http://HOST/v1/transactions/ID/holders?wanted=2&wait=5000'"),
         Route::get("/v1/transactions/{id}/trace", "traceTransaction", Permission::Application, trace_transaction)
             .on_dashboard()
-            .summary("Show where a transaction came from, and which peers hold it")
+            .summary("Show where a transaction came from, which peers hold it, and which cursors have passed it")
             .description("`way` is `accepted` (submitted at this peer), `pushed` (sent by the peer `from`, `hops` hops from its origin), `repaired` (requested from that peer, or reconciled with it) or `unknown`. With `wait` the peer first asks linked peers whether they hold the transaction.")
             .schema::<v1::Trace>()
             .parameters(&[ID, TRACE_WAIT])

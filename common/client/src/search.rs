@@ -1,0 +1,167 @@
+//! The command `search`: finds stored transactions by text, header and time.
+//!
+//! The peer scans for a moment at each request, and says where to continue. Ending the command therefore ends
+//! the scan.
+
+use std::time::Instant;
+
+use clap::Args;
+use indicatif::ProgressBar;
+use sorcha_cli::{Console, Failure, Format, Tone, escape, progress, text};
+use sorcha_proto::v1::{SearchMatch, SearchRequest, SearchResponse};
+use sorcha_text::peer_name;
+use tonic::Code;
+
+use crate::client::{Client, PeerConnector};
+use crate::tail_warnings::warn_of_empty_registers;
+use crate::{headers, tail};
+
+/// The most matches that a peer returns for one request.
+const MATCHES_MAX: u64 = 1_000;
+
+/// `search`.
+#[derive(Debug, Clone, Args)]
+pub struct SearchArgs {
+    /// Texts that must all occur in the body or in the value of a header, in any letter case
+    #[arg(value_name = "TEXT")]
+    pub texts: Vec<String>,
+    /// Search only these registers
+    #[arg(long = "register", value_name = "R")]
+    pub registers: Vec<String>,
+    /// Search only the registers that match, and those of `--register`. `*` stands for any text
+    #[arg(long = "register-pattern", value_name = "PATTERN")]
+    pub register_patterns: Vec<String>,
+    /// Find only transactions that have this header, with exactly this value if one is given
+    #[arg(long = "header", value_name = "NAME[:VALUE]")]
+    pub headers: Vec<String>,
+    /// Search only what arrived at this time (2026-01-31T12:00:00Z) or later. A duration such as 15m means 15
+    /// minutes ago
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub from: Option<u64>,
+    /// Search only what arrived before this time, written as for `--from`
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub until: Option<u64>,
+    /// Exit after this many matches
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub count: Option<u64>,
+    /// Begin with the oldest transaction instead of the newest
+    #[arg(long)]
+    pub oldest_first: bool,
+}
+
+fn parse_time(text: &str) -> Result<u64, String> {
+    tail::time(text).ok_or_else(|| "write a time (2026-01-31T12:00:00Z) or how long ago (15m)".to_owned())
+}
+
+/// How far a search has come.
+#[derive(Debug, Default)]
+struct Totals {
+    matches: u64,
+    searched: u64,
+}
+
+impl Totals {
+    fn describe(&self) -> String {
+        format!("found {} in {}", self.matches, text::count(self.searched, "transaction"))
+    }
+}
+
+/// Prints the matches as they are found, and then their number on standard error.
+pub async fn search(
+    connector: &impl PeerConnector,
+    args: &SearchArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let client = connector.connect().await?;
+    let own_uri = client.own_uri().await?;
+    let mut request = SearchRequest {
+        texts: args.texts.clone(),
+        headers: args.headers.clone(),
+        registers: args.registers.clone(),
+        register_patterns: args.register_patterns.clone(),
+        from_unix_ms: args.from.unwrap_or(0),
+        until_unix_ms: args.until,
+        oldest_first: args.oldest_first,
+        start: 0,
+        limit: 0,
+    };
+    let wanted = args.count.unwrap_or(u64::MAX);
+    let began = Instant::now();
+    let mut totals = Totals::default();
+    let mut is_warned = false;
+    // After an error, it clears its line when it is dropped.
+    let mut bar = ProgressBar::hidden();
+    loop {
+        request.limit = wanted.saturating_sub(totals.matches).min(MATCHES_MAX) as u32;
+        let step = run_step(&client, request.clone()).await?;
+        totals.matches += step.matches.len() as u64;
+        totals.searched += step.searched;
+        is_warned |= !step.warnings.is_empty();
+        bar.suspend(|| print_step(console, connector.output(), &own_uri, &step))?;
+        request.start = step.next;
+        if step.next == 0 || totals.matches >= wanted {
+            break;
+        }
+        if console.progress && began.elapsed() >= progress::AFTER {
+            if bar.is_hidden() {
+                bar = progress::spinner("");
+            }
+            let percent = 100 * step.total.saturating_sub(step.remaining) / step.total.max(1);
+            bar.set_message(format!("{percent} %, {}", totals.describe()));
+        }
+    }
+    bar.finish_and_clear();
+    let seconds = began.elapsed().as_secs_f64();
+    if totals.searched == 0 && !is_warned {
+        warn_of_empty_registers(&client, &args.registers, false, console).await;
+    }
+    let stopped = if request.start == 0 { "" } else { "; stopped at --count" };
+    Ok(writeln!(console.err, "{}, {seconds:.1} s{stopped}", totals.describe())?)
+}
+
+async fn run_step(client: &Client, request: SearchRequest) -> Result<SearchResponse, Failure> {
+    let mut node = client.node();
+    match tokio::time::timeout(client.timeout(), node.search_transactions(request)).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => {
+            Err(Failure::Refused("this peer is too old for `search`: upgrade it to 0.4.0".to_owned()))
+        }
+        Ok(Err(status)) => Err(client.failure(&status)),
+        Err(_) => Err(client.late()),
+    }
+}
+
+fn print_step(
+    console: &mut Console<'_>,
+    format: Format,
+    own_uri: &str,
+    step: &SearchResponse,
+) -> Result<(), Failure> {
+    for warning in &step.warnings {
+        console.warn(warning);
+    }
+    for found in &step.matches {
+        match format {
+            Format::Table => print_match(console, own_uri, found)?,
+            Format::Json | Format::Yaml => console.stream_value(format, found)?,
+        }
+    }
+    Ok(console.out.flush()?)
+}
+
+/// Prints a line as `tail` does, but with the time of arrival, by which a search selects and sorts.
+fn print_match(console: &mut Console<'_>, own_uri: &str, found: &SearchMatch) -> Result<(), Failure> {
+    let Some(transaction) = &found.transaction else { return Ok(()) };
+    let time = console.tone(Tone::Dim, &text::time(transaction.received_unix_ms));
+    let origin = escape::text(peer_name(&transaction.origin, own_uri));
+    let register = escape::text(if transaction.register.is_empty() { "-" } else { &transaction.register });
+    let bytes = text::bytes(transaction.body_bytes);
+    let id = hex::encode(transaction.id.get(..4).unwrap_or(&transaction.id));
+    let headers = headers::describe(transaction).join(", ");
+    let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };
+    let before = if found.excerpt_offset > 0 { "…" } else { "" };
+    let excerpt = if transaction.erased { "(erased)".to_owned() } else { escape::text(&found.excerpt) };
+    let after = if found.more { "…" } else { "" };
+    let summary = format!("{time}  {origin}  {register}  {bytes:>9}  {id}");
+    console.data_record(&summary, &format!("{headers}{before}{excerpt}{after}"))
+}

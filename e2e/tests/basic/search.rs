@@ -1,0 +1,59 @@
+//! `sorcha-peer search` with real peers, also in private registers.
+
+use anyhow::ensure;
+use serde_json::Value;
+use sorcha_e2e::client::{SOON, await_register, run_register_command, submit};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::{network, start_linked};
+use sorcha_e2e::wait;
+
+/// The matches of `search` with these arguments.
+fn search(peer: &Solo, args: &[&str]) -> anyhow::Result<Vec<Value>> {
+    let output = peer.cli(&[&["search", "-o", "json"], args].concat())?.ok()?;
+    Ok(output.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+}
+
+#[test]
+fn an_order_is_found_and_traced_to_its_cursors() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    let id = submit(&peer, "orders", b"{\"order\":1001}\n\x1b[2J")?;
+    submit(&peer, "orders", b"{\"order\":1002}")?;
+    let output = peer.cli(&["search", "order", "1001", "--register", "orders", "--from", "1h"])?.ok()?;
+    let line = format!("{}  {}", &id[..8], r#"{"order":1001}\n\u{1b}[2J"#);
+    ensure!(output.text().lines().count() == 1 && output.text().contains(&line), "{}", output.text());
+    ensure!(output.err.starts_with("found 1 in 2 transactions"), "{}", output.err);
+    let oldest = search(&peer, &["--count", "1", "--oldest-first"])?;
+    ensure!(oldest.len() == 1 && oldest[0]["transaction"]["id"] == id.as_str(), "{oldest:?}");
+    ensure!(search(&peer, &["1001", "--until", "1h"])?.is_empty());
+
+    peer.cli(&["tail", "--cursor", "billing", "--count", "1"])?.ok()?;
+    let trace = peer.cli(&["trace", &id[..8]])?.ok()?.text();
+    ensure!(trace.contains("billing (passed)"), "{trace}");
+    Ok(())
+}
+
+#[test]
+fn a_private_body_is_found_only_at_members_and_until_it_is_erased() -> anyhow::Result<()> {
+    const WAGES: &str = "solo.test/wages";
+    let [owner, member, other] = &network(["owner", "member", "other"])?;
+    let _running = start_linked([owner, member, other])?;
+    run_register_command(owner, &["create", "wages", "--members", &member.uri()])?;
+    await_register(member, WAGES, |known| known["isMember"] == true)?;
+    let small = submit(owner, &format!("{WAGES}&ack=1&header=month:january"), b"wage of Alice")?;
+    let large = submit(owner, &format!("{WAGES}&ack=1"), "wage of Alice".repeat(1_000).as_bytes())?;
+    submit(owner, &format!("{WAGES}&ack=1"), b"wage of Bob")?;
+    ensure!(search(member, &["alice", "--register", WAGES])?.len() == 2);
+    ensure!(search(other, &["wage"])?.is_empty());
+
+    run_register_command(owner, &["erase", WAGES, &small, &large, "--reason=request 1"])?;
+    ensure!(search(owner, &["alice"])?.is_empty());
+    wait::until("the erasure at the member", SOON, || search(member, &["alice"]).ok().filter(Vec::is_empty))?;
+    let by_header = search(member, &["january"])?;
+    ensure!(by_header[0]["transaction"]["erased"] == true && by_header[0]["excerpt"] == "", "{by_header:?}");
+
+    ensure!(search(member, &["bob"])?.len() == 1);
+    run_register_command(member, &["leave", WAGES])?;
+    wait::until("that the copy is discarded", SOON, || search(member, &["bob"]).ok().filter(Vec::is_empty))?;
+    Ok(())
+}

@@ -1,0 +1,38 @@
+//! Answers which cursors have passed a transaction. A cursor is a subscriber's named place in this peer's
+//! log.
+
+use sorcha_peer_core::failover::ParkedState;
+use sorcha_peer_store::StoredTransaction;
+use sorcha_proto::v1;
+
+use crate::context::RequestContext;
+use crate::error::ApiError;
+use crate::store_reads::read_store;
+
+/// The caller's cursors that select the transaction, by name.
+pub(super) async fn list(
+    context: &RequestContext,
+    stored: &StoredTransaction,
+) -> Result<Vec<v1::CursorProgress>, ApiError> {
+    let access = context.access.clone();
+    let stored = stored.clone();
+    read_store(context.node.store(), move |store| {
+        let header = stored.envelope.header();
+        let mut cursors = Vec::new();
+        for (stored_name, acknowledged) in store.cursor_states()? {
+            let Some(name) = access.visible_cursor(&stored_name) else { continue };
+            let filter = store.cursor_filter(&stored_name).unwrap_or_default();
+            let replica = store.replica(&stored_name).unwrap_or_default();
+            let state = match replica.parked.get(&stored.envelope.id()).map(|entry| entry.state) {
+                Some(ParkedState::Parked) => "parked",
+                Some(ParkedState::Retrying) => "retrying",
+                _ if !filter.matches(&header.origin, &header.register) => continue,
+                _ if acknowledged.has(stored.position) => "passed",
+                _ => "waiting",
+            };
+            cursors.push(v1::CursorProgress { name: name.to_owned(), state: state.to_owned() });
+        }
+        Ok(cursors)
+    })
+    .await
+}

@@ -1,0 +1,122 @@
+//! Finds the texts of a search in the bytes of a body or a header, in any letter case.
+//!
+//! Many JSON libraries write `ü` as `\u00fc`, so a text also matches its escaped forms.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use memchr::memmem::Finder;
+
+/// Searches for several texts at once.
+#[derive(Debug)]
+pub(super) struct TextMatcher {
+    /// The spellings of each text, in lower case.
+    spellings: Vec<Vec<Finder<'static>>>,
+    /// Whether all texts are ASCII, so that other letters need not be converted.
+    is_ascii: bool,
+    /// The input in lower case. Kept, so that a search does not allocate for each transaction.
+    buffer: Vec<u8>,
+}
+
+impl TextMatcher {
+    pub(super) fn new(texts: &[String]) -> Self {
+        Self {
+            spellings: texts.iter().map(String::as_str).map(list_spellings).collect(),
+            is_ascii: texts.iter().all(|text| text.is_ascii()),
+            buffer: Vec::new(),
+        }
+    }
+
+    /// The bytes by which the parts of a long input must overlap, so that no text is missed at their border.
+    pub(super) fn overlap_bytes(&self) -> usize {
+        self.spellings.iter().flatten().map(|finder| finder.needle().len()).max().unwrap_or(0)
+    }
+
+    /// `offsets` has an entry for each text. Fills in the empty entries of the texts that occur in `part`,
+    /// which lies at `start` in the whole input.
+    pub(super) fn find_missing(&mut self, part: &[u8], start: u64, offsets: &mut [Option<u64>]) {
+        self.buffer.clear();
+        if self.is_ascii {
+            self.buffer.extend_from_slice(part);
+            self.buffer.make_ascii_lowercase();
+        } else {
+            append_lowercase(part, &mut self.buffer);
+        }
+        for (spellings, offset) in self.spellings.iter().zip(offsets).filter(|(_, offset)| offset.is_none()) {
+            *offset =
+                spellings.iter().find_map(|finder| finder.find(&self.buffer)).map(|at| start + at as u64);
+        }
+    }
+}
+
+/// A text as it is, and as JSON may escape it. The escapes of `Ü` and `ü` differ, so the usual cases of the
+/// text are all listed.
+fn list_spellings(text: &str) -> Vec<Finder<'static>> {
+    let lower = text.to_lowercase();
+    let upper = text.to_uppercase();
+    let capitalised: String = upper.chars().take(1).chain(lower.chars().skip(1)).collect();
+    let mut spellings = BTreeSet::new();
+    for case in [text, lower.as_str(), capitalised.as_str(), upper.as_str()] {
+        for spelling in [case.to_owned(), escape_as_json(case)] {
+            let mut bytes = Vec::new();
+            append_lowercase(spelling.as_bytes(), &mut bytes);
+            spellings.insert(bytes);
+        }
+    }
+    spellings.iter().map(|bytes| Finder::new(bytes).into_owned()).collect()
+}
+
+/// Writes each character beyond ASCII as `\uXXXX` (RFC 8259, section 7).
+fn escape_as_json(text: &str) -> String {
+    let mut escaped = String::new();
+    for unit in text.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => escaped.push(char::from(byte)),
+            _ => write!(escaped, "\\u{unit:04x}").expect("a string accepts any text"),
+        }
+    }
+    escaped
+}
+
+/// Keeps all offsets: the few letters whose lower case has another length stay as they are, as do bytes that
+/// are not UTF-8.
+fn append_lowercase(input: &[u8], output: &mut Vec<u8>) {
+    let start = output.len();
+    output.extend_from_slice(input);
+    output[start..].make_ascii_lowercase();
+    if input.is_ascii() {
+        return;
+    }
+    let mut chunk_start = start;
+    for chunk in input.utf8_chunks() {
+        for (at, letter) in chunk.valid().char_indices().filter(|(_, letter)| !letter.is_ascii()) {
+            let lower = letter.to_lowercase().next().filter(|lower| lower.len_utf8() == letter.len_utf8());
+            lower.unwrap_or(letter).encode_utf8(&mut output[chunk_start + at..]);
+        }
+        chunk_start += chunk.valid().len() + chunk.invalid().len();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn find(text: &str, input: impl AsRef<[u8]>) -> Option<u64> {
+        let mut offsets = [None];
+        TextMatcher::new(&[text.to_owned()]).find_missing(input.as_ref(), 0, &mut offsets);
+        offsets[0]
+    }
+
+    #[test]
+    fn a_text_is_found_in_any_letter_case_and_escaped_as_json() {
+        assert_eq!(find("Order", "an oRDER"), Some(3));
+        assert_eq!(find("müller", "İ MÜLLER"), Some(3));
+        assert_eq!(find("ЗАКАЗ", "заказ"), Some(0));
+        assert_eq!(find("MÜLLER", r#""M\u00fcller""#), Some(1));
+        assert_eq!(find("özil", r#""\u00D6zil""#), Some(1));
+        assert_eq!(find("😀", r"\ud83d\ude00"), Some(0));
+        assert_eq!(find("é", b"\xff\xc3\xc3\x89"), Some(2));
+        assert_eq!(find("a.c", "abc"), None);
+        assert_eq!(find("müller", "muller"), None);
+    }
+}
