@@ -2,6 +2,7 @@
 //! only the end of a peer's name.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use sorcha_cli::escape::shell_word;
 use sorcha_cli::{Console, Failure, text};
@@ -11,6 +12,15 @@ use sorcha_text::peer_name;
 use crate::client::{Client, PeerConnector};
 use crate::links;
 use crate::register_list::{LIST_BYTES_MAX, quote_name};
+
+/// How long a warning may wait for the list of open registers. A peer's first list reads the index of its
+/// whole store (guess).
+const BRIEF_LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// As [`list_open`], for a warning that must not delay its command.
+pub(crate) async fn list_open_briefly(client: &Client, search: &str) -> Option<OpenRegisters> {
+    tokio::time::timeout(BRIEF_LIST_TIMEOUT, list_open(client, search)).await.ok().flatten()
+}
 
 /// The open registers whose names contain `search`. `None` if the peer cannot list them.
 pub(crate) async fn list_open(client: &Client, search: &str) -> Option<OpenRegisters> {

@@ -18,8 +18,8 @@ use sorcha_proto::v1::{
 };
 
 use crate::client::{Client, PeerConnector};
-use crate::export::{export, export_all, import, list_outbox_ids};
 use crate::ids::TypedId;
+use crate::outbox_files::{export, export_all, import, list_outbox_ids};
 use crate::print_list;
 use crate::wait::describe_deliveries;
 

@@ -1,11 +1,19 @@
-//! Finds out whether a peer accepts patterns of registers. A peer before 0.4.0 would ignore them in a
-//! subscription, and deliver all registers.
+//! Checks the patterns of registers on a command line: that the peer accepts them, that no pattern was given
+//! as a name, and that the shell has not replaced one by the names of files.
+//!
+//! A peer before 0.4.0 would ignore the patterns of a subscription, and deliver all registers.
+
+use std::path::Path;
 
 use sorcha_cli::Failure;
+use sorcha_cli::escape::shell_word;
 use sorcha_proto::v1::{CheckLabelsRequest, CheckLabelsResponse};
 use tonic::{Code, Response};
 
 use crate::client::Client;
+use crate::name_hints::{is_private, list_open_briefly};
+
+const QUOTING_ADVICE: &str = "put a pattern in quotes, as in --register-pattern 'sales.*'";
 
 async fn ask_peer(client: &Client, patterns: &[String]) -> Result<CheckLabelsResponse, Failure> {
     let request =
@@ -38,5 +46,46 @@ pub(crate) async fn check_patterns(client: &Client, patterns: &[String]) -> Resu
         return Ok(Vec::new());
     }
     let answer = ask_peer(client, patterns).await?;
-    if answer.accepts_patterns { Ok(answer.warnings) } else { Err(refuse_old_peer()) }
+    if !answer.accepts_patterns {
+        return Err(refuse_old_peer());
+    }
+    let mut warnings = answer.warnings;
+    for pattern in patterns.iter().filter(|pattern| !pattern.contains('*')) {
+        warnings.extend(doubt_name(client, pattern).await);
+    }
+    Ok(warnings)
+}
+
+/// The warning for the name of a register that the peer does not have, and that looks like a pattern or like
+/// a file that a pattern has matched.
+pub(crate) async fn doubt_name(client: &Client, name: &str) -> Option<String> {
+    let shown = shell_word(name);
+    let warning = if name.contains('*') {
+        format!(
+            "--register reads {shown} as the name of one register: to match several, write --register-pattern {shown}, with the quotes"
+        )
+    } else if Path::new(name).exists() {
+        format!(
+            "{shown} is no register of this peer, but the name of a file, which your shell may have put in the place of a pattern: {QUOTING_ADVICE}"
+        )
+    } else {
+        return None;
+    };
+    let open = list_open_briefly(client, name).await.unwrap_or_default().open_registers;
+    let exists = open.iter().any(|register| register.name == name) || is_private(client, name).await;
+    (!exists).then_some(warning)
+}
+
+/// Fails if a command line has words that belong to no option. A pattern that matches several files leaves
+/// such words behind.
+pub(crate) fn refuse_stray_words(words: &[String]) -> Result<(), Failure> {
+    let Some(word) = words.first() else { return Ok(()) };
+    let advice = if Path::new(word).exists() {
+        format!(
+            "it is the name of a file, which your shell may have put in the place of a pattern; {QUOTING_ADVICE}"
+        )
+    } else {
+        "name each register with --register, or see --help".to_owned()
+    };
+    Err(Failure::Usage(format!("unexpected argument '{word}': {advice}")))
 }

@@ -29,8 +29,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
 use crate::client::{Client, PeerConnector};
-use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer};
-use crate::tail_warnings::{warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers};
+use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer, refuse_stray_words};
+use crate::tail_warnings::{
+    warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers,
+};
 use crate::{cursor_effects, headers, wait_until};
 
 /// Characters of a body in a line.
@@ -45,6 +47,9 @@ const AGAIN_MAX: Duration = Duration::from_secs(5);
 
 /// `tail`.
 #[derive(Debug, Clone, Default, Args)]
+#[command(
+    after_long_help = "A line has the first 60 characters of a body, also in JSON. `export` writes whole bodies."
+)]
 pub struct TailArgs {
     /// Name of a cursor in which the peer saves your progress. The next `tail` with this cursor continues
     /// where this one stopped, even after the peer restarts. Other programs that use the cursor do not get
@@ -81,7 +86,8 @@ pub struct TailArgs {
     /// Exit after this many transactions
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
-    /// Print only the transaction bodies, without any formatting
+    /// Print only the transaction bodies, without any formatting or separator. For one whole transaction in
+    /// each line, use `export`
     #[arg(long)]
     pub raw: bool,
     /// Also report erasures of transaction bodies, on standard error
@@ -95,6 +101,9 @@ pub struct TailArgs {
     pub no_reconnect: bool,
     #[command(flatten)]
     pub confirm: ConfirmArgs,
+    /// Words that belong to no option, such as the files that a shell has put in the place of a pattern
+    #[arg(hide = true)]
+    pub stray_words: Vec<String>,
 }
 
 impl TailArgs {
@@ -154,6 +163,7 @@ pub async fn tail(
     args: &TailArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    refuse_stray_words(&args.stray_words)?;
     let client = connector.connect().await?;
     if args.cursor.is_empty() || args.peek {
         if args.confirm.dry_run {
@@ -261,6 +271,8 @@ struct PrintedTransactions {
     unsettled: VecDeque<(u64, Bytes)>,
     /// The id of a partly written body, and the number of its written bytes.
     partial: Option<(Bytes, u64)>,
+    /// Whether the user has been told that bodies are cut.
+    has_warned: bool,
 }
 
 impl PrintedTransactions {
@@ -313,7 +325,9 @@ async fn show_next(
                     body.finish()?;
                     unread = false;
                 } else {
+                    let body = transaction.body.clone();
                     print(console, format, own_uri, position, transaction)?;
+                    printed.has_warned = printed.has_warned || warn_of_cut(&body, PREVIEW_CHARS, console);
                 }
                 console.out.flush()?;
                 printed.add(position, id);

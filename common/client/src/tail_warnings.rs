@@ -1,20 +1,15 @@
-//! Warns of a filter of `tail` that may select less than its user expects.
-
-use std::time::Duration;
+//! Warns that `tail` may print less than its user expects: because of a filter, or because it cuts a body.
 
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_proto::v1::CheckLabelsRequest;
 
 use crate::client::Client;
 use crate::links;
-use crate::name_hints::{complete_name, is_private, list_open, list_peer_names};
+use crate::name_hints::{complete_name, is_private, list_open_briefly, list_peer_names};
+use crate::patterns::doubt_name;
 use crate::register_list::quote_name;
 
-/// How long new transactions may wait for the list of open registers. A peer's first list reads the index of
-/// its whole store (guess).
-const LIST_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Prints the peer's warnings of names that may be mistyped. A failed call is left to the subscription,
+/// Warns of names that may be mistyped, or meant as patterns. A failed call is left to the subscription,
 /// because peers before 0.2.0 lack it. Returns whether there was a warning.
 pub(crate) async fn warn_of_unknown_registers(
     client: &Client,
@@ -24,9 +19,14 @@ pub(crate) async fn warn_of_unknown_registers(
     if registers.is_empty() {
         return Ok(false);
     }
-    let request = CheckLabelsRequest { registers: registers.to_vec(), ..CheckLabelsRequest::default() };
+    // `doubt_name` warns of a `*`, also at peers of earlier versions.
+    let names = registers.iter().filter(|name| !name.contains('*')).cloned().collect();
+    let request = CheckLabelsRequest { registers: names, ..CheckLabelsRequest::default() };
     let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
-    let warnings = checked.map(|answer| answer.into_inner().warnings).unwrap_or_default();
+    let mut warnings = checked.map(|answer| answer.into_inner().warnings).unwrap_or_default();
+    for name in registers {
+        warnings.extend(doubt_name(client, name).await);
+    }
     for warning in &warnings {
         writeln!(console.err, "{}: warning: {}", console.program, escape::text(warning))?;
     }
@@ -45,7 +45,7 @@ pub(crate) async fn warn_of_empty_registers(
     if registers.is_empty() || !(is_terminal || is_waiting) {
         return;
     }
-    let listed = tokio::time::timeout(LIST_TIMEOUT, list_open(client, "")).await.ok().flatten();
+    let listed = list_open_briefly(client, "").await;
     let Some(open) = listed.filter(|open| !open.incomplete) else { return };
     let names = || open.open_registers.iter().map(|register| register.name.as_str());
     for given in registers {
@@ -98,4 +98,15 @@ pub(crate) async fn warn_of_origins(
         )?;
     }
     Ok(())
+}
+
+/// Names `export` if a body is cut after `chars_max` characters. Scripts are not told, because some take any
+/// text on standard error for a gap. Returns whether there was a warning.
+pub(crate) fn warn_of_cut(body: &[u8], chars_max: usize, console: &mut Console<'_>) -> bool {
+    let is_due = console.err_width.is_some()
+        && escape::preview(body, chars_max + 1) != escape::preview(body, chars_max);
+    if is_due {
+        console.warn(&format!("bodies are cut after {chars_max} characters: `export` writes them whole"));
+    }
+    is_due
 }

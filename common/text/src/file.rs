@@ -122,10 +122,13 @@ fn with_plain_line_ends(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// Decodes UTF-16, which is recognised by its byte-order mark, or by every other byte of the first characters
-/// being zero.
-fn utf16(bytes: &[u8]) -> Result<Option<String>, TextError> {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
+/// Reads one code unit of UTF-16, in the byte order of its file.
+pub type Utf16Unit = fn([u8; 2]) -> u16;
+
+/// Recognises UTF-16 in the first four bytes of a file: by its byte-order mark, or by every other byte being
+/// zero. `None`: the file is not UTF-16.
+pub fn detect_utf16(start: &[u8]) -> Result<Option<Utf16Unit>, TextError> {
+    let unit: Utf16Unit = match start {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(TextError::Utf32),
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,
@@ -133,6 +136,12 @@ fn utf16(bytes: &[u8]) -> Result<Option<String>, TextError> {
         [0, first, 0, second, ..] if *first != 0 && *second != 0 => u16::from_be_bytes,
         _ => return Ok(None),
     };
+    Ok(Some(unit))
+}
+
+/// Decodes UTF-16. `None`: the bytes are not UTF-16.
+fn utf16(bytes: &[u8]) -> Result<Option<String>, TextError> {
+    let Some(unit) = detect_utf16(bytes)? else { return Ok(None) };
     let (pairs, rest) = bytes.as_chunks::<2>();
     let text: Result<String, _> = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect();
     match text {

@@ -4,21 +4,19 @@
 //! time.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use crate::client;
+use crate::cost::{Cost, ratio};
 use crate::crowd::{Crowd, Place, socket, state_of};
 use crate::figures::{allocated_bytes, memory, mib};
 use crate::growth::{self, HOLDER, NEWCOMER, ORIGIN, Origin, print_progress};
 
 /// The peer that is restored into. It starts empty, and has no links.
 const RESTORED: usize = NEWCOMER + 1;
-/// Between two readings of a command's peak memory, which the kernel forgets when the process ends.
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
 /// A short restore is timed so often, and the median counts.
 const SHORT_RESTORE_ROUNDS: usize = 3;
 
@@ -125,11 +123,6 @@ async fn measure_many_runs(crowd: &Crowd, place: &Place, args: &Args) -> Result<
     }))
 }
 
-/// Divides a field of one measurement by the same field of another.
-fn ratio(field: &str, measured: &Value, base: &Value) -> Value {
-    json!(measured[field].as_f64().zip(base[field].as_f64()).map(|(measured, base)| measured / base))
-}
-
 fn delete_stores(crowd: &Crowd, peers: &[usize]) -> std::io::Result<()> {
     peers.iter().try_for_each(|peer| std::fs::remove_dir_all(state_of(&crowd.directory(*peer))))
 }
@@ -141,20 +134,6 @@ struct Backup<'a> {
     name: &'static str,
     directory: PathBuf,
     key_file: Option<PathBuf>,
-}
-
-/// What one command has taken, from its start to its end.
-struct Cost {
-    seconds: f64,
-    memory_peak_bytes: u64,
-}
-
-impl Cost {
-    fn describe(&self, count: u64) -> Value {
-        json!({
-            "transactions": count, "perSecond": (count as f64 / self.seconds).round(), "memoryPeakMiB": mib(self.memory_peak_bytes),
-        })
-    }
 }
 
 impl<'a> Backup<'a> {
@@ -206,17 +185,7 @@ impl<'a> Backup<'a> {
         if let Some(key_file) = &self.key_file {
             command.arg("--key-file").arg(key_file);
         }
-        let began = Instant::now();
-        let mut memory_peak_bytes = 0;
-        let mut child = command.stdin(Stdio::null()).stdout(output.reopen()?).spawn()?;
-        let status = loop {
-            memory_peak_bytes = memory(child.id()).map_or(memory_peak_bytes, |(_, peak)| peak);
-            if let Some(status) = child.try_wait()? {
-                break status;
-            }
-            tokio::time::sleep(SAMPLE_INTERVAL).await;
-        };
-        let cost = Cost { seconds: began.elapsed().as_secs_f64(), memory_peak_bytes };
+        let (status, cost) = Cost::measure(command.stdout(output.reopen()?)).await?;
         let text = std::fs::read_to_string(output)?;
         ensure!(status.success(), "`backup {verb}` fails ({status}): {text}");
         Ok((

@@ -10,8 +10,10 @@ mod attacker;
 mod attacks;
 mod backup;
 mod client;
+mod cost;
 mod crowd;
 mod discovery;
+mod export;
 mod far;
 mod figures;
 mod frames;
@@ -65,6 +67,8 @@ enum Command {
     Growth(growth::Args),
     /// The rates and the memory of a backup and a restore, beside an empty peer that catches up
     Backup(backup::Args),
+    /// The rates and the memory of `export` and `submit --import`, and the rate of `search`
+    Export(export::Args),
     /// What a link carries on each rung of the ladder
     Rungs(rungs::Args),
     /// A steady load over five peers, and the largest that holds
@@ -137,6 +141,7 @@ fn main() -> Result<()> {
             Command::Outbox(args) => outbox::run(&place, args).await?,
             Command::Growth(args) => growth::run(&place, args).await?,
             Command::Backup(args) => backup::run(&place, args).await?,
+            Command::Export(args) => export::run(&place, args).await?,
             Command::Rungs(args) => rungs::run(&place, args).await?,
             Command::Throughput(args) => throughput::run(&place, args).await?,
             Command::Mixed(args) => mixed::run(&place, args).await?,

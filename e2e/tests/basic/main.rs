@@ -11,6 +11,7 @@ mod clock;
 mod compression;
 mod damaged_store;
 mod dev;
+mod export;
 mod failover;
 mod first_certificate;
 mod joining;

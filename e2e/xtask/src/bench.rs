@@ -122,7 +122,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 26] = [
+const BENCHES: [Bench; 27] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -212,6 +212,19 @@ const BENCHES: [Bench; 26] = [
                 ("/withKey/restore/share", "restore, rate with a key / without", 0.8..=ANY_MORE),
                 ("/manyRuns/objects", "objects after 10,000 runs", 0.0..=300.0),
                 ("/manyRuns/restoreTimeRatio", "time of a restore, 10,000 runs / one", 0.0..=2.0),
+            ],
+        ),
+    },
+    Bench {
+        name: "export",
+        about: "a million transactions are exported, imported into another peer, compared and searched (3 GB of disk)",
+        kind: Kind::Peers(
+            &["export"],
+            &[
+                ("/all/differences", "transactions with another body or other headers", 0.0..=0.0),
+                ("/exportMemoryRatio", "memory of export, all / a tenth", 0.0..=1.5),
+                ("/importMemoryRatio", "memory of the import, all / a tenth", 0.0..=1.5),
+                ("/all/search/perSecond", "searched a second", 100_000.0..=ANY_MORE),
             ],
         ),
     },

@@ -6,7 +6,7 @@ pub(super) const HELP: Help = Help {
     program: "kubectl sorcha",
     groups: &[
         ("Status commands", &["status", "dashboard", "events", "certificates", "wait"]),
-        ("Transaction commands", &["submit", "tail", "get", "search", "register", "cursors"]),
+        ("Transaction commands", &["submit", "tail", "get", "search", "export", "register", "cursors"]),
         (
             "Administration commands",
             &["application", "partner", "join-token", "drain", "resume", "ban", "unban", "bans"],
@@ -34,6 +34,8 @@ pub(super) const HELP: Help = Help {
         ("Continue where the last run has stopped", "tail --cursor my-report"),
         ("See what waits for an application, without taking it", "tail --cursor shop/billing --peek"),
         ("Find order 1001 among those of the last day", "search 1001 --register orders --from 24h"),
+        ("Submit each line of a file", "submit --register prices --each-line prices.jsonl"),
+        ("Write a register's transactions as JSON Lines", "export --register orders --from 2027-01-01"),
         ("Save a body; the beginning of the id is enough", "get 3fa81c07 order.json"),
         ("See how a transaction has arrived", "trace 3fa81c07"),
         ("Wait until two other peers have a transaction", "holders 3fa81c07 --wanted 2"),

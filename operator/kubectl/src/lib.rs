@@ -38,6 +38,7 @@ use sorcha_client::bundle::BundleArgs;
 use sorcha_client::cursors::{self, CursorsVerb};
 use sorcha_client::drain::{self, DrainArgs};
 use sorcha_client::events::{self, EventsArgs};
+use sorcha_client::export::{self, ExportArgs};
 use sorcha_client::get::{self, GetArgs};
 use sorcha_client::links;
 use sorcha_client::outbox::{self, HoldersArgs, OutboxVerb};
@@ -116,7 +117,7 @@ enum Verb {
     Links,
     /// Measure the round-trip time from one peer to another, or show why the other peer is unreachable
     Ping(PingArgs),
-    /// Submit a transaction and print its id
+    /// Submit a transaction and print its id, or submit each line of a file
     #[command(override_usage = "kubectl sorcha submit [OPTIONS] <FILE | - | --text TEXT>")]
     Submit(SubmitArgs),
     /// Print transactions in the order in which they arrived, and wait for new ones
@@ -125,6 +126,8 @@ enum Verb {
     Events(EventsArgs),
     /// Write the body of a transaction to standard output or a file
     Get(GetArgs),
+    /// Write whole transactions to standard output, one JSON object in each line
+    Export(ExportArgs),
     /// Find stored transactions by text, header and time, the newest first
     Search(SearchArgs),
     /// Show where and when a transaction was submitted, which peers have it, and which cursors have passed it
@@ -241,7 +244,8 @@ fn warn_of_unused_options(global: &Global, verb: &Verb, console: &mut Console<'_
         console.warn("--peer has no effect, because this command applies to the whole network");
     }
     if global.output != Format::Table
-        && (is_text_for_network || matches!(verb, Verb::Resume | Verb::Dashboard(_) | Verb::Wait(_)))
+        && (is_text_for_network
+            || matches!(verb, Verb::Resume | Verb::Dashboard(_) | Verb::Wait(_) | Verb::Export(_)))
     {
         console.warn("--output has no effect, because this command has only one format");
     }
@@ -260,6 +264,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
         Verb::Events(args) => events::events(&cluster.selected_peer().await?, &args, console).await,
         Verb::Get(args) => get::get(&cluster.answering_peer().await?, &args, console).await,
         Verb::Search(args) => search::search(&cluster.answering_peer().await?, &args, console).await,
+        Verb::Export(args) => export::export(&cluster.answering_peer().await?, &args, console).await,
         Verb::Trace(args) if args.all => {
             let peers = cluster.all_peers().await?;
             Box::pin(trace::everywhere(peers, &args, global.output, console)).await

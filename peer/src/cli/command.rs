@@ -10,6 +10,7 @@ use sorcha_cli::help::GroupedHelp as _;
 use sorcha_client::cursors::CursorsVerb;
 use sorcha_client::drain::DrainArgs;
 use sorcha_client::events::EventsArgs;
+use sorcha_client::export::ExportArgs;
 use sorcha_client::get::GetArgs;
 use sorcha_client::outbox::{HoldersArgs, OutboxVerb};
 use sorcha_client::ping::PingArgs;
@@ -75,12 +76,14 @@ pub(super) enum Command {
     /// Run a temporary peer for development and tests, and print its address. It needs no configuration, and
     /// deletes its data when it stops
     Dev(dev::DevArgs),
-    /// Submit a transaction and print its id
+    /// Submit a transaction and print its id, or submit each line of a file
     #[command(override_usage = "sorcha-peer submit [OPTIONS] <FILE | - | --text TEXT>")]
     Submit(SubmitArgs),
     /// Print transactions in order of arrival, and wait for more
     #[command(mut_arg("lines", |lines| lines.short('n')))]
     Tail(TailArgs),
+    /// Write whole transactions to standard output, one JSON object in each line
+    Export(ExportArgs),
     /// Print or save the body of a transaction
     Get(GetArgs),
     /// Find stored transactions by text, header and time, the newest first
@@ -298,6 +301,7 @@ impl Command {
             Self::Members
             | Self::Submit(_)
             | Self::Tail(_)
+            | Self::Export(_)
             | Self::Get(_)
             | Self::Search(_)
             | Self::Trace(_)
@@ -359,6 +363,7 @@ impl Command {
             | Self::Dev(_)
             | Self::Resume
             | Self::Wait(_)
+            | Self::Export(_)
             | Self::Bundle(_)
             | Self::Application(_)
             | Self::Enrol(_)

@@ -7,7 +7,7 @@ pub(super) const HELP: Help = Help {
     groups: &[
         ("Setup commands", &["init", "invite", "join", "run", "dev"]),
         ("Status commands", &["status", "dashboard", "members", "events", "wait"]),
-        ("Transaction commands", &["submit", "tail", "get", "search", "register", "cursors"]),
+        ("Transaction commands", &["submit", "tail", "get", "search", "export", "register", "cursors"]),
         (
             "Administration commands",
             &[
@@ -63,6 +63,8 @@ pub(super) const HELP: Help = Help {
         ("Continue where the last run has stopped", "tail --cursor my-report"),
         ("See what waits for an application, without taking it", "tail --cursor billing --peek"),
         ("Find order 1001 among those of the last day", "search 1001 --register orders --from 24h"),
+        ("Submit each line of a file", "submit --register prices --each-line prices.jsonl"),
+        ("Write a register's transactions as JSON Lines", "export --register orders --from 2027-01-01"),
         ("Save a body; the beginning of the id is enough", "get 3fa81c07 order.json"),
         ("See how a transaction has arrived", "trace 3fa81c07"),
         ("Wait until two other peers have a transaction", "holders 3fa81c07 --wanted 2"),

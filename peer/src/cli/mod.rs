@@ -43,7 +43,8 @@ use clap::CommandFactory as _;
 use sorcha_cli::runtime::block_on;
 use sorcha_cli::{Console, Failure, Format, completions};
 use sorcha_client::{
-    cursors, drain, events, get, links, members, outbox, ping, registers, search, submit, tail, trace, wait,
+    cursors, drain, events, export, get, links, members, outbox, ping, registers, search, submit, tail,
+    trace, wait,
 };
 
 use self::command::{Cli, Command, ConfigCommand, StoreCommand};
@@ -84,6 +85,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Dev(args) => dev::run_dev_peer(&args, console),
         Command::Submit(args) => block_on(submit::submit(&options, &args, console)),
         Command::Tail(args) => block_on(tail::tail(&options, &args, console)),
+        Command::Export(args) => block_on(export::export(&options, &args, console)),
         Command::Get(args) => block_on(get::get(&options, &args, console)),
         Command::Search(args) => block_on(search::search(&options, &args, console)),
         Command::Trace(args) if args.all => {

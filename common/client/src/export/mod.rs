@@ -1,0 +1,156 @@
+//! The command `export`: writes the stored transactions of a peer to standard output as JSON Lines.
+//!
+//! The command subscribes without a cursor, and ends when the peer has delivered all that it held at the
+//! start. It keeps one body in memory at a time, and writes a line only when the body is complete.
+
+mod download;
+mod omissions;
+
+use std::io::{BufWriter, Write as _};
+
+use clap::Args;
+use sorcha_cli::text::count;
+use sorcha_cli::{Console, Failure};
+use sorcha_proto::v1::SubscribeOpen;
+use sorcha_proto::v1::subscribe_open::Start;
+
+use self::download::Download;
+use self::omissions::list_doubts;
+use crate::client::PeerConnector;
+use crate::meter::Meter;
+use crate::patterns::{check_patterns, refuse_stray_words};
+use crate::reconnect::{Retries, StreamError, reword};
+use crate::tail;
+use crate::tail_warnings::{warn_of_empty_registers, warn_of_unknown_registers};
+
+/// Bytes that are written at a time: the size of a pipe's buffer on Linux.
+const OUTPUT_BYTES: usize = 64 * 1024;
+/// How long before `--from` the subscription starts. A subscription starts by the time of arrival, and a peer
+/// accepts transactions that are dated up to 5 minutes ahead of its clock.
+const EARLY_ARRIVAL_MS: u64 = 10 * 60 * 1000;
+
+/// `export`.
+#[derive(Debug, Clone, Args)]
+#[command(
+    after_long_help = "A body is in the field `text`, or in base64 in the field `body` if it is binary. \
+                             `submit --import` reads the output."
+)]
+pub struct ExportArgs {
+    /// Register to export. Can be repeated [default: all registers that you may read]
+    #[arg(long = "register", value_name = "R")]
+    pub registers: Vec<String>,
+    /// Export the registers that match, and those of `--register`. `*` stands for any text, as in
+    /// 'example.org/sales.*'
+    #[arg(long = "register-pattern", value_name = "PATTERN")]
+    pub register_patterns: Vec<String>,
+    /// Export only what was published at this time or later. Give a day in UTC (2027-01-01), a time
+    /// (2027-01-01T08:00+01:00), or a duration (15m means 15 minutes ago)
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub from: Option<u64>,
+    /// Export only what was published before this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    pub until: Option<u64>,
+    /// Words that belong to no option, such as the files that a shell has put in the place of a pattern
+    #[arg(hide = true)]
+    pub stray_words: Vec<String>,
+}
+
+impl ExportArgs {
+    fn to_request(&self) -> SubscribeOpen {
+        let start = if self.from.is_some() { Start::Time } else { Start::Earliest };
+        SubscribeOpen {
+            start: start.into(),
+            from_unix_ms: self.from.unwrap_or(0).saturating_sub(EARLY_ARRIVAL_MS),
+            registers: self.registers.clone(),
+            register_patterns: self.register_patterns.clone(),
+            ..SubscribeOpen::default()
+        }
+    }
+}
+
+/// Parses a time in milliseconds since 1970. A plain number is refused, because 2027 would count seconds.
+fn parse_time(text: &str) -> Result<u64, String> {
+    let is_number = text.trim().bytes().all(|byte| byte.is_ascii_digit());
+    let time = if is_number { None } else { tail::time(text) };
+    time.ok_or_else(|| {
+        "write a day (2027-01-01), a time (2027-01-01T08:00:00Z) or how long ago (15m)".to_owned()
+    })
+}
+
+/// `export`.
+pub async fn export(
+    connector: &impl PeerConnector,
+    args: &ExportArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    Box::pin(export_transactions(connector, args, console)).await
+}
+
+async fn export_transactions(
+    connector: &impl PeerConnector,
+    args: &ExportArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    refuse_stray_words(&args.stray_words)?;
+    let period = args.from.unwrap_or(0)..args.until.unwrap_or(u64::MAX);
+    if period.is_empty() {
+        let message = "--until is not later than --from: to export one day, give the next day as --until";
+        return Err(Failure::Usage(message.to_owned()));
+    }
+    let mut client = connector.connect().await?;
+    for warning in check_patterns(&client, &args.register_patterns).await? {
+        console.warn(&warning);
+    }
+    let has_warned = warn_of_unknown_registers(&client, &args.registers, console).await?;
+    let request = args.to_request();
+    let status = client.status().await?;
+    let doubts = list_doubts(&client, &status, &request).await;
+
+    // On a terminal, the lines themselves show the progress.
+    let meter = Meter::start(console.progress && console.out_width.is_none(), "transactions exported", None);
+    let mut download = Download::new(request, period);
+    let mut retries = Retries::default();
+    let result = loop {
+        let mut output = BufWriter::with_capacity(OUTPUT_BYTES, &mut *console.out);
+        let ended = download.run(&client, &mut output, &meter).await;
+        let flushed = output.flush();
+        drop(output);
+        let failure = match (ended, flushed) {
+            (Err(StreamError::Final(failure)), _) => break Err(failure),
+            (_, Err(error)) => break Err(error.into()),
+            (Ok(()), Ok(())) => break Ok(()),
+            (Err(StreamError::Busy(failure) | StreamError::Broken(failure)), Ok(())) => failure,
+        };
+        if retries.note_failure(download.written()) {
+            meter.suspend(|| console.warn(&format!("{failure}; the export goes on when the peer answers")));
+        }
+        match retries.reconnect(connector, &status.uri).await {
+            Some(reconnected) => client = reconnected,
+            None => break Err(failure),
+        }
+        // The peer may have returned with an earlier version, which ignores patterns.
+        if let Err(failure) = check_patterns(&client, &args.register_patterns).await {
+            break Err(failure);
+        }
+    };
+    drop(meter);
+
+    let written = download.written();
+    let transactions = count(written, "transaction");
+    match result {
+        Err(failure) if written == 0 => return Err(failure),
+        Err(failure) => {
+            return Err(reword(failure, |cause| format!("{cause}\nThe export is incomplete: run it again.")));
+        }
+        Ok(()) => {}
+    }
+    if !has_warned && (written == 0 || args.registers.len() > 1) {
+        warn_of_empty_registers(&client, &args.registers, true, console).await;
+    }
+    for warning in doubts.iter().chain(&download.omissions().describe()) {
+        console.warn(warning);
+    }
+    // As with a warning, a closed stream does not fail the command.
+    let _closed = writeln!(console.err, "exported {transactions}");
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! Warns of transactions that an export lacks, or may lack, because its peer does not hold them.
+
+use sorcha_cli::text::count;
+use sorcha_proto::v1::status::State;
+use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, SubscribeOpen};
+use sorcha_registers::wildcard::matches_pattern;
+
+use crate::client::Client;
+use crate::register_list::LIST_BYTES_MAX;
+
+/// Reasons to think that other peers hold more of the requested registers than this one.
+pub(super) async fn list_doubts(client: &Client, status: &Status, request: &SubscribeOpen) -> Vec<String> {
+    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+    // Peers before 0.2.0 lack the method, and have no private registers.
+    let listed = client.answer(node.list_registers(ListRegistersRequest::default())).await;
+    describe_doubts(status, &listed.unwrap_or_default().registers, request)
+}
+
+fn describe_doubts(status: &Status, private: &[RegisterInfo], request: &SubscribeOpen) -> Vec<String> {
+    let is_requested = |name: &String| {
+        request.registers.is_empty() && request.register_patterns.is_empty()
+            || request.registers.contains(name)
+            || request.register_patterns.iter().any(|pattern| matches_pattern(pattern, name))
+    };
+    let mut requested = private.iter().filter(|register| is_requested(&register.name));
+    let mut doubts = Vec::new();
+    let is_behind = requested.clone().any(|register| register.is_member && !register.caught_up);
+    if status.state() == State::Offline || !status.caught_up || is_behind {
+        let state = if status.state() == State::Offline { "was offline" } else { "had not caught up" };
+        doubts.push(format!(
+            "the peer {state}, so the export may lack transactions of other peers: run `wait --synced`, and export again"
+        ));
+    }
+    if let Some(register) = requested.find(|register| !register.is_member) {
+        doubts.push(format!(
+            "the peer is no longer a member of {}, so the export may lack its transactions: export at a member",
+            register.name
+        ));
+    }
+    if status.version.starts_with("0.1.") || status.version.starts_with("0.2.") {
+        doubts.push(format!(
+            "the export has no headers, because the peer runs version {}: upgrade the peer",
+            status.version
+        ));
+    }
+    doubts
+}
+
+/// The gaps that a subscription has reported.
+#[derive(Debug, Default)]
+pub(super) struct Omissions {
+    /// Transactions that the peer once held are gone.
+    has_removed: bool,
+    /// Transactions that the peer knows of by their sequence numbers, and has never received.
+    unreceived: u64,
+    /// The peer that has published the first of those.
+    first_origin: String,
+}
+
+impl Omissions {
+    /// Records that transactions have left the peer's store.
+    pub(super) fn note_removed(&mut self) {
+        self.has_removed = true;
+    }
+
+    /// Records transactions that have not reached the peer.
+    pub(super) fn note_unreceived(&mut self, gap: OriginGap) {
+        if self.unreceived == 0 {
+            self.first_origin = gap.origin;
+        }
+        let numbers = gap.to_sequence.saturating_sub(gap.from_sequence).saturating_add(1);
+        self.unreceived = self.unreceived.saturating_add(numbers);
+    }
+
+    /// One warning for each kind of gap.
+    pub(super) fn describe(&self) -> Vec<String> {
+        let removed = self.has_removed.then(|| {
+            "the export may lack transactions that retention has deleted before they were read, or that the disk has lost: \
+             look for them in a backup"
+                .to_owned()
+        });
+        let unreceived = (self.unreceived > 0).then(|| {
+            format!(
+                "the export may lack up to {} that this peer has not received, such as from {}: export at another peer, or later",
+                count(self.unreceived, "transaction"),
+                self.first_origin
+            )
+        });
+        removed.into_iter().chain(unreceived).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_that_is_behind_in_a_requested_register_is_doubted() {
+        let synced = Status { caught_up: true, state: State::Online.into(), ..Status::default() };
+        let request = |pattern: &str| SubscribeOpen {
+            register_patterns: vec![pattern.to_owned()],
+            ..SubscribeOpen::default()
+        };
+        let sales = [RegisterInfo { name: "acme/sales".into(), is_member: true, ..RegisterInfo::default() }];
+        assert_eq!(describe_doubts(&synced, &sales, &request("news*")), [""; 0]);
+        assert!(describe_doubts(&synced, &sales, &request("acme/*"))[0].contains("had not caught up"));
+        let behind = Status { caught_up: false, ..synced };
+        assert!(describe_doubts(&behind, &[], &request("news*"))[0].contains("wait --synced"));
+    }
+}

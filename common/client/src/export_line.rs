@@ -1,0 +1,149 @@
+//! One line of an export: `export` writes it, and `submit --import` reads it.
+//!
+//! The line is a JSON object with the fields of a transaction in the REST API. A body that is text is in the
+//! field `text`, and any other body in the field `body`, in base64.
+//!
+//! The line has only ASCII characters. Windows PowerShell decodes the output of a program by the console's
+//! code page before it writes it to a file, which would change all other characters.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use base64::Engine as _;
+use base64::display::Base64Display;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::ser::Formatter;
+use sorcha_proto::v1::Transaction;
+
+#[derive(Serialize)]
+struct WrittenLine<'a> {
+    #[serde(flatten)]
+    transaction: &'a Transaction,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    body: Option<Base64Body<'a>>,
+}
+
+/// Is encoded while it is written, so that a large body is not in memory twice.
+struct Base64Body<'a>(&'a [u8]);
+
+impl Serialize for Base64Body<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(&Base64Display::new(self.0, &STANDARD))
+    }
+}
+
+/// Writes compact JSON, and escapes all characters except printable ASCII (RFC 8259 § 7).
+struct AsciiFormatter;
+
+impl Formatter for AsciiFormatter {
+    fn write_string_fragment<W: ?Sized + Write>(&mut self, to: &mut W, fragment: &str) -> io::Result<()> {
+        let mut rest = fragment;
+        while let Some(at) = rest.bytes().position(|byte| byte > b'~') {
+            let (plain, others) = rest.split_at(at);
+            let mut letters = others.chars();
+            to.write_all(plain.as_bytes())?;
+            for unit in letters.next().unwrap_or_default().encode_utf16(&mut [0; 2]) {
+                write!(to, "\\u{unit:04x}")?;
+            }
+            rest = letters.as_str();
+        }
+        to.write_all(rest.as_bytes())
+    }
+}
+
+/// Writes a transaction with its whole body, and the end of the line.
+pub(crate) fn write_line(to: &mut impl Write, transaction: &Transaction) -> io::Result<()> {
+    let is_binary = |byte: u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    let text = std::str::from_utf8(&transaction.body).ok().filter(|text| !text.bytes().any(is_binary));
+    let body = text.is_none().then_some(Base64Body(&transaction.body));
+    let line = WrittenLine { transaction, text, body };
+    line.serialize(&mut serde_json::Serializer::with_formatter(&mut *to, AsciiFormatter))?;
+    to.write_all(b"\n")
+}
+
+/// What an import reads of a line. Only the body is required, so that users can edit an export with `jq`.
+#[derive(Debug, Deserialize)]
+#[serde(expecting = "a JSON object")]
+pub(crate) struct ExportLine {
+    /// The id of the exported transaction in hexadecimal digits.
+    #[serde(default)]
+    pub(crate) id: String,
+    #[serde(default)]
+    origin: String,
+    pub(crate) register: Option<String>,
+    #[serde(default)]
+    pub(crate) private: bool,
+    #[serde(default)]
+    pub(crate) headers: BTreeMap<String, String>,
+    text: Option<String>,
+    body: Option<String>,
+}
+
+impl ExportLine {
+    /// Whether `export` has written a line, as opposed to an application that uses the same field names.
+    pub(crate) fn is_export(line: &str) -> bool {
+        serde_json::from_str::<Self>(line).is_ok_and(|line| {
+            line.origin.starts_with("spiffe://")
+                && line.register.is_some()
+                && (line.text.is_some() || line.body.is_some())
+        })
+    }
+
+    /// Takes the body out of the line. The error completes a sentence that begins with the line's number.
+    pub(crate) fn take_body(&mut self) -> Result<Bytes, String> {
+        match (self.text.take(), self.body.take()) {
+            (Some(text), None) => Ok(text.into()),
+            (None, Some(encoded)) => STANDARD.decode(encoded).map(Bytes::from).map_err(|_| {
+                "has a `body` that is not base64 with padding: put plain text into the field `text`"
+                    .to_owned()
+            }),
+            (Some(_), Some(_)) => Err("has both `text` and `body`: remove one of them".to_owned()),
+            (None, None) if self.origin.is_empty() => {
+                Err("has neither `text` nor `body`: if the line itself is the body, use --each-line"
+                    .to_owned())
+            }
+            (None, None) => {
+                Err("has no whole body: write the file with `export`, not with `tail`".to_owned())
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_body_and_header_returns_from_a_line_of_printable_ascii() {
+        let all_bytes: Vec<u8> = (0..=255).collect();
+        let bodies: [(&[u8], bool); 5] = [
+            (b"", true),
+            (b"{\"a\": \"\\\"}\r\n\t", true),
+            ("Zo\u{eb} \u{6f22} \u{1f600}\u{9b}\u{feff}".as_bytes(), true),
+            (b"valid UTF-8 with \0", false),
+            (&all_bytes, false),
+        ];
+        for (body, is_text) in bodies {
+            let headers = BTreeMap::from([("name".to_owned(), "M\u{fc}ller".to_owned())]);
+            let transaction = Transaction {
+                origin: "spiffe://acme/net/till".to_owned(),
+                body: Bytes::copy_from_slice(body),
+                headers: headers.clone(),
+                private: true,
+                ..Transaction::default()
+            };
+            let mut written = Vec::new();
+            write_line(&mut written, &transaction).unwrap();
+            let line = std::str::from_utf8(&written).unwrap().strip_suffix('\n').unwrap();
+            assert!(line.bytes().all(|byte| (b' '..=b'~').contains(&byte)), "{line}");
+            assert!(ExportLine::is_export(line), "{line}");
+            let mut read: ExportLine = serde_json::from_str(line).unwrap();
+            assert_eq!((read.text.is_some(), read.private, &read.headers), (is_text, true, &headers));
+            assert_eq!(read.take_body().unwrap(), body);
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Reads a text file of any size line by line, as people and Windows save it: in UTF-8 or UTF-16, with or
+//! without a byte-order mark, and with any line ends.
+
+use std::io::{self, BufRead as _, BufReader, Read};
+
+use sorcha_text::TextError;
+use sorcha_text::file::{Utf16Unit, detect_utf16};
+
+/// Bytes read at a time. The first read decides the encoding and the line ends.
+const READ_BYTES: usize = 64 * 1024;
+/// The longest line in the file's own encoding. An export needs up to three characters for each byte of a
+/// body, and a body has at most 256 MiB.
+const LINE_BYTES_MAX: usize = 1 << 30;
+/// The byte-order mark. Files that were joined have it at the beginning of later lines too.
+const MARK: char = '\u{feff}';
+/// Ctrl-Z, which `copy` of Windows appends when it joins files.
+const END_OF_FILE: char = '\u{1a}';
+
+/// Why the next line cannot be read. Lines are counted from 1.
+#[derive(Debug)]
+pub(super) enum LineError {
+    Io(io::Error),
+    Encoding(TextError),
+    BrokenUtf16 { line: u64 },
+    Binary { line: u64 },
+    TooLong { line: u64 },
+}
+
+impl std::fmt::Display for LineError {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Io(error) => write!(out, "it cannot be read: {error}"),
+            Self::Encoding(error) => write!(out, "{error}"),
+            Self::BrokenUtf16 { line } => write!(
+                out,
+                "line {line} is not valid UTF-16: the file is cut off, or has parts in another encoding; save it as UTF-8"
+            ),
+            Self::Binary { line } => write!(
+                out,
+                "line {line} has a zero byte: the file is compressed, is no text, or has parts in UTF-16; unpack it, or save it as UTF-8"
+            ),
+            Self::TooLong { line } => write!(out, "line {line} is longer than 1 GiB: split it"),
+        }
+    }
+}
+
+impl From<io::Error> for LineError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(error)
+    }
+}
+
+/// Reads the lines that are not blank, each with its number in the file.
+pub(super) struct LineReader<R> {
+    source: BufReader<R>,
+    /// `None`: the file is UTF-8.
+    utf16: Option<Utf16Unit>,
+    /// A line feed, or a carriage return in a file that has no line feeds, as Excel for Mac writes it.
+    line_end: u8,
+    number: u64,
+}
+
+impl<R: Read> LineReader<R> {
+    /// Each read of `source` must fill the buffer unless the file ends, so `source` must not be a pipe.
+    pub(super) fn new(source: R) -> Result<Self, LineError> {
+        let mut source = BufReader::with_capacity(READ_BYTES, source);
+        let start = source.fill_buf()?;
+        let utf16 = detect_utf16(start).map_err(LineError::Encoding)?;
+        let contains = |letter: u8| match utf16 {
+            Some(unit) => start.as_chunks::<2>().0.iter().any(|pair| unit(*pair) == u16::from(letter)),
+            None => start.contains(&letter),
+        };
+        // A line feed may follow the last carriage return in the next read.
+        let is_undecided = start.len() == READ_BYTES && start[READ_BYTES - 2..].contains(&b'\r');
+        let line_end = if contains(b'\r') && !contains(b'\n') && !is_undecided { b'\r' } else { b'\n' };
+        Ok(Self { source, utf16, line_end, number: 0 })
+    }
+
+    /// The next line without its end; `None` at the end of the file.
+    pub(super) fn next_line(&mut self) -> Result<Option<(u64, String)>, LineError> {
+        while !self.source.fill_buf()?.is_empty() {
+            self.number += 1;
+            let mut line = match self.utf16 {
+                Some(unit) => self.read_utf16(unit)?,
+                None => self.read_utf8()?,
+            };
+            line.truncate(line.trim_end_matches(['\r', '\n', END_OF_FILE]).len());
+            let marks = line.len() - line.trim_start_matches(MARK).len();
+            line.replace_range(..marks, "");
+            if !line.trim().is_empty() {
+                return Ok(Some((self.number, line)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn read_utf8(&mut self) -> Result<String, LineError> {
+        let line = self.number;
+        let mut bytes = Vec::new();
+        // In steps, so that a large file of zeros is refused before it fills the memory.
+        loop {
+            let before = bytes.len();
+            let read = self.source.by_ref().take(READ_BYTES as u64).read_until(self.line_end, &mut bytes)?;
+            if bytes[before..].contains(&0) {
+                return Err(LineError::Binary { line });
+            }
+            if bytes.len() > LINE_BYTES_MAX {
+                return Err(LineError::TooLong { line });
+            }
+            if read == 0 || bytes.last() == Some(&self.line_end) {
+                break;
+            }
+        }
+        String::from_utf8(bytes).map_err(|error| {
+            let byte = error.as_bytes()[error.utf8_error().valid_up_to()];
+            LineError::Encoding(TextError::OtherEncoding { line: line as usize, byte })
+        })
+    }
+
+    fn read_utf16(&mut self, to_unit: Utf16Unit) -> Result<String, LineError> {
+        let line = self.number;
+        let mut units = Vec::new();
+        while units.last() != Some(&u16::from(self.line_end)) && !self.source.fill_buf()?.is_empty() {
+            if 2 * units.len() > LINE_BYTES_MAX {
+                return Err(LineError::TooLong { line });
+            }
+            let mut pair = [0; 2];
+            match self.source.read_exact(&mut pair) {
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                    return Err(LineError::BrokenUtf16 { line });
+                }
+                read => read?,
+            }
+            units.push(to_unit(pair));
+        }
+        let text = String::from_utf16(&units).ok().filter(|text| !text.contains('\0') && !is_utf8(&units));
+        text.ok_or(LineError::BrokenUtf16 { line })
+    }
+}
+
+/// Whether the last line of a file in UTF-16 is really UTF-8 that another program has appended. Such bytes
+/// would decode as Chinese characters, without an error.
+fn is_utf8(units: &[u16]) -> bool {
+    /// A few real characters may happen to be valid UTF-8 too (guess).
+    const UNITS_MIN: usize = 8;
+    units.len() >= UNITS_MIN
+        && units.last().is_some_and(|last| last.to_be_bytes()[0] == b'\n')
+        && String::from_utf8(units.iter().flat_map(|unit| unit.to_le_bytes()).collect()).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read_all(file: &[u8]) -> Result<Vec<(u64, String)>, String> {
+        let mut reader = LineReader::new(file).map_err(|error| error.to_string())?;
+        let lines = std::iter::from_fn(|| reader.next_line().transpose());
+        lines.collect::<Result<_, _>>().map_err(|error| error.to_string())
+    }
+
+    fn to_utf16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(to_bytes).collect()
+    }
+
+    #[test]
+    fn every_encoding_and_line_end_gives_the_same_lines() {
+        // U+010A and U+0D0A have the bytes of line ends in UTF-16.
+        let long = "x".repeat(3 * READ_BYTES);
+        let lines = ["ab \u{10a}\u{d0a}", "", " \t", " Zo\u{eb} \u{1f600} ", &long, "last"];
+        let expected: Vec<_> =
+            [1_u64, 4, 5, 6].map(|number| (number, lines[number as usize - 1].to_owned())).into();
+        for end in ["\n", "\r\n", "\r", "\r\r\n"] {
+            for (mark, last) in [("", ""), ("\u{feff}", end), ("", "\u{1a}")] {
+                let text = format!("{mark}{}{last}", lines.join(end));
+                let files =
+                    [to_utf16(&text, u16::to_le_bytes), to_utf16(&text, u16::to_be_bytes), text.into()];
+                for file in files {
+                    assert!(read_all(&file).unwrap() == expected, "{end:?} {mark:?} {:?}", &file[..8]);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_line_that_is_no_text_is_named() {
+        let utf16 = to_utf16("\u{feff}one\r\n", u16::to_le_bytes);
+        for (file, expected) in [
+            (b"one\n\nM\xfcller\n".to_vec(), "line 3 is not UTF-8 (byte 0xfc)"),
+            ([b"one\n", &utf16[..]].concat(), "line 2 has a zero byte"),
+            ([&utf16[..], b"a second line in UTF-8.\n"].concat(), "line 2 is not valid UTF-16"),
+            ([&utf16[..], b"four\n"].concat(), "line 2 is not valid UTF-16"),
+            (b"\xff\xfe\0\0a\0\0\0".to_vec(), "UTF-32"),
+        ] {
+            let error = read_all(&file).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! `submit --each-line` and `submit --import`: check a whole file, and then submit its lines in order.
+//!
+//! Nothing is submitted unless every line is good. The idempotency keys depend on the whole file, so a file
+//! that was corrected after half of it was submitted would be submitted from its beginning again.
+
+use std::collections::{BTreeSet, HashSet};
+use std::path::Path;
+
+use bytes::Bytes;
+use serde::Serialize;
+use sorcha_cli::confirm::{Decision, Effect};
+use sorcha_cli::runtime::stop_signal;
+use sorcha_cli::text::count;
+use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_proto::v1::{GetTransactionRequest, ListErasuresRequest, ListRegistersRequest};
+use tonic::Code;
+
+use super::args::SubmitArgs;
+use super::input::Input;
+use super::readers::{confirm_readers, doubt_bare_label};
+use super::records::{Record, RecordReader};
+use super::upload::{Upload, UploadPlan};
+use crate::client::{Client, PeerConnector};
+use crate::headers;
+use crate::meter::Meter;
+use crate::reconnect::reword;
+use crate::register_list::{LIST_BYTES_MAX, quote_name};
+
+/// What the check has found in a file.
+#[derive(Default)]
+struct Survey {
+    /// The records to submit.
+    transactions: u64,
+    /// How many of them must go to a private register.
+    private: u64,
+    /// The lines whose transactions have been erased since the export. A peer keeps at most 750,000 erased
+    /// ids for each organisation.
+    erased_lines: HashSet<u64>,
+    has_headers: bool,
+    has_several_registers: bool,
+    first: Option<Record>,
+    digest: [u8; 32],
+}
+
+/// The result in JSON and YAML.
+#[derive(Serialize)]
+struct Summary {
+    /// The lines that are durable at the peer now.
+    transactions: u64,
+    /// How many of them an earlier attempt had submitted.
+    duplicates: u64,
+    /// The lines that were left out, because their transactions are erased.
+    erased: usize,
+}
+
+/// `submit` with `--each-line` or `--import`.
+pub(super) async fn submit_lines(
+    connector: &impl PeerConnector,
+    args: &SubmitArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let mut input = Input::open(args.file.as_deref().unwrap_or(Path::new("-"))).await?;
+    let name = input.name.clone();
+    let client = connector.connect().await?;
+    let status = client.status().await?;
+    let survey = check_file(&client, &mut input, args, console.progress).await;
+    let survey =
+        survey.map_err(|failure| reword(failure, |cause| format!("{cause}\nNothing was submitted.")))?;
+    if survey.has_headers {
+        headers::check_support(&client).await?;
+    }
+    let erased = survey.erased_lines.len();
+    if erased > 0 {
+        let transactions = count(erased as u64, "transaction");
+        console.warn(&format!(
+            "leaving out {transactions} erased since the export: delete {name} when you are done"
+        ));
+    } else if survey.transactions == 0 {
+        console.warn(&format!("{name} is empty"));
+    }
+    if confirm(&client, args, &survey, console).await?.is_dry_run() {
+        return Ok(());
+    }
+
+    let plan = UploadPlan {
+        args,
+        digest: survey.digest,
+        erased_lines: survey.erased_lines,
+        // A file with open and private lines needs the ordinary stream. The check has found its private
+        // registers, and a peer never treats the name of one as open.
+        is_private: survey.private > 0 && survey.private == survey.transactions,
+        peer_uri: status.uri,
+    };
+    let meter = Meter::start(console.progress, "lines submitted", Some(survey.transactions));
+    let mut upload = Upload::new(plan, RecordReader::new(&mut input, args)?, meter);
+    let stopped = stop_signal()?;
+    let result = tokio::select! {
+        result = upload.run(connector, client, console) => result,
+        () = stopped => Err(Failure::Interrupted("interrupted".to_owned())),
+    };
+    let (transactions, duplicates) = upload.finish();
+    result.map_err(|failure| {
+        reword(failure, |cause| {
+            format!(
+                "{cause}\nThe peer {} has confirmed {transactions} of {}. To go on without duplicates, run the same command at the same \
+                 peer, and do not change the file.",
+                escape::text(&status.name),
+                count(survey.transactions, "line")
+            )
+        })
+    })?;
+    if input.has_changed() || transactions != survey.transactions {
+        return Err(Failure::Failed(format!(
+            "{name} was changed while {} of it were submitted: check which lines the register has, and submit the others from a new file",
+            count(transactions, "line")
+        )));
+    }
+    print_summary(connector.output(), &Summary { transactions, duplicates, erased }, console)
+}
+
+fn print_summary(format: Format, summary: &Summary, console: &mut Console<'_>) -> Result<(), Failure> {
+    if format != Format::Table {
+        return console.value(format, summary);
+    }
+    let new = count(summary.transactions - summary.duplicates, "transaction");
+    if summary.duplicates == 0 {
+        return Ok(writeln!(console.out, "submitted {new}")?);
+    }
+    let duplicates = count(summary.duplicates, "line");
+    Ok(writeln!(console.out, "submitted {new}, and skipped {duplicates} that the peer had already")?)
+}
+
+/// Reads the whole file, and fails at its first bad line.
+async fn check_file(
+    client: &Client,
+    input: &mut Input,
+    args: &SubmitArgs,
+    shows_progress: bool,
+) -> Result<Survey, Failure> {
+    let name = input.name.clone();
+    let private_names = if args.import { list_private_names(client).await? } else { BTreeSet::new() };
+    // The private registers whose erasures are not in `erased_ids` yet.
+    let mut unread_names = private_names.clone();
+    let mut erased_ids = HashSet::new();
+    let mut survey = Survey::default();
+    let mut records = RecordReader::new(input, args)?;
+    let meter = Meter::start(shows_progress, "lines checked", None);
+    while let Some(record) = records.next_record()? {
+        let private_original = record.exported.as_ref().filter(|exported| exported.is_private);
+        if let Some(original) = private_original {
+            if !private_names.contains(&record.register) {
+                return Err(Failure::Refused(escape::text(&format!(
+                    "{name}: line {} is private, but {} is no private register of this peer: create one, and give its full name with --register",
+                    record.line,
+                    quote_name(&record.register)
+                ))));
+            }
+            if unread_names.remove(&original.register) {
+                erased_ids.extend(list_erased_ids(client, &original.register).await?);
+            }
+            if erased_ids.contains(&original.id) {
+                survey.erased_lines.insert(record.line);
+                continue;
+            }
+        }
+        survey.transactions += 1;
+        survey.private += u64::from(private_original.is_some() || args.private);
+        survey.has_headers |= !record.headers.is_empty();
+        match &survey.first {
+            Some(first) => survey.has_several_registers |= first.register != record.register,
+            None => survey.first = Some(Record { body: Bytes::new(), ..record }),
+        }
+        meter.set(survey.transactions);
+    }
+    Ok(Survey { digest: records.into_digest(), ..survey })
+}
+
+/// The full names of the private registers that the caller may know of.
+async fn list_private_names(client: &Client) -> Result<BTreeSet<String>, Failure> {
+    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+    let listing = node.list_registers(ListRegistersRequest::default());
+    match client.while_progressing(client.timeout(), listing).await? {
+        Ok(listed) => Ok(listed.into_inner().registers.into_iter().map(|register| register.name).collect()),
+        // Peers before 0.2.0 have no private registers.
+        Err(status) if status.code() == Code::Unimplemented => Ok(BTreeSet::new()),
+        Err(status) => Err(client.failure(&status)),
+    }
+}
+
+/// The ids of the erased transactions of a private register, as far as the caller may know them.
+async fn list_erased_ids(client: &Client, register: &str) -> Result<Vec<String>, Failure> {
+    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+    let listing = node.list_erasures(ListErasuresRequest { name: register.to_owned(), limit: u32::MAX });
+    match client.while_progressing(client.timeout(), listing).await? {
+        Ok(listed) => {
+            Ok(listed.into_inner().erasures.into_iter().flat_map(|erasure| erasure.transactions).collect())
+        }
+        Err(status)
+            if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::NotFound) =>
+        {
+            Ok(Vec::new())
+        }
+        Err(status) => Err(client.failure(&status)),
+    }
+}
+
+/// Shows the effect in a dry run, and asks if the command looks like a mistake.
+async fn confirm(
+    client: &Client,
+    args: &SubmitArgs,
+    survey: &Survey,
+    console: &mut Console<'_>,
+) -> Result<Decision, Failure> {
+    let Some(first) = &survey.first else {
+        return args.confirm.confirm(console, &Effect::new("publish nothing"));
+    };
+    let mut doubts = Vec::from_iter(doubt_second_copy(client, first).await);
+    if survey.has_several_registers {
+        let action =
+            format!("publish {} to their original registers", count(survey.transactions, "transaction"));
+        return args.confirm.confirm(console, &Effect::new(action).with_doubts(doubts));
+    }
+    if survey.private == 0 {
+        doubts.extend(doubt_bare_label(client, &first.register).await?);
+    }
+    confirm_readers(client, args, &first.register, survey.transactions, doubts, console).await
+}
+
+/// The warning if a record would go to the very register in which the peer holds its original.
+async fn doubt_second_copy(client: &Client, record: &Record) -> Option<String> {
+    let id = hex::decode(&record.exported.as_ref()?.id).ok()?;
+    let request = GetTransactionRequest { id: id.into(), header_only: true };
+    let held = client.answer(client.node().get_transaction(request)).await.ok()?;
+    (held.register == record.register).then(|| {
+        format!(
+            "register {} has the transaction of line {} already, and would get it a second time: import into another register or network",
+            quote_name(&record.register),
+            record.line
+        )
+    })
+}

@@ -1,0 +1,82 @@
+//! Tells the user of `submit` who will be able to read the transactions, because a transaction that has gone
+//! to all peers cannot be recalled.
+
+use sorcha_cli::confirm::{Decision, Effect};
+use sorcha_cli::text::count;
+use sorcha_cli::{Console, Failure, escape};
+use sorcha_proto::v1::{CheckLabelsRequest, ListRegistersRequest, RegisterInfo};
+
+use super::args::SubmitArgs;
+use crate::client::Client;
+
+/// Shows who will be able to read the transactions in the register `label`, in a dry run or if there are
+/// doubts.
+pub(super) async fn confirm_readers(
+    client: &Client,
+    args: &SubmitArgs,
+    label: &str,
+    transactions: u64,
+    doubts: Vec<String>,
+    console: &mut Console<'_>,
+) -> Result<Decision, Failure> {
+    if doubts.is_empty() && !args.confirm.dry_run {
+        return Ok(Decision::Proceed);
+    }
+    let namesakes = match label.split_once('/') {
+        Some((_, short_name)) => list_private_registers(client, short_name).await?,
+        None => Vec::new(),
+    };
+    let transactions = count(transactions, "transaction");
+    let action = match namesakes.iter().find(|register| register.name == label) {
+        Some(register) => {
+            format!(
+                "publish {transactions} to {} of register {label}",
+                count(register.members.len() as u64, "member")
+            )
+        }
+        None if args.private => {
+            return Err(Failure::Refused(escape::text(&format!(
+                "this peer knows no private register '{label}': write the full name that `register list` shows"
+            ))));
+        }
+        None => format!("publish {transactions} to all peers, which cannot be undone"),
+    };
+    args.confirm.confirm(console, &Effect::new(action).with_doubts(doubts))
+}
+
+/// The warning if `label` is the name of a private register without its trust domain, and is not listed in
+/// `registers.open`.
+pub(super) async fn doubt_bare_label(client: &Client, label: &str) -> Result<Option<String>, Failure> {
+    let short_name = label.trim_matches(|letter: char| !letter.is_alphanumeric());
+    if label.contains('/') {
+        return Ok(None);
+    }
+    let Some(register) = list_private_registers(client, short_name).await?.into_iter().next() else {
+        return Ok(None);
+    };
+    // The peer has no warning about a listed label. It has none either if the caller may not read the label,
+    // but then warns in its answer.
+    let request = CheckLabelsRequest { registers: vec![label.to_owned()], ..CheckLabelsRequest::default() };
+    let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
+    if checked.is_ok_and(|answer| answer.into_inner().warnings.is_empty()) {
+        return Ok(None);
+    }
+    Ok(Some(format!(
+        "'{label}' is an open register, which every peer can read; for the private one write --register {}",
+        register.name
+    )))
+}
+
+/// The private registers with this name in any trust domain. Only a timeout is an error, because peers of
+/// earlier versions do not know the request.
+async fn list_private_registers(client: &Client, short_name: &str) -> Result<Vec<RegisterInfo>, Failure> {
+    if short_name.is_empty() {
+        return Ok(Vec::new());
+    }
+    let request = ListRegistersRequest { short_name: short_name.to_owned() };
+    match client.answer_within(client.timeout(), client.node().list_registers(request)).await {
+        Ok(answer) => Ok(answer.into_inner().registers),
+        Err(failure @ Failure::TimedOut(_)) => Err(failure),
+        Err(_) => Ok(Vec::new()),
+    }
+}

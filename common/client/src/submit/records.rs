@@ -1,0 +1,134 @@
+//! Turns the lines of a file into the transactions to submit (records), and names a bad line by its number.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::Path;
+
+use bytes::Bytes;
+use serde::de::IgnoredAny;
+use sha2::{Digest as _, Sha256};
+use sorcha_cli::Failure;
+
+use super::args::SubmitArgs;
+use super::input::Input;
+use super::line_reader::{LineError, LineReader};
+use crate::export_line::ExportLine;
+use crate::headers;
+
+/// The extensions of files in which each line must be JSON.
+const JSON_EXTENSIONS: [&str; 3] = ["jsonl", "ndjson", "json"];
+
+/// One transaction to submit.
+#[derive(Debug)]
+pub(super) struct Record {
+    /// The number of its line, from 1.
+    pub(super) line: u64,
+    pub(super) register: String,
+    pub(super) headers: BTreeMap<String, String>,
+    pub(super) body: Bytes,
+    /// What an export says of the transaction that this one copies.
+    pub(super) exported: Option<ExportedTransaction>,
+}
+
+/// The original of an imported transaction.
+#[derive(Debug, Clone)]
+pub(super) struct ExportedTransaction {
+    /// In hexadecimal digits; empty if the user has removed it.
+    pub(super) id: String,
+    pub(super) register: String,
+    pub(super) is_private: bool,
+}
+
+/// Reads the records of a file.
+pub(super) struct RecordReader<'a> {
+    lines: LineReader<Box<dyn Read + 'a>>,
+    name: String,
+    args: &'a SubmitArgs,
+    /// Those of `--header`.
+    headers: BTreeMap<String, String>,
+    /// Whether each line must be JSON; `None` before the first line.
+    is_json: Option<bool>,
+    digest: Sha256,
+}
+
+impl<'a> RecordReader<'a> {
+    /// Starts at the first line.
+    pub(super) fn new(input: &'a mut Input, args: &'a SubmitArgs) -> Result<Self, Failure> {
+        let name = input.name.clone();
+        let lines = input.rewind().map_err(LineError::Io).and_then(LineReader::new);
+        let lines = lines.map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
+        let headers = headers::parse(&args.headers)?;
+        Ok(Self { lines, name, args, headers, is_json: None, digest: Sha256::new() })
+    }
+
+    /// The next record; `None` at the end of the file.
+    pub(super) fn next_record(&mut self) -> Result<Option<Record>, Failure> {
+        let next =
+            self.lines.next_line().map_err(|error| Failure::Usage(format!("{}: {error}", self.name)))?;
+        let Some((line, text)) = next else { return Ok(None) };
+        self.digest.update(line.to_be_bytes());
+        self.digest.update(&text);
+        let record =
+            if self.args.import { self.parse_export(line, &text) } else { self.parse_body(line, text) };
+        record.map(Some).map_err(|fault| Failure::Usage(format!("{}: line {line} {fault}", self.name)))
+    }
+
+    /// The digest of the lines that were read, with their numbers. The encoding and the line ends of the file
+    /// do not change it.
+    pub(super) fn into_digest(self) -> [u8; 32] {
+        self.digest.finalize().into()
+    }
+
+    fn parse_body(&mut self, line: u64, text: String) -> Result<Record, String> {
+        // As a body, an exported line would lose its headers and its mark as private.
+        if text.contains("spiffe://") && ExportLine::is_export(&text) {
+            return Err("was written by `export`: use --import instead of --each-line".to_owned());
+        }
+        let is_json = *self.is_json.get_or_insert_with(|| looks_like_json(&self.name, &text));
+        if is_json
+            && !self.args.confirm.yes
+            && let Err(error) = serde_json::from_str::<IgnoredAny>(&text)
+        {
+            return Err(format!(
+                "is not JSON ({}): correct it, write one value in each line as `jq -c` does, or add --yes to submit it as it is",
+                describe_json_error(&error)
+            ));
+        }
+        let register = self.args.register_name().to_owned();
+        Ok(Record { line, register, headers: self.headers.clone(), body: text.into(), exported: None })
+    }
+
+    fn parse_export(&self, line: u64, text: &str) -> Result<Record, String> {
+        let mut parsed: ExportLine = serde_json::from_str(text).map_err(|error| {
+            let advice = if error.is_eof() {
+                "the file is cut off, or an object has several lines; export again"
+            } else {
+                "correct it, or use --each-line if each line is a body"
+            };
+            format!("is not a line of an export ({}): {advice}", describe_json_error(&error))
+        })?;
+        let body = parsed.take_body()?;
+        let ExportLine { id, register: original, private, mut headers, .. } = parsed;
+        let register = self.args.register.as_ref().or(original.as_ref()).cloned();
+        let register = register.ok_or("names no register: give one with --register")?;
+        headers.extend(self.headers.clone());
+        let exported =
+            ExportedTransaction { id, register: original.unwrap_or_default(), is_private: private };
+        Ok(Record { line, register, headers, body, exported: Some(exported) })
+    }
+}
+
+/// Whether a file is meant as JSON, by its name or by its first line. A log may begin with `[`.
+fn looks_like_json(name: &str, first_line: &str) -> bool {
+    let extension = Path::new(name).extension().unwrap_or_default();
+    let start = first_line.trim();
+    JSON_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))
+        || start.starts_with('{')
+        || start.starts_with("[{")
+        || start == "["
+}
+
+/// The error without its line, which is always 1 for the parser.
+fn describe_json_error(error: &serde_json::Error) -> String {
+    sorcha_text::excerpt(&error.to_string().replace(" at line 1 column ", " at column "))
+}

@@ -1,0 +1,215 @@
+//! Streams a file, standard input or a text to a peer as the body of one new transaction, and prints the id.
+//!
+//! With `--ack`, the peer answers only once that many other peers have the transaction on disk (its holders),
+//! or when `--wait` has passed.
+
+use std::path::Path;
+
+use bytes::Bytes;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use sorcha_cli::progress;
+use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_proto::v1::submit_part::Part;
+use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
+
+use super::args::SubmitArgs;
+use super::call::{PART_BYTES, answer_timeout, check_copies};
+use super::readers::{confirm_readers, doubt_bare_label};
+use crate::client::{Client, PeerConnector};
+use crate::headers;
+
+/// Bytes read at a time.
+const READ_BYTES: usize = 256 * 1024;
+/// Parts read and not yet sent.
+const PARTS_QUEUED_MAX: usize = 64;
+
+/// The source of a body.
+struct Source {
+    reader: Box<dyn AsyncRead + Unpin>,
+    /// 0 if unknown.
+    bytes: u64,
+    name: String,
+}
+
+/// `submit` without `--each-line` and `--import`.
+pub(super) async fn submit_one(
+    connector: &impl PeerConnector,
+    args: &SubmitArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let headers = headers::parse(&args.headers)?;
+    let mut source = open(args).await?;
+    let client = connector.connect().await?;
+    if !headers.is_empty() {
+        headers::check_support(&client).await?;
+    }
+    let register = args.register_name();
+    let doubt = if args.private { None } else { doubt_bare_label(&client, register).await? };
+    let has_warned = doubt.is_some();
+    if confirm_readers(&client, args, register, 1, Vec::from_iter(doubt), console).await?.is_dry_run() {
+        return Ok(());
+    }
+    let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
+    let start = SubmitStart {
+        register: register.to_owned(),
+        idempotency_key: args.idempotency_key.clone(),
+        body_bytes: source.bytes,
+        headers,
+        ..args.to_start(connector.timeout())
+    };
+    let patience = answer_timeout(&client, &start);
+    let bar = hidden_bar(source.bytes);
+    let feeding = feed(&client, start, &mut source, parts, &bar, console.progress);
+    let answering = answer(&client, args.private, queued);
+    tokio::pin!(answering);
+    let answered = tokio::select! {
+        biased;
+        // First, because the peer may refuse before it has read everything.
+        answered = &mut answering => answered,
+        fed = feeding => match fed {
+            Ok(()) => client.while_progressing(patience, answering).await.flatten(),
+            Err(failure) => Err(failure),
+        },
+    };
+    bar.finish_and_clear();
+    let submitted = answered?;
+    // A bare label was warned of above, in a way that peers before 0.2.0 support too.
+    let is_repeated = |part: &&str| has_warned && part.contains("is an open register");
+    let warning =
+        submitted.warning.split("; ").filter(|part| !is_repeated(part)).collect::<Vec<_>>().join("; ");
+    if !warning.is_empty() {
+        console.warn(&warning);
+    }
+    let id = hex::encode(&submitted.id);
+    let key = &args.idempotency_key;
+    if let Some(other) = &submitted.other_register {
+        return Err(Failure::Refused(escape::text(&format!(
+            "nothing was submitted: the key '{key}' belongs to transaction {id} in the register '{other}'; use another key for '{register}'"
+        ))));
+    }
+    if submitted.other_body {
+        console.warn(&format!(
+            "the key '{key}' belongs to transaction {id}, which has another body, so this body was not published: give each transaction \
+             its own key"
+        ));
+    }
+    if connector.output() == Format::Table {
+        writeln!(console.out, "{id}")?;
+    } else {
+        console.value(connector.output(), &submitted)?;
+    }
+    console.out.flush()?;
+    // Behind a load balancer, the submission may have reached another peer than the check.
+    if !args.headers.is_empty() && !submitted.headers_accepted {
+        return Err(Failure::Failed(format!("{id} is accepted, but without its headers: upgrade the peer")));
+    }
+    check_copies(&submitted, args.outside(), &id, || {
+        let verb = console.verb(&connector.options(), &format!("holders {id}"));
+        format!("replication continues, and {verb} shows its progress")
+    })
+}
+
+async fn open(args: &SubmitArgs) -> Result<Source, Failure> {
+    if let Some(text) = &args.text {
+        let bytes = text.len() as u64;
+        let reader = Box::new(std::io::Cursor::new(text.clone().into_bytes()));
+        return Ok(Source { reader, bytes, name: "--text".to_owned() });
+    }
+    let path = args.file.as_deref().unwrap_or(Path::new("-"));
+    if path.as_os_str() == "-" {
+        let reader = Box::new(tokio::io::stdin());
+        return Ok(Source { reader, bytes: 0, name: "standard input".to_owned() });
+    }
+    let unreadable = |error: std::io::Error| {
+        let path = path.display().to_string();
+        let advice = if error.kind() == std::io::ErrorKind::NotFound {
+            format!(". Name a file, or submit this text itself with --text {}", escape::shell_word(&path))
+        } else {
+            String::new()
+        };
+        Failure::Usage(format!("{path} cannot be read: {error}{advice}"))
+    };
+    let file = tokio::fs::File::open(path).await.map_err(unreadable)?;
+    let found = file.metadata().await.map_err(unreadable)?;
+    if found.is_dir() {
+        return Err(Failure::Usage(format!("{} is a directory: name a file", path.display())));
+    }
+    let bytes = if found.is_file() { found.len() } else { 0 };
+    Ok(Source { reader: Box::new(file), bytes, name: path.display().to_string() })
+}
+
+async fn feed(
+    client: &Client,
+    start: SubmitStart,
+    source: &mut Source,
+    parts: mpsc::Sender<SubmitPart>,
+    bar: &ProgressBar,
+    is_bar_wanted: bool,
+) -> Result<(), Failure> {
+    send(client, &parts, Part::Start(start)).await?;
+    let mut buffer = vec![0; READ_BYTES];
+    loop {
+        let read = source.reader.read(&mut buffer).await;
+        let read =
+            read.map_err(|error| Failure::Failed(format!("{} cannot be read: {error}", source.name)))?;
+        if read == 0 {
+            return send(client, &parts, Part::End(SubmitEnd {})).await;
+        }
+        for part in buffer[..read].chunks(PART_BYTES) {
+            send(client, &parts, Part::Body(Bytes::copy_from_slice(part))).await?;
+        }
+        bar.inc(read as u64);
+        if is_bar_wanted && bar.is_hidden() && bar.elapsed() > progress::AFTER {
+            bar.set_draw_target(ProgressDrawTarget::stderr());
+        }
+    }
+}
+
+async fn send(client: &Client, parts: &mpsc::Sender<SubmitPart>, part: Part) -> Result<(), Failure> {
+    match client.while_progressing(client.timeout(), parts.send(SubmitPart { part: Some(part) })).await? {
+        Ok(()) => Ok(()),
+        // The peer has already responded. Wait here, so that the `select!` in `submit_one` returns that response
+        // from `answer`.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+async fn answer(
+    client: &Client,
+    is_private: bool,
+    parts: mpsc::Receiver<SubmitPart>,
+) -> Result<SubmitResponse, Failure> {
+    let mut node = client.node();
+    let parts = ReceiverStream::new(parts);
+    let answers =
+        if is_private { node.submit_private_stream(parts).await } else { node.submit_stream(parts).await };
+    let failure = |status: Status| {
+        // A peer that lacks the method takes it for an administrative one if the caller is an application.
+        let is_unknown = status.code() == Code::Unimplemented
+            || status.code() == Code::PermissionDenied && status.message().contains("SubmitPrivateStream");
+        if is_private && is_unknown {
+            let message = "nothing was submitted: the peer is older than 0.2.0 and cannot promise that a transaction stays private; upgrade it";
+            return Failure::Refused(message.to_owned());
+        }
+        client.failure(&status)
+    };
+    match answers.map_err(failure)?.into_inner().message().await {
+        Ok(Some(answer)) => Ok(answer),
+        Ok(None) => Err(Failure::Failed("the peer ended the call without an answer".to_owned())),
+        Err(status) => Err(client.failure(&status)),
+    }
+}
+
+/// A progress bar that is hidden at first; 0 bytes: unknown.
+fn hidden_bar(bytes: u64) -> ProgressBar {
+    let (length, template) = match bytes {
+        0 => (None, "{spinner} {bytes} {bytes_per_sec}"),
+        known => (Some(known), "{bar:40} {bytes}/{total_bytes} {bytes_per_sec} {eta}"),
+    };
+    let style = ProgressStyle::with_template(template).expect("a fixed template");
+    ProgressBar::with_draw_target(length, ProgressDrawTarget::hidden()).with_style(style)
+}

@@ -1,0 +1,280 @@
+//! Sends the records of a checked file through one gRPC stream, with many of them in flight (the window).
+//!
+//! The peer publishes and answers in the order of the stream, and accepts nothing after a temporary refusal.
+//! After such a refusal or a broken connection, the upload sends the unanswered records again on a new
+//! stream. Their idempotency keys keep the peer from publishing one twice.
+
+use std::collections::{BTreeSet, HashSet, VecDeque};
+
+use sha2::{Digest as _, Sha256};
+use sorcha_cli::{Console, Failure};
+use sorcha_proto::v1::submit_part::Part;
+use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Status, Streaming};
+
+use super::args::SubmitArgs;
+use super::call::{PART_BYTES, answer_timeout, check_copies};
+use super::records::{Record, RecordReader};
+use crate::client::{Client, PeerConnector};
+use crate::meter::Meter;
+use crate::reconnect::{Retries, StreamError, reword};
+
+/// The most records in flight: the largest window that a peer accepts.
+const WINDOW_MAX: usize = 1024;
+/// No further record is read while the bodies in flight have this many bytes (guess).
+const WINDOW_BYTES_MAX: usize = 4 << 20;
+/// The window is halved when the peer is busy, and grows by one after this many answers. Guess: seldom enough
+/// that the pauses at a peer with a low limit cost little.
+const ANSWERS_PER_GROWTH: u64 = 256;
+/// Parts that wait for the connection: a full window of small records.
+const PARTS_QUEUED_MAX: usize = 3 * WINDOW_MAX;
+/// Different warnings that are shown. The peer repeats a warning in every answer.
+const WARNINGS_MAX: usize = 8;
+
+/// What the check of the file has decided.
+pub(super) struct UploadPlan<'a> {
+    pub(super) args: &'a SubmitArgs,
+    /// Of the whole file.
+    pub(super) digest: [u8; 32],
+    /// The lines to leave out.
+    pub(super) erased_lines: HashSet<u64>,
+    /// Whether the peer must refuse every record whose register is not private.
+    pub(super) is_private: bool,
+    /// The peer that knows the idempotency keys. Other peers do not.
+    pub(super) peer_uri: String,
+}
+
+impl UploadPlan<'_> {
+    /// The idempotency key of a record. Equal lines get different keys, and so do different registers.
+    fn derive_key(&self, record: &Record) -> String {
+        let own_key = &self.args.idempotency_key;
+        let digest = Sha256::new()
+            .chain_update(self.digest)
+            .chain_update(record.line.to_be_bytes())
+            .chain_update([u8::from(self.args.import)])
+            .chain_update((own_key.len() as u64).to_be_bytes())
+            .chain_update(own_key)
+            .chain_update(&record.register);
+        hex::encode(digest.finalize())
+    }
+
+    /// The messages of a record. `level` has the fields that all records share.
+    fn split(&self, record: &Record, level: &SubmitStart) -> VecDeque<Part> {
+        let body = &record.body;
+        let mut parts = VecDeque::with_capacity(body.len() / PART_BYTES + 3);
+        parts.push_back(Part::Start(SubmitStart {
+            register: record.register.clone(),
+            idempotency_key: self.derive_key(record),
+            body_bytes: body.len() as u64,
+            headers: record.headers.clone(),
+            ..level.clone()
+        }));
+        parts.extend(body.chunks(PART_BYTES).map(|chunk| Part::Body(body.slice_ref(chunk))));
+        parts.push_back(Part::End(SubmitEnd {}));
+        parts
+    }
+}
+
+/// The state of an upload, which outlasts its streams.
+pub(super) struct Upload<'a> {
+    plan: UploadPlan<'a>,
+    records: RecordReader<'a>,
+    meter: Meter,
+    /// The records that are read and not answered, in order.
+    unanswered: VecDeque<Record>,
+    unanswered_bytes: usize,
+    window: usize,
+    answered: u64,
+    duplicates: u64,
+    shown_warnings: BTreeSet<String>,
+}
+
+impl<'a> Upload<'a> {
+    pub(super) fn new(plan: UploadPlan<'a>, records: RecordReader<'a>, meter: Meter) -> Self {
+        Self {
+            plan,
+            records,
+            meter,
+            unanswered: VecDeque::new(),
+            unanswered_bytes: 0,
+            window: WINDOW_MAX,
+            answered: 0,
+            duplicates: 0,
+            shown_warnings: BTreeSet::new(),
+        }
+    }
+
+    /// Removes the progress line. Returns how many records the peer has confirmed, and how many of those it
+    /// had before.
+    pub(super) fn finish(self) -> (u64, u64) {
+        (self.answered, self.duplicates)
+    }
+
+    /// Submits all records.
+    pub(super) async fn run(
+        &mut self,
+        connector: &impl PeerConnector,
+        mut client: Client,
+        console: &mut Console<'_>,
+    ) -> Result<(), Failure> {
+        let level = self.plan.args.to_start(connector.timeout());
+        let mut retries = Retries::default();
+        loop {
+            match self.run_stream(&client, &level, console).await {
+                Ok(()) => return Ok(()),
+                Err(StreamError::Final(failure)) => return Err(failure),
+                Err(StreamError::Busy(failure)) => {
+                    self.window = self.window.div_ceil(2);
+                    // One refusal only shows that the window was too large.
+                    if !retries.note_failure(self.answered) {
+                        self.warn_once(&format!("{failure}; trying again"), console);
+                    }
+                    if !retries.pause(connector).await {
+                        return Err(failure);
+                    }
+                }
+                Err(StreamError::Broken(failure)) => {
+                    retries.note_failure(self.answered);
+                    self.warn_once(&format!("{failure}; going on when the peer answers"), console);
+                    client = retries.reconnect(connector, &self.plan.peer_uri).await.ok_or(failure)?;
+                }
+            }
+        }
+    }
+
+    async fn run_stream(
+        &mut self,
+        client: &Client,
+        level: &SubmitStart,
+        console: &mut Console<'_>,
+    ) -> Result<(), StreamError> {
+        let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
+        let mut answers = open_stream(client, self.plan.is_private, queued).await?;
+        let timeout = answer_timeout(client, level);
+        let mut unsent_parts = VecDeque::new();
+        // How many records at the front of `unanswered` this stream has begun to send.
+        let mut in_flight = 0;
+        // The first record goes alone. If the peer refuses it for good, no later record overtakes it.
+        let mut window = 1;
+        loop {
+            loop {
+                if unsent_parts.is_empty() {
+                    if in_flight >= window || in_flight == self.unanswered.len() && !self.read_record()? {
+                        break;
+                    }
+                    unsent_parts = self.plan.split(&self.unanswered[in_flight], level);
+                    in_flight += 1;
+                }
+                let Ok(slot) = parts.try_reserve() else { break };
+                slot.send(SubmitPart { part: unsent_parts.pop_front() });
+            }
+            let Some(line) = self.unanswered.front().map(|record| record.line) else { return Ok(()) };
+            let next = async {
+                tokio::select! {
+                    biased;
+                    answer = answers.message() => Some(answer),
+                    Ok(_) = parts.reserve(), if !unsent_parts.is_empty() => None,
+                }
+            };
+            match client.while_progressing(timeout, next).await.map_err(StreamError::Broken)? {
+                None => {}
+                Some(Ok(Some(answer))) if in_flight > 0 => {
+                    self.accept_answer(&answer, console)?;
+                    in_flight -= 1;
+                    window = self.window;
+                }
+                Some(Ok(_)) => {
+                    return Err(StreamError::Broken(Failure::failed(
+                        "the peer ended the call without an answer",
+                    )));
+                }
+                Some(Err(status)) => return Err(name_line(StreamError::from_status(client, &status), line)),
+            }
+        }
+    }
+
+    /// Adds the next record to `unanswered`. Returns `false` at the end of the file, and while the bodies in
+    /// memory are at their limit.
+    fn read_record(&mut self) -> Result<bool, Failure> {
+        while self.unanswered_bytes < WINDOW_BYTES_MAX
+            && let Some(record) = self.records.next_record()?
+        {
+            if !self.plan.erased_lines.contains(&record.line) {
+                self.unanswered_bytes += record.body.len();
+                self.unanswered.push_back(record);
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Takes the answer to the oldest unanswered record.
+    fn accept_answer(&mut self, answer: &SubmitResponse, console: &mut Console<'_>) -> Result<(), Failure> {
+        let record = self.unanswered.pop_front().expect("a record is in flight");
+        let line = record.line;
+        self.unanswered_bytes -= record.body.len();
+        if !answer.warning.is_empty() {
+            self.warn_once(&answer.warning, console);
+        }
+        if answer.other_body || answer.other_register.is_some() {
+            return Err(Failure::Failed(format!(
+                "line {line} was changed while the file was being submitted"
+            )));
+        }
+        // The peer may have returned from a restart with an earlier version.
+        if !record.headers.is_empty() && !answer.headers_accepted {
+            return Err(Failure::Failed(format!(
+                "line {line} is accepted, but without its headers: upgrade the peer"
+            )));
+        }
+        let advice = || "check the links with `status`, or give a longer --wait".to_owned();
+        check_copies(answer, self.plan.args.outside(), &format_args!("line {line}"), advice)?;
+        self.answered += 1;
+        self.duplicates += u64::from(answer.duplicate);
+        if self.answered.is_multiple_of(ANSWERS_PER_GROWTH) {
+            self.window = (self.window + 1).min(WINDOW_MAX);
+        }
+        self.meter.set(self.answered);
+        Ok(())
+    }
+
+    fn warn_once(&mut self, warning: &str, console: &mut Console<'_>) {
+        if self.shown_warnings.len() < WARNINGS_MAX && self.shown_warnings.insert(warning.to_owned()) {
+            self.meter.suspend(|| console.warn(warning));
+        }
+    }
+}
+
+/// Adds the number of the line to a refusal that another attempt would get too.
+fn name_line(error: StreamError, line: u64) -> StreamError {
+    match error {
+        StreamError::Final(failure) => {
+            reword(failure, |cause| format!("line {line} is refused: {cause}")).into()
+        }
+        temporary => temporary,
+    }
+}
+
+async fn open_stream(
+    client: &Client,
+    is_private: bool,
+    parts: mpsc::Receiver<SubmitPart>,
+) -> Result<Streaming<SubmitResponse>, StreamError> {
+    let mut request = Request::new(ReceiverStream::new(parts));
+    request.metadata_mut().insert("sorcha-window", WINDOW_MAX.into());
+    let mut node = client.node();
+    let opening = async {
+        if is_private { node.submit_private_stream(request).await } else { node.submit_stream(request).await }
+    };
+    let to_error = |status: Status| {
+        if is_private && status.code() == Code::Unimplemented {
+            let message = "the peer is older than 0.2.0 and cannot promise that a transaction stays private: upgrade it";
+            return StreamError::Final(Failure::Refused(message.to_owned()));
+        }
+        StreamError::from_status(client, &status)
+    };
+    let opened = client.while_progressing(client.timeout(), opening).await.map_err(StreamError::Broken)?;
+    Ok(opened.map_err(to_error)?.into_inner())
+}

@@ -1,0 +1,108 @@
+//! `submit --each-line`: files as people save them, bad lines, and peers that are at a limit.
+
+use anyhow::ensure;
+use serde_json::json;
+use sorcha_e2e::client::{SOON, await_count};
+use sorcha_e2e::peer::Solo;
+
+use super::harness::{
+    ensure_ends, export, export_texts, run_script, save_as_powershell, write_numbered_lines,
+};
+
+const SUBMIT: &str = "sorcha-peer submit --register prices --each-line";
+
+#[test]
+fn equal_lines_stay_and_the_same_file_is_submitted_once_however_it_is_saved() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let text = "tea;3\ntea;3\n\ncaf\u{e9};4\n";
+    std::fs::write(peer.path().join("unix.csv"), text)?;
+    std::fs::write(peer.path().join("excel.csv"), format!("\u{feff}{}\r\n", text.replace('\n', "\r\n")))?;
+    std::fs::write(peer.path().join("powershell.csv"), save_as_powershell(text))?;
+
+    let dry_run = run_script(peer, &format!("{SUBMIT} unix.csv --dry-run"))?.ok()?.text();
+    ensure!(dry_run.starts_with("This would publish 3 transactions to all peers"), "{dry_run}");
+    let first = run_script(peer, &format!("{SUBMIT} powershell.csv --header kind:price"))?.ok()?;
+    assert_eq!(first.text(), "submitted 3 transactions\n");
+    for script in [format!("{SUBMIT} unix.csv"), format!("cat excel.csv | {SUBMIT} -")] {
+        let again = run_script(peer, &script)?.ok()?.text();
+        assert_eq!(again, "submitted 0 transactions, and skipped 3 lines that the peer had already\n");
+    }
+    assert_eq!(export_texts(peer, "")?, ["tea;3", "tea;3", "caf\u{e9};4"]);
+    assert_eq!(export(peer, "")?[2]["headers"], json!({"kind": "price"}));
+
+    run_script(peer, "sorcha-peer submit --register offers --each-line unix.csv")?.ok()?;
+    run_script(peer, &format!("{SUBMIT} unix.csv --idempotency-key tuesday"))?.ok()?;
+    await_count(peer, 9)
+}
+
+#[test]
+fn a_bad_line_is_named_and_nothing_is_submitted() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let files: [(&str, &[u8], &str); 4] = [
+        ("prices.jsonl", b"1\n\n{\"tea\": 3\n", "prices.jsonl: line 3 is not JSON"),
+        ("pretty.txt", b"{\n  \"tea\": 3\n}\n", "line 1 is not JSON"),
+        ("ansi.csv", b"tea\r\ncaf\xe9\r\n", "line 2 is not UTF-8"),
+        ("prices.gz", b"\x1f\x8b\x08\0\0\0", "compressed"),
+    ];
+    for (name, content, expected) in files {
+        std::fs::write(peer.path().join(name), content)?;
+        ensure_ends(peer, &format!("{SUBMIT} {name}"), 2, expected)?;
+    }
+    ensure_ends(peer, &format!("{SUBMIT} missing.txt"), 2, "missing.txt cannot be read")?;
+    ensure_ends(peer, &format!("{SUBMIT} pretty.txt --yes --private"), 4, "line 1 is refused")?;
+    ensure_ends(peer, &format!("{SUBMIT} /dev/null"), 0, "is empty")?;
+    assert_eq!(export(peer, "")?.len(), 0);
+    run_script(peer, &format!("{SUBMIT} prices.jsonl --yes"))?.ok()?;
+    await_count(peer, 2)
+}
+
+#[test]
+fn no_line_follows_one_that_the_peer_refuses_or_cannot_copy() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    peer.configure("limits: {bodyBytesMax: 4Ki}\n")?;
+    let _running = peer.start()?;
+    std::fs::write(peer.path().join("lines.txt"), format!("a\nb\n\n{}\nc\n", "x".repeat(5_000)))?;
+    ensure_ends(peer, &format!("{SUBMIT} lines.txt"), 4, "line 4 is refused")?;
+    assert_eq!(export_texts(peer, "")?, ["a", "b"]);
+    let script = format!("printf 'd\\ne\\n' | {SUBMIT} - --ack 1 --wait 100ms");
+    ensure_ends(peer, &script, 5, "line 1 is accepted and durable at this peer, but no other peers")?;
+    assert_eq!(export_texts(peer, "")?, ["a", "b", "d"]);
+    Ok(())
+}
+
+#[test]
+fn a_busy_peer_gets_all_lines_in_order() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    peer.configure("limits: {submissionsMax: 20}\n")?;
+    let _running = peer.start()?;
+    let lines = write_numbered_lines(peer, 600, 8)?;
+    run_script(peer, &format!("{SUBMIT} lines.txt"))?.ok()?;
+    ensure!(export_texts(peer, "")? == lines);
+    Ok(())
+}
+
+#[test]
+fn an_application_submits_at_its_rate_and_exports_only_what_it_may_read() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let applications = "applications:\n\
+        - {name: shop, tokenFile: shop.token, write: [prices, wages], read: [prices], submissionsPerSecond: 20}\n";
+    std::fs::write(peer.path().join("applications.yaml"), applications)?;
+    std::fs::write(peer.path().join("admin.token"), "token-of-the-administrator")?;
+    std::fs::write(peer.path().join("shop.token"), "token-of-the-application-shop")?;
+    peer.require_tokens()?;
+    let running = peer.spawn()?;
+    let answers = || run_script(peer, "sorcha-peer status --token-file admin.token").ok()?.ok().ok();
+    running.await_ready("the peer answers", SOON, answers)?;
+    let lines = write_numbered_lines(peer, 50, 8)?;
+    run_script(peer, &format!("{SUBMIT} lines.txt --token-file shop.token"))?.ok()?;
+    let import = r#"echo '{"text": "secret"}' | sorcha-peer --token-file shop.token submit --import -"#;
+    run_script(peer, &format!("{import} --register wages"))?.ok()?;
+    ensure_ends(peer, &format!("{import} --register news"), 4, "line 1 is refused")?;
+
+    let exported = run_script(peer, "sorcha-peer export --token-file shop.token")?.ok()?;
+    assert_eq!(exported.err, "exported 50 transactions\n");
+    ensure!(export_texts(peer, "--token-file shop.token")? == lines);
+    ensure_ends(peer, "sorcha-peer export --token-file shop.token --register wages", 4, "wages")
+}

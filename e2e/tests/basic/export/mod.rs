@@ -1,0 +1,7 @@
+//! `export`, `submit --each-line` and `submit --import`.
+
+mod harness;
+mod interruptions;
+mod lines;
+mod round_trip;
+mod selection;

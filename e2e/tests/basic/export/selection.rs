@@ -1,0 +1,89 @@
+//! Which transactions `export` selects, and its warnings if they may be fewer than the user expects.
+
+use anyhow::ensure;
+use sorcha_e2e::client::{await_answer, await_count, await_empty_outbox, submit};
+use sorcha_e2e::clock::Clock;
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::{bootstrap, certify, configure, network, start_linked};
+
+use super::harness::{ensure_ends, export_texts, run_script, write_numbered_lines};
+
+#[test]
+fn times_are_those_of_publication_and_deleted_transactions_get_a_warning() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let clock = Clock::make(folder.path())?;
+    let [office, late] = network(["office", "late"])?.map(|peer| peer.with_clock(&clock));
+    let office = &office;
+    let late = &late;
+    configure(&[office, late], "")?;
+    clock.set(-3600)?;
+    certify(&clock, &[office, late])?;
+    let _office_running = office.start()?;
+    submit(office, "orders", b"old")?;
+    let late_running = late.start()?;
+    await_count(late, 1)?;
+    await_empty_outbox(office)?;
+    late_running.stop()?;
+    std::fs::remove_dir_all(late.state())?;
+    clock.set(0)?;
+    submit(office, "orders", b"new")?;
+
+    // With its new disk, this peer receives both transactions now.
+    let late_running = late.start()?;
+    await_count(late, 2)?;
+    for peer in [office, late] {
+        assert_eq!(export_texts(peer, "--from 30m")?, ["new"]);
+        assert_eq!(export_texts(peer, "--from 2020-01-01 --until 30m")?, ["old"]);
+    }
+    ensure_ends(office, "sorcha-peer export --from 2027", 2, "write a day")?;
+    ensure_ends(office, "sorcha-peer export --from 2027-01-01 --until 2027-01-01", 2, "the next day")?;
+
+    late_running.stop()?;
+    late.configure(&format!("{}retention: {{age: 30m}}\n", bootstrap([office])))?;
+    let _late_running = late.start()?;
+    // A peer trusts a clock that has jumped only after some minutes.
+    clock.set(15 * 60)?;
+    await_answer(late, "/v1/status", |status| status["expired"] == 1)?;
+    ensure_ends(late, "sorcha-peer export --from 2020-01-01", 0, "retention has deleted")
+}
+
+#[test]
+fn an_export_at_a_peer_without_its_network_has_a_warning() -> anyhow::Result<()> {
+    let [office, till] = network(["office", "till"])?;
+    let [_office_running, till_running] = start_linked([&office, &till])?;
+    write_numbered_lines(&office, 100, 8)?;
+    run_script(&office, "sorcha-peer submit --register prices --each-line lines.txt --ack 1")?.ok()?;
+    assert_eq!(export_texts(&till, "")?.len(), 100);
+    till_running.stop()?;
+    await_answer(&office, "/v1/status", |status| status["state"] == "offline")?;
+    ensure_ends(&office, "sorcha-peer export", 0, "the peer was offline")
+}
+
+#[test]
+fn a_pattern_without_quotes_or_in_the_place_of_a_name_gets_a_hint() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    for register in ["sales.berlin", "news", "odd*"] {
+        submit(peer, register, register.as_bytes())?;
+    }
+    run_script(peer, "touch sales.csv news notes.txt")?.ok()?;
+    assert_eq!(export_texts(peer, "--register-pattern 'sales.*' --register news")?, ["sales.berlin", "news"]);
+    for command in ["sorcha-peer export", "sorcha-peer tail --no-follow"] {
+        for (options, code, hint) in [
+            ("--register 'sales.*'", 0, "--register-pattern 'sales.*', with the quotes"),
+            ("--register sales.*", 0, "in quotes, as in --register-pattern"),
+            (
+                "--register-pattern sales.*",
+                0,
+                "sales.csv is no register of this peer, but the name of a file",
+            ),
+            ("--register-pattern n*", 2, "in quotes, as in --register-pattern"),
+            ("news.today", 2, "name each register with --register"),
+        ] {
+            ensure_ends(peer, &format!("{command} {options}"), code, hint)?;
+        }
+        let literal = run_script(peer, &format!("{command} --register news --register 'odd*'"))?.ok()?;
+        ensure!(literal.text().lines().count() == 2 && !literal.err.contains("warning"), "{}", literal.err);
+    }
+    Ok(())
+}
