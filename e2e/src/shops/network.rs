@@ -98,7 +98,8 @@ impl Setup {
         self.start("office", host, &["init", network, "--name", "office", &format!("--advertise={address}")])
     }
 
-    fn start(&self, name: &str, host: Host, arguments: &[&str]) -> anyhow::Result<Office> {
+    /// Types `init` or `join` on a new machine.
+    pub fn start(&self, name: &str, host: Host, arguments: &[&str]) -> anyhow::Result<Office> {
         let mut machine = Office::prepare(&PeerProgram::at(&self.program), name, host)?;
         machine.environment.clone_from(&self.environment);
         machine.install(arguments)?;

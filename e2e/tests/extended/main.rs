@@ -23,4 +23,5 @@ mod released_operator;
 mod restarts;
 mod retention;
 mod shops;
+mod small_tills;
 mod vectors;

@@ -256,7 +256,7 @@ const BENCHES: [Bench; 27] = [
     },
     Bench {
         name: "shops",
-        about: "shops behind real NATs link to each other, and go on without their head office (root; 12 minutes)",
+        about: "shops behind real NATs link to each other, and go on without their head office (root; 17 minutes)",
         kind: Kind::Shops(&[
             ("/tills/open/maxMs", "line cut: an order reaches the other till, ms", 0.0..=1_000.0),
             ("/tills/private/maxMs", "the same in a private register, ms", 0.0..=1_000.0),
@@ -268,6 +268,9 @@ const BENCHES: [Bench; 27] = [
             ("/fallback/mostRetries", "further attempts within ten minutes", 0.0..=1.0),
             ("/timeouts/slowestMs", "an order after a rest behind forgetful NATs, ms", 0.0..=2_000.0),
             ("/rest/largestRatio", "bytes of a peer at rest / those of the baseline", 0.0..=1.5),
+            ("/chain/private/copies", "thin lines: uploaded copies of a private sale", 0.0..=1.5),
+            ("/chain/open/copies", "the same in an open register", 0.0..=1.5),
+            ("/chain/rest/mostMbPerDay", "a shop's line at rest, MB a day", 0.0..=30.0),
             ("/released/slowestMs", "an order in a network with older peers, ms", 0.0..=ANY_MORE),
         ]),
     },

@@ -2,6 +2,7 @@
 //! run side by side.
 
 mod cases;
+mod chain;
 mod linking;
 mod outages;
 mod versions;
@@ -55,6 +56,8 @@ enum Scenario {
     Timeouts,
     /// Bytes at rest, beside the baseline
     Rest,
+    /// Bytes on the thin lines of ten shops that share a register
+    Chain,
     /// Networks in which some peers run the baseline
     Released,
 }
@@ -76,6 +79,7 @@ impl Args {
             Scenario::Fallback => linking::measure_fallback(setup, length),
             Scenario::Timeouts => outages::measure_timeouts(setup, length),
             Scenario::Rest => versions::measure_rest(setup, &self.find_baseline()?, length),
+            Scenario::Chain => chain::measure_chain(setup, length),
             Scenario::Released => versions::measure_mixed(setup, &self.find_baseline()?),
         }
     }
@@ -84,7 +88,7 @@ impl Args {
 /// Runs the scenarios. Each prints its result to standard error when it ends, so that a failure does not lose
 /// the other results.
 pub(crate) fn run(place: &Place, args: &Args) -> Result<Value> {
-    if let Some(reason) = lab::lacks(&[]) {
+    if let Some(reason) = lab::lacks(&["tc"]) {
         bail!("the shops cannot be measured here: {reason}");
     }
     let setup = Setup::default()

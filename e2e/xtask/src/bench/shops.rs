@@ -8,7 +8,7 @@ use crate::shell::Workspace;
 /// The options of `bench shops`.
 #[derive(Debug, Default, PartialEq, Eq, clap::Args)]
 pub(super) struct ShopOptions {
-    /// `shops` alone: only some of tills, pairs, outage, fallback, timeouts, rest and released
+    /// `shops` alone: only some of tills, pairs, outage, fallback, timeouts, rest, chain and released
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     scenarios: Vec<String>,
     /// `shops` alone: pairs of shops for each delay and number of NATs (20 by default)

@@ -43,8 +43,8 @@ pub(crate) struct QuietLink {
     notified_is_watcher: bool,
     /// The remote peer has chosen this peer as its watcher.
     is_watched: bool,
-    /// Both peers are linked to the same hub, a peer that spreads transactions for them. The link is then only
-    /// a spare, and is pinged every `QUIET_MAX`.
+    /// Both peers are linked to the same hub, a peer that spreads transactions for them. The link is then
+    /// only a spare, and is pinged every `QUIET_MAX`.
     pub(super) shares_hub: bool,
     /// An earlier link to the remote peer was cut in the long silence of a spare link.
     was_cut_as_spare: bool,

@@ -21,8 +21,8 @@ use crate::links::hubs::{has_thin_line, is_on_lan, is_served_by, list_hub_links}
 use crate::links::{Links, Session};
 use crate::types::{LinkId, PeerId, Time};
 
-/// A detour for a backlog ends after this long without a transaction. Guess: the hub may still have to link to
-/// the other shop, and to compare with it.
+/// A detour for a backlog ends after this long without a transaction. Guess: the hub may still have to link
+/// to the other shop, and to compare with it.
 const BACKLOG_PATIENCE: Duration = Duration::from_secs(6);
 /// The same for a few transactions. Guess: a few round trips.
 const STRAGGLERS_PATIENCE: Duration = Duration::from_secs(2);

@@ -114,8 +114,8 @@ impl Announcer {
         }
     }
 
-    /// Announces a transaction of this peer on all links but `hub`, whose remote peer was to spread it and has
-    /// not acknowledged it. Pushes would be quicker, but the cause may be a congested line.
+    /// Announces a transaction of this peer on all links but `hub`, whose remote peer was to spread it and
+    /// has not acknowledged it. Pushes would be quicker, but the cause may be a congested line.
     pub(crate) fn announce_past_hub(&mut self, envelope: &Envelope, hub: LinkId, net: &mut Network<'_>) {
         let header = envelope.header();
         if !net.ctx.registers.is_valid(header) || net.ctx.erasures.covers(envelope) {

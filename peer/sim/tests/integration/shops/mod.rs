@@ -6,5 +6,6 @@ mod nats;
 mod neighbours;
 mod outages;
 mod sales;
+mod thin_lines;
 mod week;
 mod whole_runs;
