@@ -373,7 +373,8 @@ def packed():
 BODIES = {"hello": 16, "hello_codings": 16, "hello_references": 16, "ack": 17, "ping": 18, "pong": 19, "pong_with_clock": 19, "goodbye": 20, "announce": 22, "fetch": 23, "fetch_whole": 23,
           "chunk_request": 24, "chunk": 25, "chunk_packed": 25, "unavailable": 26, "records_request": 27, "records": 28,
           "sync": 29, "holds_request": 30, "holds": 31, "missed": 32, "hello_offers": 16, "chunk_offer": 39,
-          "hello_quiet": 16, "ping_watch": 18, "ping_unwatch": 18, "ping_alarm": 18, "pong_with_digest": 19, "records_routed": 28}
+          "hello_quiet": 16, "ping_watch": 18, "ping_unwatch": 18, "ping_alarm": 18, "pong_with_digest": 19, "records_routed": 28,
+          "hello_hub": 16, "ping_hubs": 18}
 
 
 def frames():
@@ -432,7 +433,7 @@ def said_by(number, body):
     if number == 16:
         return {"rows": body[7], "codings": ["LZ4_BLOCK"] if body.get(10) == b"\1" else [],
                 "references": bool(body.get(11, 0)), **({"extensions": list(body[12])} if 12 in body else {}),
-                **({"quiet": True} if body.get(16) else {})}
+                **({"quiet": True} if body.get(16) else {}), **({"is_hub": True} if body.get(17) else {})}
     if number == 39:
         return {"id": body[1].hex(), "chunks": [at for at in range(8 * len(body[2])) if body[2][at // 8] >> at % 8 & 1]}
     if number == 17:
@@ -440,8 +441,10 @@ def said_by(number, body):
         return {"ack": 12, "acknowledges": sorted({12} | {12 - 1 - bit for bit in range(64) if 5 >> bit & 1})}
     if number in (18, 19):
         clock = {"clock_unix_ms": body[3]} if 3 in body else {}
-        notices = {1: "NOTICE_WATCH", 2: "NOTICE_UNWATCH", 3: "NOTICE_ALARM"}
+        notices = {1: "NOTICE_WATCH", 2: "NOTICE_UNWATCH", 3: "NOTICE_ALARM", 4: "NOTICE_HUBS"}
         notice = {"notice": notices[body[5]]} if 5 in body else {}
+        if 7 in body:
+            notice["hubs"] = [int.from_bytes(body[7][at:at + 8], "little") for at in range(0, len(body[7]), 8)]
         digest = {"transactions": body[6]} if 6 in body else {}
         return {"nonce": body[1], "members": body[2], **clock, **notice, **digest}
     if number == 20:

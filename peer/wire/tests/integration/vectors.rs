@@ -17,7 +17,7 @@ use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord, certificate_digest};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{
-    Fingerprint, Frame, GoodbyeReason, Hello, Message, Missing, PingNotice, Push, Sync, SyncBound,
+    Fingerprint, Frame, GoodbyeReason, Hello, Hubs, Message, Missing, PingNotice, Push, Sync, SyncBound,
     SyncContent, SyncRange, short_id,
 };
 use sorcha_peer_core::payload::{Coding, Codings, Payload};
@@ -344,6 +344,20 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
             "records_routed",
             json!({"peers": [PeerId::of_uri(URI).to_string()], "news": true, "routed": true}),
             Message::Records { records: vec![Arc::new(record())], news: true, routed: true },
+        ),
+        (
+            "hello_hub",
+            json!({"rows": 8, "codings": [], "references": false, "quiet": true, "is_hub": true}),
+            Message::Hello(Hello { quiet: true, is_hub: true, ..hello(Codings::NONE, false) }),
+        ),
+        (
+            "ping_hubs",
+            json!({"nonce": 99, "members": 7, "notice": "NOTICE_HUBS", "hubs": [5, 6]}),
+            Message::Ping {
+                nonce: 99,
+                members: 7,
+                notice: Some(PingNotice::Hubs(Hubs::from_prefixes([5, 6]))),
+            },
         ),
     ];
     let number = |(at, (name, fields, message))| {
