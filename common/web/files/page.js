@@ -71,6 +71,39 @@ export function say(node, said, tone = "") {
   }
 }
 
+/**
+ * The parts of `text`, with each of the `words` in a `mark` element, in any letter case.
+ * @type {(text: string, words: string[]) => (string | HTMLElement)[]}
+ */
+export function marked(text, words) {
+  if (words.length === 0) return [text];
+  const choices = words.map((word) => word.replace(/[\\^$.*+?()[\]{}|/]/g, "\\$&"));
+  return text.split(new RegExp(`(${choices.join("|")})`, "iu")).map((part, at) => (at % 2 === 1 ? el("mark", {}, part) : part));
+}
+
+const COPIED_MS = 2_000;
+
+/**
+ * A button that copies the text of `source`.
+ * @param {HTMLElement} source
+ * @param {() => string} [text] What to copy instead, if `source` shows it in another form.
+ */
+export function copyButton(source, text = () => source.textContent) {
+  const control = button("Copy", copy, { "aria-live": "polite" });
+  async function copy() {
+    try {
+      await navigator.clipboard.writeText(text());
+      say(control, "Copied");
+    } catch {
+      // Over plain HTTP, only a page of this machine has `navigator.clipboard`.
+      getSelection()?.selectAllChildren(source);
+      say(control, document.execCommand("copy") ? "Copied" : "Selected");
+    }
+    setTimeout(() => say(control, "Copy"), COPIED_MS);
+  }
+  return control;
+}
+
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
 /** @param {number} count */

@@ -1,7 +1,7 @@
 // Shows the problems that a peer or the operator reports. The pages never decide themselves what is a problem.
 // @ts-check
 
-import { button, count, counted, el, keyedChildren, listed, say, when } from "./page.js";
+import { button, copyButton, count, counted, el, keyedChildren, listed, say, when } from "./page.js";
 
 /**
  * @typedef {object} Problem
@@ -24,7 +24,6 @@ import { button, count, counted, el, keyedChildren, listed, say, when } from "./
 const UNFOLDED_MAX = 5;
 /** Further problems are only counted. */
 const LISTED_MAX = 100;
-const COPIED_MS = 2_000;
 
 /** @param {string} health */
 const isKnown = (health) => health === "working" || health === "failing";
@@ -60,19 +59,6 @@ function conclusion({ health, problems, unknownPeerCount = 0, unknownPeers = [] 
   return problems.length === 0 ? ["No problems. Nothing needs your attention.", "good"] : [""];
 }
 
-/** @type {(command: HTMLElement, control: HTMLElement) => Promise<void>} */
-async function copy(command, control) {
-  try {
-    await navigator.clipboard.writeText(command.textContent);
-    say(control, "Copied");
-  } catch {
-    // Over plain HTTP, only a page of this machine has `navigator.clipboard`.
-    getSelection()?.selectAllChildren(command);
-    say(control, document.execCommand("copy") ? "Copied" : "Selected");
-  }
-  setTimeout(() => say(control, "Copy"), COPIED_MS);
-}
-
 /** @param {Problem} problem */
 function circumstances(problem) {
   const { code, sinceUnixMs, seenBy, mutedUntilUnixMs } = problem;
@@ -101,9 +87,8 @@ function createItem(action) {
   let shown;
   const [severity, message, command, about] = [el("span", { class: "badge" }), el("strong"), el("code"), el("small")];
   const nextStep = el("p", { class: "next-step" });
-  const copyButton = button("Copy", () => copy(command, copyButton), { "aria-live": "polite" });
   const actionButton = button("", () => action?.press(shown), { class: "action" });
-  const commandLine = el("p", { class: "command" }, command, copyButton);
+  const commandLine = el("p", { class: "command" }, command, copyButton(command));
   const node = el("li", {}, severity, el("div", {}, message, nextStep, commandLine, about), actionButton);
   /** @param {ListedProblem} problem */
   function update(problem) {

@@ -7,23 +7,26 @@ const RETRY_MAX_MS = 15_000;
 /** How often a paused poll checks whether it is wanted again. */
 const WANTED_MS = 100;
 
-const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
+export const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
 const jittered = (ms) => ms * (0.5 + Math.random() / 2);
 
-/** The answer, or an error whose message is the peer's own sentence. */
-export async function ask(path, timeoutMs = TIMEOUT_MS, method = "GET") {
-  const answer = await fetch(path, { method, signal: AbortSignal.timeout(timeoutMs), cache: "no-store" });
+/** The answer, or an error whose message is the peer's own sentence. `options` are those of `fetch`. */
+export async function request(path, options) {
+  const answer = await fetch(path, { ...options, cache: "no-store" });
   if (!answer.ok) {
     const problem = await answer.json().catch(() => ({}));
-    throw new Error(problem.detail ?? problem.title ?? `the peer answered ${answer.status}`);
+    throw Object.assign(new Error(problem.detail ?? problem.title ?? `the peer answered ${answer.status}`), { status: answer.status });
   }
   return answer;
 }
 
-export const json = async (path, timeoutMs) => (await ask(path, timeoutMs)).json();
+/** As `request`, with a timeout. */
+export const ask = (path, timeoutMs = TIMEOUT_MS, method = "GET") => request(path, { method, signal: AbortSignal.timeout(timeoutMs) });
+
+export const json = async (path, timeoutMs = TIMEOUT_MS) => (await ask(path, timeoutMs)).json();
 
 /** Polls while the page is visible and `wanted` returns true. Passes results to `got` and errors to `failed`. */
-export async function watch(read, everyMs, { got, failed = () => {}, wanted = () => true }) {
+export async function watch(read, everyMs, { got = () => {}, failed = () => {}, wanted = () => true }) {
   let wait = RETRY_MIN_MS;
   for (;;) {
     if (document.hidden || !wanted()) {
@@ -42,32 +45,23 @@ export async function watch(read, everyMs, { got, failed = () => {}, wanted = ()
   }
 }
 
-/** Reads server-sent events of any name; `EventSource` delivers only names that were registered. */
-export async function events(path, { got, opened, closed }) {
-  let wait = RETRY_MIN_MS;
+/**
+ * Reads server-sent events of any name until the stream ends; `EventSource` delivers only names that were registered.
+ *
+ * A browser opens at most six connections to a server for all its tabs together. Follow a stream only while the reader looks at it.
+ */
+export async function readEvents(path, signal, got) {
+  const answer = await request(path, { signal });
+  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
   for (;;) {
-    try {
-      const answer = await fetch(path, { cache: "no-store" });
-      if (!answer.ok) throw new Error(`the peer answered ${answer.status}`);
-      opened();
-      wait = RETRY_MIN_MS;
-      const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
-      let rest = "";
-      for (;;) {
-        const { done, value } = await reader.read();
-        if (done) break;
-        const parts = (rest + value).split("\n\n");
-        rest = parts.pop();
-        for (const part of parts) {
-          const data = part.split("\n").filter((line) => line.startsWith("data:"));
-          if (data.length > 0) got(JSON.parse(data.map((line) => line.slice(5)).join("\n")));
-        }
-      }
-    } catch {
-      // Reported below, and retried.
+    const { done, value } = await reader.read();
+    if (done) return;
+    const parts = (rest + value).split("\n\n");
+    rest = parts.pop();
+    for (const part of parts) {
+      const data = part.split("\n").filter((line) => line.startsWith("data:"));
+      if (data.length > 0) got(JSON.parse(data.map((line) => line.slice(5)).join("\n")));
     }
-    closed();
-    await sleep(jittered(wait));
-    wait = Math.min(wait * 2, RETRY_MAX_MS);
   }
 }

@@ -1,7 +1,7 @@
 // Tables that show one page of rows at a time. On a narrow screen, the style sheet turns each row into a card.
 // @ts-check
 
-import { button, compareTexts, count, counted, el, keyedChildren, say, search } from "./page.js";
+import { button, compareTexts, count, counted, el, keyedChildren, marked, say, search } from "./page.js";
 
 /**
  * @template T
@@ -11,6 +11,7 @@ import { button, compareTexts, count, counted, el, keyedChildren, say, search } 
  * @property {(item: T) => string | number} [key] What the column is sorted by.
  * @property {(item: T) => string | false} [link] The URL of the text, if it has one.
  * @property {(item: T) => void} [press] Makes the text a button.
+ * @property {() => string[]} [marks] Words to highlight in the text.
  * @property {boolean} [number] Aligns the text to the right.
  * @property {boolean} [long] Lets the text break anywhere.
  * @property {boolean} [dot] Puts a dot of the tone's colour before the text.
@@ -23,6 +24,8 @@ const ROWS_PER_PAGE = 25;
 const CARDS_PER_PAGE = 10;
 const CELL_CLASSES = /** @type {const} */ (["number", "long", "press"]);
 
+const pageSize = () => (NARROW.matches ? CARDS_PER_PAGE : ROWS_PER_PAGE);
+
 /** @type {<T>(column: Column<T>, item: T) => string[]} */
 const content = (column, item) => [column.cell(item)].flat();
 
@@ -34,13 +37,15 @@ export class Rows {
   /** @type {(T & {key: string | number})[]} */
   #items = [];
   #page = 0;
+  /** @type {(() => Promise<void>) | undefined} */
+  #loadMore;
   #table;
   #columns;
   #showRows;
   #none;
   #position = el("span");
   #previous = button("Previous", () => this.turnTo(this.#page - 1));
-  #next = button("Next", () => this.turnTo(this.#page + 1));
+  #next = button("Next", () => this.#turnToNext());
   #pager = el("p", { class: "pager", hidden: true }, this.#position, this.#previous, this.#next);
 
   /**
@@ -64,12 +69,25 @@ export class Rows {
   /**
    * `items`: in the order wanted, each with a `key`.
    * @param {(T & {key: string | number})[]} items
+   * @param {() => Promise<void>} [loadMore] If further items may follow: shows a longer list. Called when the reader turns to them.
    */
-  show(items) {
+  show(items, loadMore) {
     this.#items = items;
+    this.#loadMore = loadMore;
     this.#table.hidden = items.length === 0;
     this.#none.hidden = items.length > 0;
     this.turnTo(this.#page);
+  }
+
+  /** The page that is shown, counted from 0. */
+  get page() {
+    return this.#page;
+  }
+
+  async #turnToNext() {
+    const page = this.#page;
+    if (this.#items.length < (page + 2) * pageSize()) await this.#loadMore?.();
+    if (this.#page === page) this.turnTo(page + 1);
   }
 
   /**
@@ -77,7 +95,7 @@ export class Rows {
    * @param {number} page
    */
   turnTo(page) {
-    const size = NARROW.matches ? CARDS_PER_PAGE : ROWS_PER_PAGE;
+    const size = pageSize();
     const lastPage = Math.max(0, Math.ceil(this.#items.length / size) - 1);
     this.#page = Math.max(0, Math.min(page, lastPage));
     const first = this.#page * size;
@@ -86,11 +104,11 @@ export class Rows {
       if (column.optional) this.heads[at].hidden = !this.#items.some((item) => content(column, item)[0]);
     });
     this.#showRows(items);
-    this.#pager.hidden = lastPage === 0;
-    say(this.#position, `${count(first + 1)} to ${count(first + items.length)} of ${count(this.#items.length)}`);
+    this.#pager.hidden = lastPage === 0 && !this.#loadMore;
+    say(this.#position, `${count(first + 1)} to ${count(first + items.length)} of ${count(this.#items.length)}${this.#loadMore ? " or more" : ""}`);
     // A button with `disabled` would lose the keyboard's focus.
     this.#previous.ariaDisabled = String(this.#page === 0);
-    this.#next.ariaDisabled = String(this.#page === lastPage);
+    this.#next.ariaDisabled = String(this.#page === lastPage && !this.#loadMore);
   }
 
   #createRow() {
@@ -110,6 +128,8 @@ export class Rows {
         if (url) value.setAttribute("href", url);
         else value.removeAttribute("href");
         say(value, text, tone);
+        const words = column.marks?.() ?? [];
+        if (words.length > 0 && value.childElementCount === 0) value.replaceChildren(...marked(value.textContent, words));
         value.hidden = !text;
         cells[at].hidden = this.heads[at].hidden;
       });

@@ -127,6 +127,20 @@ fn cause_trouble(network: &Network) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Inspects the matches of a search and the page of one of them, and returns to the overview.
+fn inspect_search(inspection: &mut Inspection, network: &Network) -> anyhow::Result<()> {
+    let order = r#"{"order":1001,"customer":"Zoë","paid":true,"lines":[{"item":"tea","cents":450}]}"#;
+    network.cli("0", &["submit", "--register", "orders", "--header", "type:order", "--text", order])?.ok()?;
+    inspection.browser.run("location.hash = 'transactions?text=1001'")?;
+    inspection.browser.until("the match", NOTICED, &page_contains("1 found."))?;
+    inspection.inspect("search")?;
+    inspection.browser.run("document.querySelector('#latest a').click()")?;
+    let is_loaded = format!("{} && {}", page_contains("billing"), page_contains("Download"));
+    inspection.browser.until("the transaction", NOTICED, &is_loaded)?;
+    inspection.inspect("transaction")?;
+    inspection.browser.run("location.hash = 'network'").map(drop)
+}
+
 #[test]
 fn every_view_fits_the_screen_and_has_no_serious_accessibility_fault() -> anyhow::Result<()> {
     let Some(browser) = Browser::start(1280, 900)? else {
@@ -155,6 +169,8 @@ fn every_view_fits_the_screen_and_has_no_serious_accessibility_fault() -> anyhow
     let inspected = inspect_both("broken", "document.querySelector('#problems li')");
     kill(frozen, Signal::CONT);
     inspected?;
+
+    inspect_search(&mut inspection, &network)?;
 
     inspection
         .browser

@@ -4,6 +4,7 @@ mod accessible;
 mod large;
 mod partners;
 mod peer;
+mod search;
 
 use std::time::Duration;
 
@@ -103,6 +104,9 @@ fn a_network_is_on_one_page_and_a_test_reaches_all_of_it() -> anyhow::Result<()>
         NOTICED,
         &element_contains("picture-about", "3 links between 3 peers"),
     )?;
+    let link = "document.querySelector('#peers-table a')?.href";
+    let admin = network.endpoint("-0")?.admin;
+    browser.until("the way to a peer", NOTICED, &format!("{link} === 'http://{admin}/dashboard/'"))?;
     browser.run("document.getElementById('test-do').click()")?;
     browser.until("when all have the test", NOTICED, &element_contains("test-said", "all 3 after"))?;
 
@@ -230,7 +234,12 @@ fn activity_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
     std::thread::sleep(Duration::from_millis(2_500));
     await_shown(&browser, "the transaction in the list still", SHOWN, &page_contains(&id[..16]))?;
     browser.run("document.querySelector('#latest a').click()")?;
-    browser.until("who holds it", NOTICED, &page_contains("this peer and 1 of the other peers asked"))?;
+    let holders = "document.querySelector('#holders-table tbody').textContent";
+    browser.until(
+        "who holds it",
+        NOTICED,
+        &format!("{holders} === 'aliceholds it (this peer)bobholds it'"),
+    )?;
     let body = "document.querySelector('#found pre')?.textContent";
     await_shown(
         &browser,
@@ -238,6 +247,8 @@ fn activity_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
         SHOWN,
         &format!("{body} === {}", serde_json::json!(HOSTILE)),
     )?;
+    browser.run("document.getElementById('found-back').click()")?;
+    browser.until("the list", NOTICED, "!document.getElementById('transaction-list').hidden")?;
     // A search is not repeated, so alice must hold the transaction by then.
     bob.cli(&["submit", "--text", "x", "--register", "orders", "--ack", "1"])?.ok()?;
     let search = |register: &str, found: &str| {

@@ -1,6 +1,6 @@
 // All peers of the network, to be sorted and searched.
 
-import { $, count, listed } from "./page.js";
+import { $, copyButton, count, listed, say } from "./page.js";
 import { isMuted } from "./problems.js";
 import { sortable } from "./table.js";
 
@@ -18,10 +18,17 @@ export function peerState({ report, silent }) {
   return [state, TONES[state] ?? "quiet"];
 }
 
+/** A browser cannot reach a pod, so the page gives the command that forwards a port to it. */
+function showCommand({ name, network }) {
+  say($("forward-title"), `Open the dashboard of ${name}`);
+  say($("forward-command"), `kubectl sorcha dashboard --open -n ${network.namespace} --network ${network.name} --peer ${name} --port 0`);
+  $("forward").showModal();
+}
+
 /** `after` returns how long the last test transaction took to a peer, as text. */
 export function peers(after) {
   const columns = [
-    { name: "Name", long: true, key: (peer) => peer.name, cell: (peer) => peer.name },
+    { name: "Name", long: true, key: (peer) => peer.name, cell: (peer) => peer.name, link: (peer) => peer.dashboard },
     { name: "State", dot: true, key: (peer) => peerState(peer)[0], cell: peerState },
     { name: "Problems", optional: true, key: (peer) => -peer.codes.length, cell: (peer) => listed(peer.codes) },
     { name: "Site", long: true, optional: true, key: fromReport((report) => report.site), cell: fromReport((report) => report.site) },
@@ -30,6 +37,7 @@ export function peers(after) {
     { name: "Outbox", number: true, key: fromReport((report) => -report.outbox, 1), cell: fromReport((report) => count(report.outbox)) },
     { name: "Test", number: true, optional: true, key: (peer) => after(peer.name), cell: (peer) => after(peer.name) },
     { name: "Version", key: fromReport((report) => report.software), cell: fromReport((report) => report.software.split("/").at(-1)) },
+    { name: "", optional: true, press: showCommand, cell: (peer) => (peer.dashboard ? "" : "Dashboard…") },
   ];
   const show = sortable({
     table: $("peers-table"),
@@ -39,9 +47,11 @@ export function peers(after) {
     noun: "peer",
     text: (peer) => [peer.name, peer.pool, peerState(peer)[0], peer.report?.site, peer.report?.software, ...peer.codes].join(" "),
   });
+  $("forward-command").after(copyButton($("forward-command")));
+  $("forward-close").addEventListener("click", () => $("forward").close());
   return (network) => {
     const bySubject = Map.groupBy(network.problems.filter((problem) => !isMuted(problem)), (problem) => problem.subject);
     const codes = (peer) => bySubject.get(peer.name)?.map((problem) => problem.code) ?? [];
-    show(network.peers.map((peer) => ({ ...peer, key: peer.uri, codes: codes(peer) })));
+    show(network.peers.map((peer) => ({ ...peer, key: peer.uri, network, codes: codes(peer) })));
   };
 }

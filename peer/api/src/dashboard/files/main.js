@@ -10,11 +10,13 @@ import { grid } from "./grid.js";
 import { problemsWithMutes } from "./mutes.js";
 import { setKnownPeers, setOwnNetwork } from "./names.js";
 import { network } from "./network.js";
+import { $ } from "./page.js";
 import { linkDetails, peers } from "./peers.js";
 import { openRegisters, privateRegisters } from "./registers.js";
 import { settings } from "./settings.js";
-import { events as stream, json, watch } from "./source.js";
+import { json, watch } from "./source.js";
 import { status } from "./status.js";
+import { transaction } from "./transaction.js";
 import { transactions } from "./transactions.js";
 
 /** Without an answer for this long, the page shows a warning. */
@@ -24,24 +26,39 @@ const NAMES_MS = 20_000;
 /** Each request for the network's problems makes all linked peers work, so it is rarer in a large network: 30 s with 10,000 peers. */
 const PROBLEMS_MS_PER_PEER = 3;
 
+/** The open tab, or `transaction` for the page of one transaction. */
 let view = "";
 let ownStatus;
+const hasStatus = Promise.withResolvers();
 let subscribers = [];
 let namesReadAt = 0;
 let problemsReadAt = 0;
 
-const log = events();
-const recent = transactions(log.of);
+const list = transactions();
+const details = transaction(list);
 const bans = banned();
 const [showStatus, showNetwork, showCursors] = [status(), network(), cursors()];
 const [showPeers, showLinkDetails, showGrid] = [peers(bans.open), linkDetails(), grid()];
 const freshness = watchFreshness("peer", STALE_MS);
 
+/** Shows the list of transactions or one of them. Waits for the status, which tells own peers from those of partners. */
+async function openTransactions(rest, isReturning) {
+  const hash = location.hash;
+  await hasStatus.promise;
+  if (location.hash !== hash) return;
+  if (view === "transaction") details.open(rest.slice(1).toLowerCase());
+  else list.open(new URLSearchParams(rest), isReturning);
+}
+
 followTabs({
   aliases: { overview: "details", grid: "details" },
   opened(name, rest) {
-    view = name;
-    if (view === "transactions") recent.open(rest);
+    const isReturning = view === "transaction";
+    view = name === "transactions" && rest.startsWith("/") ? "transaction" : name;
+    $("transaction-list").hidden = view !== "transactions";
+    $("transaction").hidden = view !== "transaction";
+    list.cancel();
+    if (name === "transactions") openTransactions(rest, isReturning);
   },
 });
 
@@ -53,9 +70,9 @@ function poll(views, everyMs, { read, show, failed }) {
 watch(() => json("/v1/status"), 1_000, {
   failed: freshness.failed,
   got(answer) {
-    if (!ownStatus) stream(log.path, log);
     ownStatus = answer;
     setOwnNetwork(answer.uri);
+    hasStatus.resolve();
     showStatus(answer);
     freshness.answered();
   },
@@ -82,7 +99,8 @@ watch(problems.read, 1_000, {
     problems.show(report);
   },
 });
-watch(recent.read, 1_000, { wanted: () => ownStatus && view === "transactions" && !recent.isSearch(), got: recent.got });
+watch(list.refresh, 1_000, { wanted: () => ownStatus && view === "transactions" && list.isLive() });
+watch(details.refresh, 2_000, { wanted: () => view === "transaction" });
 
 poll(["network"], 500, { read: () => json("/v1/members"), show: (answer) => showNetwork(answer, ownStatus, subscribers) });
 poll(["network"], 5_000, charts());
@@ -98,4 +116,5 @@ poll(["registers"], 3_000, openRegisters(() => subscribers));
 poll(["registers"], 3_000, privateRegisters(() => subscribers));
 poll(["peers"], 1_500, bans);
 poll(["log"], 3_000, actions());
+poll(["events"], 1_000, events());
 poll(["configuration"], 30_000, { read: () => json("/dashboard/settings"), show: settings() });

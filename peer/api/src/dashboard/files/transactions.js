@@ -1,116 +1,173 @@
-// The latest transactions, and the details of one.
+// The list of transactions with its search form. The URL holds the form's fields, so that a search can be bookmarked and shared.
+// @ts-check
 
 import { peerName, registerName } from "./names.js";
-import { $, bytes, count, el, moment, onSubmit, say, span, when } from "./page.js";
-import { ask, json } from "./source.js";
+import { $, bytes, count, counted, el, onSubmit, say, when } from "./page.js";
+import { Search } from "./search.js";
+import { json } from "./source.js";
 import { Rows } from "./table.js";
 
-const LATEST = 50;
-/** A search reads the labels of the whole store if need be. */
-const SEARCH_MS = 30_000;
-/** Longer bodies are not shown. */
-const BODY_BYTES = 64 * 1024;
-/** How long other peers are asked whether they hold a transaction. */
-const HOLDERS_WAIT_MS = 2_000;
+/** @import {Match} from "./search.js" */
 
-const latency = (one) => Math.max(0, one.receivedUnixMs - one.publishedUnixMs);
-const COLUMNS = [
-  { name: "Received", cell: (one) => when(one.receivedUnixMs) },
-  { name: "Transaction", cell: (one) => one.id.slice(0, 16), link: (one) => `#transactions/${one.id}` },
-  { name: "Origin", long: true, cell: (one) => peerName(one.origin) },
-  { name: "Register", long: true, cell: (one) => (one.private ? `${one.register} (private)` : one.register && registerName(one.register)) },
-  { name: "Size", number: true, cell: (one) => bytes(one.bodyBytes) },
-  { name: "Latency", number: true, cell: (one) => span(latency(one)) },
-];
+/** Characters of a transaction's headers in the list. */
+const HEADERS_CHARS_MAX = 60;
+/** Names of each kind of register that the form suggests. */
+const SUGGESTED_MAX = 250;
+const FIELDS = ["text", "register", "header", "from", "until", "oldestFirst"];
 
-/** The body as text, or what it is instead. */
-async function body(one) {
-  if (one.bodyBytes > BODY_BYTES) return `${bytes(one.bodyBytes)}: \`sorcha-peer get ${one.id.slice(0, 16)}\` saves it`;
-  const content = await (await ask(`/v1/transactions/${one.id}/body`)).arrayBuffer();
-  try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(content);
-  } catch {
-    return `${bytes(one.bodyBytes)} of binary data`;
+/** @param {string} name */
+const field = (name) => /** @type {HTMLInputElement} */ ($(`search-${name}`));
+
+/** The filled fields of the form. Times are typed in the local zone, and written in UTC. */
+function readForm() {
+  const form = new URLSearchParams();
+  for (const name of FIELDS) {
+    const { type, value } = field(name);
+    if (value) form.set(name, type === "datetime-local" ? new Date(value).toISOString() : value);
+  }
+  return form;
+}
+
+/** @param {URLSearchParams} form */
+function fillForm(form) {
+  for (const name of FIELDS) {
+    const value = form.get(name) ?? "";
+    if (field(name).type !== "datetime-local") field(name).value = value;
+    else field(name).valueAsNumber = Date.parse(value) - new Date(value).getTimezoneOffset() * 60_000;
   }
 }
 
-export function transactions(eventsOf) {
-  const rows = new Rows($("latest"), COLUMNS, "There are no transactions to show.");
-  const find = $("find-id");
-  /** The query of a search; empty: the latest are shown as they come. */
-  let searched = "";
+async function suggestRegisters() {
+  const paths = [`/v1/open-registers?sort=last&limit=${SUGGESTED_MAX}`, `/v1/registers?limit=${SUGGESTED_MAX}`];
+  const [open, own] = await Promise.all(paths.map((path) => json(path).catch(() => ({}))));
+  const registers = [...(open.openRegisters ?? []), ...(own.registers ?? [])];
+  $("search-registers").replaceChildren(...registers.map(({ name }) => el("option", { value: name })));
+}
 
-  function got(page) {
-    rows.show(page.transactions.map((one) => ({ ...one, key: one.id })).reverse());
+/** @type {(match: Match) => string | [string, string]} */
+function describeBody({ transaction, excerpt, excerptOffset, more }) {
+  if (transaction.erased) return ["erased", "quiet"];
+  if (transaction.bodyBytes === 0) return ["empty", "quiet"];
+  if (excerpt.includes("\0")) return ["binary data", "quiet"];
+  return `${excerptOffset > 0 ? "…" : ""}${excerpt.replace(/\s+/g, " ")}${more ? "…" : ""}`;
+}
+
+/**
+ * The first few headers. Those that contain one of the `words` come first.
+ * @type {(match: Match, words: string[]) => string}
+ */
+function describeHeaders({ transaction }, words) {
+  const lines = Object.entries(transaction.headers ?? {}).map(([name, value]) => `${name}: ${value}`);
+  const hasWord = (/** @type {string} */ line) => Number(words.some((word) => line.toLowerCase().includes(word.toLowerCase())));
+  const characters = [...lines.sort((one, other) => hasWord(other) - hasWord(one)).join(", ")];
+  return characters.slice(0, HEADERS_CHARS_MAX).join("") + (characters.length > HEADERS_CHARS_MAX ? "…" : "");
+}
+
+/** @type {(words: () => string[]) => import("./table.js").Column<Match>[]} */
+const columns = (words) => [
+  { name: "Transaction", cell: ({ key }) => key.slice(0, 16), link: ({ key }) => `#transactions/${key}` },
+  { name: "Arrived", cell: ({ transaction }) => when(transaction.receivedUnixMs) },
+  { name: "Register", long: true, cell: ({ transaction: one }) => (one.private ? `${one.register} (private)` : one.register && registerName(one.register)) },
+  { name: "Origin", long: true, cell: ({ transaction }) => peerName(transaction.origin) },
+  { name: "Size", number: true, cell: ({ transaction }) => bytes(transaction.bodyBytes) },
+  { name: "Headers", long: true, optional: true, marks: words, cell: (match) => describeHeaders(match, words()) },
+  { name: "Body", long: true, marks: words, cell: describeBody },
+];
+
+export function transactions() {
+  /** The form's fields as they stand in the URL. Empty: the latest transactions are shown as they arrive. */
+  let query = "";
+  let search = new Search(new URLSearchParams());
+  /** @type {AbortController | undefined} Cancels the search while it runs. */
+  let running;
+  /** Why the search has stopped before it had enough matches. */
+  let interruption = "";
+  const rows = new Rows($("latest"), columns(() => search.words));
+  const progress = /** @type {HTMLProgressElement} */ ($("search-progress"));
+
+  function draw() {
+    const { matches, isComplete, searched } = search;
+    rows.show(matches, isComplete || running || interruption ? undefined : advance);
+    const found = `${count(matches.length)} found${isComplete ? "" : " so far"}. Searched ${counted(searched, "transaction")}.`;
+    const latest = isComplete && matches.length === 0 ? "This peer holds no transactions." : "";
+    $("search-running").hidden = !running || !query;
+    progress.value = search.progress;
+    say($("search-count"), found);
+    // A screen reader announces this element, so it does not change at every step.
+    say($("search-said"), running ? "" : `${interruption} ${query ? found : latest}`.trim());
+    say($("search-warnings"), search.warnings.join(" "));
+    $("search-continue").hidden = !interruption;
   }
-  async function search() {
-    rows.turnTo(0);
-    const [register, until] = [$("search-register").value, $("search-until").value];
-    const query = new URLSearchParams();
-    if (register) query.set("register", register);
-    if (until) query.set("until", new Date(until).toISOString());
-    searched = String(query);
-    if (!searched) return say($("search-said"), "");
-    say($("search-said"), "Searching…");
+
+  async function advance() {
+    const own = new AbortController();
+    running?.abort();
+    running = own;
+    interruption = "";
+    draw();
     try {
-      const page = await json(`/v1/transactions?latest=${LATEST}&${searched}`, SEARCH_MS);
-      got(page);
-      say($("search-said"), page.transactions.length === LATEST ? `The last ${LATEST} are shown.` : `${page.transactions.length} found.`);
+      await search.advance(own.signal, draw);
     } catch (error) {
-      say($("search-said"), error.message, "warn");
+      if (!own.signal.aborted) interruption = `The search failed: ${/** @type {Error} */ (error).message}.`;
     }
-  }
-  onSubmit($("search"), search);
-
-  /** `beginning`: an id, or the part of it that `sorcha-peer tail` prints. */
-  async function show(beginning) {
-    const found = $("found");
-    if (!/^[0-9a-f]{8,64}$/.test(beginning)) {
-      return found.replaceChildren(el("p", { class: "warn" }, "Enter an id of 64 hexadecimal digits, or at least its first 8."));
-    }
-    try {
-      const one = await json(`/v1/transactions/${beginning}`);
-      const id = one.id;
-      const holders = el("span", {}, "asking other peers…");
-      const about = [
-        ["transaction", el("code", {}, id)],
-        ["origin", one.origin],
-        ["published", `${moment(one.publishedUnixMs)}, sequence ${count(one.sequence)} in run ${one.incarnation} of the publishing peer`],
-        ["received", `${span(latency(one))} later`],
-        ["size", bytes(one.bodyBytes)],
-        [one.private ? "private register" : "register", one.register || "none"],
-        ...Object.entries(one.headers ?? {}).map(([name, value]) => ["header", `${name}: ${value}`]),
-      ];
-      const seen = eventsOf(id).map((event) => `${when(event.atUnixMs)} ${event.peer ? `${peerName(event.peer)}: ` : ""}${event.message.replaceAll(id, "it")}`);
-      if (seen.length > 0) about.push(["recent events", seen.join("; ")]);
-      about.push(["held by", holders]);
-      found.replaceChildren(el("dl", {}, ...about.map(([word, value]) => el("div", {}, el("dt", {}, word), el("dd", {}, value)))));
-      const content = el("pre", { tabindex: 0 }, await body(one));
-      found.append(el("h3", {}, "Body"), content);
-      const answer = await json(`/v1/transactions/${id}/holders?wanted=64&wait=${HOLDERS_WAIT_MS}`, 2 * HOLDERS_WAIT_MS + 1_000);
-      holders.textContent = `this peer and ${answer.holders === 64 ? "64 or more other peers" : `${answer.holders} of the other peers asked`}`;
-    } catch (error) {
-      found.replaceChildren(el("p", { class: "warn" }, error.message));
-    }
+    if (running !== own) return;
+    running = undefined;
+    draw();
   }
 
-  /** `rest` follows the view's name in the URL: `/ID`, `?register=NAME` or nothing. */
-  function open(rest) {
-    find.value = rest.startsWith("/") ? rest.slice(1) : "";
-    if (find.value) show(find.value.toLowerCase());
-    else $("found").replaceChildren();
-    if (rest.startsWith("?")) {
-      $("search-register").value = new URLSearchParams(rest).get("register");
-      $("search-until").value = "";
-      search();
-    }
+  function cancel() {
+    if (!running) return;
+    running.abort();
+    running = undefined;
+    interruption = "Cancelled.";
+    draw();
   }
-  onSubmit($("find"), () => (location.hash = `transactions/${find.value.trim().toLowerCase()}`));
 
+  /** @param {URLSearchParams} form */
+  function begin(form) {
+    query = String(form);
+    search = new Search(form);
+    rows.show([]);
+    advance();
+  }
+
+  const url = () => `#transactions${query && "?"}${query}`;
+  onSubmit($("search"), () => {
+    begin(readForm());
+    if (location.hash !== url()) history.pushState(null, "", url());
+  });
+  $("search-cancel").addEventListener("click", () => {
+    cancel();
+    $("search-continue").focus();
+  });
+  $("search-continue").addEventListener("click", () => {
+    advance();
+    $("search-cancel").focus();
+  });
+  field("register").addEventListener("focus", suggestRegisters);
+
+  const isLive = () => query === "" && rows.page === 0 && !running;
   return {
-    open,
-    isSearch: () => searched !== "",
-    read: () => json(`/v1/transactions?latest=${LATEST}`),
-    got: (page) => searched === "" && got(page),
+    url,
+    words: () => search.words,
+    cancel,
+    isLive,
+    /**
+     * Shows the search of a URL. A reader who returns from one of its matches finds it as it was.
+     * @type {(form: URLSearchParams, isReturning: boolean) => void}
+     */
+    open(form, isReturning) {
+      fillForm(form);
+      if (!isReturning || String(form) !== query || search.matches.length === 0) begin(form);
+    },
+    /** Reads the latest transactions again. */
+    async refresh() {
+      const latest = new Search(new URLSearchParams());
+      await latest.advance(new AbortController().signal, () => {});
+      if (!isLive()) return;
+      search = latest;
+      interruption = "";
+      draw();
+    },
   };
 }

@@ -1,0 +1,144 @@
+// Shows the body of a transaction as formatted JSON, as text or in hexadecimal.
+// @ts-check
+
+import { button, bytes, copyButton, el, marked, plain } from "./page.js";
+import { ask } from "./source.js";
+
+/** @import {Transaction} from "./search.js" */
+
+/** Only the beginning of a longer body is shown. */
+const SHOWN_BYTES_MAX = 256 * 1024;
+/** For that many bytes on a slow line. */
+const READ_TIMEOUT_MS = 60_000;
+/** Deeper JSON is not indented further, so that a body of brackets does not grow without limit. */
+const INDENT_LEVELS_MAX = 20;
+const HEX_BYTES_PER_LINE = 16;
+/** A string, an empty object or array, a punctuation mark, or a number or word. */
+const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
+
+/**
+ * Reads the part of a body that is shown.
+ * @param {string} path
+ */
+async function readBeginning(path) {
+  const reader = /** @type {ReadableStream<Uint8Array>} */ ((await ask(path, READ_TIMEOUT_MS)).body).getReader();
+  const content = new Uint8Array(SHOWN_BYTES_MAX);
+  let length = 0;
+  while (length < content.length) {
+    const { value } = await reader.read();
+    if (!value) break;
+    const part = value.subarray(0, content.length - length);
+    content.set(part, length);
+    length += part.length;
+  }
+  await reader.cancel();
+  return content.subarray(0, length);
+}
+
+/**
+ * The text of a body, or `undefined` if it is binary. A body that `isCut` may end within a character.
+ * @type {(content: Uint8Array, isCut: boolean) => string | undefined}
+ */
+function decode(content, isCut) {
+  const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[content.subarray(0, 2).join()] ?? "utf-8";
+  try {
+    const text = new TextDecoder(encoding, { fatal: true }).decode(content, { stream: isCut });
+    return text.includes("\0") ? undefined : text;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Appends the parts one by one, because there may be more than one call takes as arguments.
+ * @type {(parent: HTMLElement, parts: (string | HTMLElement)[]) => HTMLElement}
+ */
+function append(parent, parts) {
+  for (const part of parts) parent.append(typeof part === "string" ? plain(part) : part);
+  return parent;
+}
+
+/** @param {string} text */
+function isJson(text) {
+  try {
+    return typeof JSON.parse(text) === "object";
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Indents valid JSON token by token. Parsing it would round large numbers, sort numeric keys and drop repeated ones.
+ * @type {(text: string, words: string[]) => (string | HTMLElement)[]}
+ */
+function formatJson(text, words) {
+  const tokens = text.match(JSON_TOKEN) ?? [];
+  let depth = 0;
+  const newLine = () => `\n${"  ".repeat(Math.min(depth, INDENT_LEVELS_MAX))}`;
+  /** @type {(kind: string, token: string) => HTMLElement} */
+  const paint = (kind, token) => append(el("span", { class: kind }), marked(token, words));
+  return tokens.map((token, at) => {
+    if (token === "{" || token === "[") {
+      depth++;
+      return token + newLine();
+    }
+    if (token === "}" || token === "]") {
+      depth--;
+      return newLine() + token;
+    }
+    if (token === ",") return token + newLine();
+    if (token === ":") return ": ";
+    if (!token.startsWith('"')) return paint("literal", token.replace(/\s/g, ""));
+    // Shows `\u00fc` as `ü`.
+    return paint(tokens[at + 1] === ":" ? "key" : "string", JSON.stringify(JSON.parse(token)));
+  });
+}
+
+/** @param {Uint8Array} content */
+function formatHex(content) {
+  const lines = [];
+  for (let start = 0; start < content.length; start += HEX_BYTES_PER_LINE) {
+    const line = [...content.subarray(start, start + HEX_BYTES_PER_LINE)];
+    const digits = line.map((byte) => byte.toString(16).padStart(2, "0")).join(" ");
+    const letters = String.fromCharCode(...line).replace(/[^ -~]/g, ".");
+    lines.push(`${start.toString(16).padStart(6, "0")}  ${digits.padEnd(3 * HEX_BYTES_PER_LINE)} ${letters}`);
+  }
+  return lines.join("\n");
+}
+
+/**
+ * Reads a body, and returns the elements that show it with the `words` highlighted.
+ * @type {(transaction: Transaction, words: string[]) => Promise<HTMLElement[]>}
+ */
+export async function describeBody({ id, bodyBytes }, words) {
+  if (bodyBytes === 0) return [el("p", { class: "none" }, "The body is empty.")];
+  const path = `/v1/transactions/${id}/body`;
+  const content = await readBeginning(path);
+  const isCut = content.length < bodyBytes;
+  const text = decode(content, isCut);
+  /** @type {Map<string, () => (string | HTMLElement)[]>} */
+  const formats = new Map();
+  if (text !== undefined && !isCut && isJson(text)) formats.set("JSON", () => formatJson(text, words));
+  if (text !== undefined) formats.set("Text", () => marked(text, words));
+  formats.set("Hex", () => [formatHex(content)]);
+
+  const box = el("pre", { tabindex: 0 });
+  const choices = [...formats.keys()].map((name) => button(name, () => choose(name)));
+  /** @param {string} name */
+  function choose(name) {
+    for (const choice of choices) choice.ariaPressed = String(choice.textContent === name);
+    box.dataset.format = name;
+    box.replaceChildren();
+    append(box, formats.get(name)?.() ?? []);
+  }
+  choose(choices[0].textContent);
+  const tools = el(
+    "p",
+    { class: "tools" },
+    el("span", { class: "choices", role: "group", "aria-label": "Format" }, ...choices),
+    text === undefined || isCut ? undefined : copyButton(box, () => text),
+    el("a", { href: path, download: id.slice(0, 16) }, "Download"),
+    isCut ? el("span", {}, `The first ${bytes(content.length)} of ${bytes(bodyBytes)} are shown.`) : undefined,
+  );
+  return [tools, box];
+}

@@ -1,0 +1,96 @@
+// Runs a search of the peer's transactions. The peer scans for a moment at each request, and says where to continue.
+// @ts-check
+
+import { request, sleep } from "./source.js";
+
+/**
+ * @typedef {object} Transaction
+ * @property {string} id
+ * @property {number} position
+ * @property {string} register
+ * @property {string} origin
+ * @property {number} incarnation
+ * @property {number} sequence
+ * @property {number} publishedUnixMs
+ * @property {number} receivedUnixMs
+ * @property {number} bodyBytes
+ * @property {boolean} private
+ * @property {boolean} [erased]
+ * @property {Record<string, string>} [headers]
+ */
+
+/** @typedef {{key: string, transaction: Transaction, excerpt: string, excerptOffset: number, more: boolean}} Match */
+
+/** Matches after which a search pauses: whole pages, on a desk and on a phone. */
+const MATCHES_AT_ONCE = 50;
+/** A step may wait for the steps of other searches, and for a slow disk. */
+const STEP_TIMEOUT_MS = 30_000;
+const BUSY_STATUS = 429;
+const BUSY_PAUSE_MS = 500;
+
+/**
+ * Splits what the reader has typed into words. Quotes keep several words together, and are otherwise ordinary characters, as in JSON.
+ * @param {string} typed
+ */
+export function splitWords(typed) {
+  return [...typed.matchAll(/"([^"]*\s[^"]*)"(?=\s|$)|\S+/g)].map(([word, quoted]) => quoted ?? word);
+}
+
+/** A search, and what it has found so far. */
+export class Search {
+  /** @type {Match[]} */
+  matches = [];
+  /** @type {string[]} */
+  warnings = [];
+  searched = 0;
+  /** From 0 to 1. */
+  progress = 0;
+  isComplete = false;
+  #start = 0;
+  #query;
+
+  /** @param {URLSearchParams} form The fields of the search form, by name. */
+  constructor(form) {
+    this.words = splitWords(form.get("text") ?? "");
+    this.#query = new URLSearchParams(this.words.map((word) => ["text", word]));
+    const register = form.get("register");
+    if (register) this.#query.set(register.includes("*") ? "registerPattern" : "register", register);
+    for (const name of ["header", "from", "until", "oldestFirst"]) {
+      const value = form.get(name)?.trim();
+      if (value) this.#query.set(name, value);
+    }
+  }
+
+  /**
+   * Continues until it has found more pages of matches or is complete. Calls `stepped` after each answer.
+   * @type {(cancelled: AbortSignal, stepped: () => void) => Promise<void>}
+   */
+  async advance(cancelled, stepped) {
+    const wanted = (Math.floor(this.matches.length / MATCHES_AT_ONCE) + 1) * MATCHES_AT_ONCE;
+    while (!this.isComplete && this.matches.length < wanted) {
+      const path = `/v1/search?${this.#query}&start=${this.#start}&limit=${wanted - this.matches.length}`;
+      const step = await readStep(path, cancelled);
+      cancelled.throwIfAborted();
+      for (const match of step.matches) this.matches.push({ ...match, key: match.transaction.id });
+      this.warnings.push(...step.warnings);
+      this.searched += step.searched;
+      this.progress = 1 - step.remaining / Math.max(step.total, 1);
+      this.#start = step.next;
+      this.isComplete = step.next === 0;
+      stepped();
+    }
+  }
+}
+
+/** @type {(path: string, cancelled: AbortSignal) => Promise<any>} */
+async function readStep(path, cancelled) {
+  for (;;) {
+    try {
+      const signal = AbortSignal.any([cancelled, AbortSignal.timeout(STEP_TIMEOUT_MS)]);
+      return await (await request(path, { method: "POST", signal })).json();
+    } catch (error) {
+      if (/** @type {{status?: number}} */ (error).status !== BUSY_STATUS) throw error;
+      await sleep(BUSY_PAUSE_MS);
+    }
+  }
+}
