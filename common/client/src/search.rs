@@ -13,7 +13,7 @@ use sorcha_text::peer_name;
 use tonic::Code;
 
 use crate::client::{Client, PeerConnector};
-use crate::tail_warnings::warn_of_empty_registers;
+use crate::tail_warnings::{warn_of_empty_registers, warn_of_unknown_registers};
 use crate::{headers, tail};
 
 /// The most matches that a peer returns for one request.
@@ -113,7 +113,10 @@ pub async fn search(
     bar.finish_and_clear();
     let seconds = began.elapsed().as_secs_f64();
     if totals.searched == 0 && !is_warned {
-        warn_of_empty_registers(&client, &args.registers, false, console).await;
+        let has_warned = warn_of_unknown_registers(&client, &args.registers, console).await?;
+        if !has_warned {
+            warn_of_empty_registers(&client, &args.registers, false, console).await;
+        }
     }
     let stopped = if request.start == 0 { "" } else { "; stopped at --count" };
     Ok(writeln!(console.err, "{}, {seconds:.1} s{stopped}", totals.describe())?)
