@@ -36,7 +36,7 @@ export type ConnectionOf<Source> = Source extends () => infer Opened
     : Source;
 
 /** What only some drivers have. */
-interface DriverExtras extends Partial<Pick<EventEmitter, "on" | "off">> {
+interface DriverExtras extends Partial<Pick<EventEmitter, "on" | "off" | "listenerCount">> {
   release?(destroy: boolean): unknown;
   end?(): unknown;
   close?(): unknown;
@@ -66,6 +66,20 @@ async function enqueue<T>(key: unknown, work: () => Promise<T>): Promise<T> {
 function checkDriver(driver: unknown): void {
   if (![Object(driver).prepare, Object(driver).query].some((method) => typeof method === "function")) {
     throw new TypeError(`the database is no connection: give ${ACCEPTED}`);
+  }
+}
+
+function warnOfIdleError(error: unknown): void {
+  process.emitWarning(`an idle database connection has failed: ${messageOf(error)}`);
+}
+
+/**
+ * When PostgreSQL restarts, pg emits the error of each idle connection, which ends a process that has no listener. The
+ * listener stays, because the connections that the library has opened stay in their pool.
+ */
+function listenForIdleErrors(source: Driver & DriverExtras): void {
+  if (source.listenerCount?.("error") === 0) {
+    source.on?.("error", warnOfIdleError);
   }
 }
 
@@ -151,6 +165,13 @@ export class Database {
     return typeof this.source !== "function" && !("totalCount" in this.source);
   }
 
+  /** Keeps a restart of the server from ending the process while a consumer waits for transactions. */
+  tolerateIdleErrors(): void {
+    if (typeof this.source !== "function") {
+      listenForIdleErrors(this.source);
+    }
+  }
+
   async transact<T>(work: (session: Session) => Promise<T>): Promise<T> {
     const driver: Driver & DriverExtras = await this.#connect();
     const session = new Session(driver);
@@ -182,6 +203,10 @@ export class Database {
   async #connect(): Promise<Driver> {
     const opened = typeof this.source === "function" ? await this.source() : this.source;
     checkDriver(opened);
-    return "totalCount" in opened ? (opened as DriverPool).connect() : opened;
+    if (!("totalCount" in opened)) {
+      return opened;
+    }
+    listenForIdleErrors(opened);
+    return (opened as DriverPool).connect();
   }
 }
