@@ -21,7 +21,9 @@ type arrivingBatch struct {
 	// ctx ends with the download.
 	ctx      context.Context
 	consumer *consumer
-	head     []byte
+	// held names the other batches of the consumer, which are extended too.
+	held []string
+	head []byte
 }
 
 func (batch *arrivingBatch) Write(part []byte) (int, error) {
@@ -35,14 +37,19 @@ func (batch *arrivingBatch) Write(part []byte) (int, error) {
 }
 
 // extend uses a second connection, because the download occupies that of the consumer.
-func (batch *arrivingBatch) extend(name, address string) {
+func (batch *arrivingBatch) extend(arriving, address string) {
 	lease := batch.consumer.options.Lease
-	post := request{method: http.MethodPost, path: cursorPath(batch.consumer.cursor) + "/extend?batch=" + name + "&lease=" + milliseconds(lease)}
 	second := newConnection(batch.consumer.connection.client)
 	second.redirect = address
 	defer second.close()
-	// The consumer learns of a lost lease with its own next request.
-	for err := error(nil); err == nil && sleep(batch.ctx, max(lease/extensionsPerLease, time.Millisecond)) == nil; {
-		err = second.retry(batch.ctx, lease, func() error { return second.call(batch.ctx, post, &struct{}{}) })
+	for sleep(batch.ctx, max(lease/extensionsPerLease, time.Millisecond)) == nil {
+		for _, name := range append([]string{arriving}, batch.held...) {
+			path := cursorPath(batch.consumer.cursor) + "/extend?batch=" + name + "&lease=" + milliseconds(lease)
+			post := request{method: http.MethodPost, path: path}
+			if second.retry(batch.ctx, lease, func() error { return second.call(batch.ctx, post, &struct{}{}) }) != nil {
+				// The consumer learns of a lost lease with its own next request.
+				return
+			}
+		}
 	}
 }

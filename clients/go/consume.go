@@ -10,9 +10,6 @@ import (
 	"time"
 )
 
-// consumeTakeGrace exceeds the time of a take that finds transactions waiting. Guess.
-const consumeTakeGrace = time.Second
-
 var errNoHandler = errors.New("the handler is nil: give the function that processes a transaction")
 
 // postponedError says that the database has failed before the handler began, which does not count as an attempt.
@@ -44,7 +41,7 @@ type ConsumeOptions struct {
 	// Lease is after what time the batch of a program that has died goes to another consumer of the cursor. It is extended while
 	// the program works. 0: 30 seconds.
 	Lease time.Duration
-	// Size is the largest batch. 0: 100.
+	// Size is the largest batch. The peer gives smaller ones so that workers share the work. 0: 100.
 	Size int
 	// WorkMax is how long the lease is extended without progress, so that a program that hangs loses its batch. 0: an hour.
 	WorkMax time.Duration
@@ -71,14 +68,12 @@ func (client *Client) Consume(ctx context.Context, cursor string, handler Handle
 		ParkAfter: options.ParkAfter, Backoff: options.Backoff,
 	})
 	defer consumer.connection.close()
-	consumer.conflictPatience, consumer.takeGrace = forever, consumeTakeGrace
+	worker := startWorker(ctx, consumer, make(semaphore, max(options.Concurrency, 1)))
+	defer worker.close()
 	if options.Concurrency > 1 {
-		return ignoreCancellation(ctx, newHandlerPool(consumer, handler, options.Concurrency).run(ctx))
+		return ignoreCancellation(ctx, newHandlerPool(worker, handler).run(ctx))
 	}
-	consumer.isOrdered = options.ParkAfter == 0
-	return ignoreCancellation(ctx, consumer.run(ctx, func(answer *taken, lease *lease) (bool, error) {
-		return true, handleInOrder(ctx, consumer, handler, answer, lease)
-	}))
+	return ignoreCancellation(ctx, handleOneByOne(ctx, worker, handler))
 }
 
 func ignoreCancellation(ctx context.Context, err error) error {
@@ -88,34 +83,48 @@ func ignoreCancellation(ctx context.Context, err error) error {
 	return err
 }
 
+// handleOneByOne runs the handlers on the caller's goroutine, and reports each batch with the take of the next.
+func handleOneByOne(ctx context.Context, worker *worker, handler Handler) error {
+	batch, err := worker.take(nil)
+	for ; err == nil; batch, err = worker.take(batch) {
+		if err := handleInOrder(ctx, worker, handler, batch); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
 // handleInOrder works on a batch up to its first failure.
-func handleInOrder(ctx context.Context, consumer *consumer, handler Handler, answer *taken, lease *lease) error {
-	for index, event := range answer.Events {
-		if ctx.Err() != nil || index > 0 && lease.isAtRisk() {
+func handleInOrder(ctx context.Context, worker *worker, handler Handler, batch *heldBatch) error {
+	consumer, results := worker.consumer, batch.lease.results
+	for index, event := range batch.answer.Events {
+		if ctx.Err() != nil || !batch.begin(index) {
 			break
 		}
 		if !event.isTransaction() {
-			if err := consumer.notify(answer, lease, index); err != nil {
+			if err := consumer.notify(batch.answer, batch.lease, index); err != nil {
 				return err
 			}
 			continue
 		}
-		lease.results.beginRun(index, 1)
-		result, reason := handler.call(ctx, event.transaction(consumer.newDelivery(answer, lease), index))
+		results.beginRun(index, 1)
+		result, reason := handler.call(ctx, worker, batch, index)
 		if result == unsettled {
-			lease.results.endRun(unsettled)
+			results.endRun(unsettled)
 			return sleep(ctx, consumer.options.Backoff)
 		}
-		if lease.results.settleInRun(index, result, reason); result == failed {
+		if results.settleInRun(index, result, reason); result == failed {
 			return consumer.backOff(ctx)
 		}
 	}
 	return nil
 }
 
-// call runs the handler, and logs its failure. A postponed transaction stays unsettled.
-func (handler Handler) call(ctx context.Context, transaction *Transaction) (result outcome, reason string) {
-	run := transaction.delivery
+// call runs the handler for an event of a batch, and logs its failure. A postponed transaction stays unsettled.
+func (handler Handler) call(ctx context.Context, worker *worker, batch *heldBatch, index int) (result outcome, reason string) {
+	run := worker.consumer.newDelivery(batch.answer, batch.lease)
+	run.onDatabaseReady = func() { worker.setProblem("") }
+	transaction := batch.answer.Events[index].transaction(run, index)
 	defer func() {
 		if cause := recover(); cause != nil {
 			result, reason = failed, fmt.Sprint("panic: ", cause)
@@ -130,6 +139,8 @@ func (handler Handler) call(ctx context.Context, transaction *Transaction) (resu
 	}()
 	if err := handler(context.WithoutCancel(ctx), transaction); errors.As(err, &postponedError{}) {
 		run.client.warnRarely("the database cannot be used, so transactions wait: "+err.Error(), "cursor", run.cursor)
+		worker.setProblem("the database fails: " + err.Error())
+		batch.postpone(index)
 		return unsettled, ""
 	} else if err != nil {
 		return failed, err.Error()

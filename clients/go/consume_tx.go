@@ -44,8 +44,11 @@ func (runner *txRunner) handle(ctx context.Context, transaction *Transaction) er
 	hasBegun := false
 	err := transact(ctx, runner.database, func(tx *sql.Tx) error {
 		fresh, err := recorder{tx: tx, placeholder: commonPlaceholder}.record(ctx, Batch{transaction})
-		if err != nil || len(fresh) == 0 {
+		if err != nil {
 			return err
+		}
+		if transaction.delivery.onDatabaseReady(); len(fresh) == 0 {
+			return nil
 		}
 		hasBegun = true
 		return runner.handler.call(ctx, transaction, tx)

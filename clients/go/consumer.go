@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"sync/atomic"
 	"time"
 )
 
@@ -16,10 +15,8 @@ const (
 	defaultSize = 100
 	// defaultLease is that of Consume and Fetch.
 	defaultLease = 30 * time.Second
-	// takeWait is how long a peer without failover waits for the first transaction of a batch.
-	takeWait = 20 * time.Second
-	// sharedTakeWait replaces it while other batches need the connection for their results. Guess.
-	sharedTakeWait = 200 * time.Millisecond
+	// takeWait is how long a peer without failover waits for the first transaction of a batch. Some proxies give up after 15 s.
+	takeWait = 10 * time.Second
 	// leavePatience is how long a consumer that ends tries to return its batch.
 	leavePatience = time.Second
 	// conflictPatience is twice the time after which the peer forgets the filter of consumers that have gone.
@@ -36,17 +33,8 @@ type consumer struct {
 	connection *connection
 	cursor     string
 	options    SubscribeOptions
-	// takePath has the parameters that all takes share.
-	takePath string
-	// isOrdered asks for a batch only while no other consumer has one.
-	isOrdered bool
-	// conflictPatience is how long the consumer waits for those with another filter to go.
-	conflictPatience time.Duration
-	// takeGrace is the time that a take has even if it is cancelled. A batch whose answer is cut off stays leased.
-	takeGrace time.Duration
-
-	// held counts the batches that are worked on while the next one is taken.
-	held atomic.Int64
+	// query has the parameters that all takes share.
+	query string
 	// repeats counts the events that come again because the peer could not take a result for each. The connection's mutex guards it.
 	repeats int
 }
@@ -56,11 +44,15 @@ type takeRequest struct {
 	size int
 	// isConcurrent says that the transactions of the batch will end in any order.
 	isConcurrent bool
-	// done is a stopped lease whose results are reported, or nil.
+	// done is a lease that is no longer extended and whose results are reported, or nil.
 	done *lease
 	// until ends the wait for the first event, unless it is zero.
 	until    time.Time
 	patience time.Duration
+	// parameters are further ones, each with a leading &.
+	parameters string
+	// held names the other batches of the connection, whose extensions a slow download would hold up.
+	held []string
 }
 
 func newConsumer(connection *connection, cursor string, options SubscribeOptions) *consumer {
@@ -77,10 +69,7 @@ func newConsumer(connection *connection, cursor string, options SubscribeOptions
 	if options.OnErasure != nil {
 		query.Set("erasures", "true")
 	}
-	return &consumer{
-		connection: connection, cursor: cursor, options: options, takePath: cursorPath(cursor) + "/take?" + query.Encode(),
-		conflictPatience: conflictPatience,
-	}
+	return &consumer{connection: connection, cursor: cursor, options: options, query: query.Encode()}
 }
 
 // run passes one batch after another to process until that returns false, and reports the results of each with the next take.
@@ -129,43 +118,52 @@ func (consumer *consumer) take(ctx context.Context, what takeRequest) (answer *t
 			connection.isEstablished = true
 		}
 		if what.size > 0 && len(answer.Events) > 0 {
-			lease = startLease(ctx, connection, consumer.cursor, answer, consumer.options)
+			lease = newLease(connection, consumer.cursor, answer, consumer.options)
+			lease.keepAlive(ctx)
 		}
 		return nil
 	}
 	err = connection.retry(ctx, what.patience, attempt)
-	for began := time.Now(); what.size > 0 && isFilterConflict(err) && time.Since(began) < consumer.conflictPatience; {
-		connection.client.warnRarely("the consumer waits until those with another filter have gone", "cursor", consumer.cursor, "error", err)
-		if err = sleep(ctx, conflictPause); err == nil {
+	for began := time.Now(); what.size > 0 && isFilterConflict(err) && time.Since(began) < conflictPatience; {
+		if err = consumer.awaitFilter(ctx, err); err == nil {
 			err = connection.retry(ctx, what.patience, attempt)
 		}
 	}
+	if err != nil {
+		return nil, nil, explainOldPeer(err)
+	}
+	if what.done != nil && !answer.Acknowledged {
+		what.done.reportLoss()
+	}
+	return answer, lease, nil
+}
+
+// awaitFilter is the pause after a take that was refused because other consumers use the cursor with another filter.
+func (consumer *consumer) awaitFilter(ctx context.Context, conflict error) error {
+	client := consumer.connection.client
+	client.warnRarely("the consumer waits until those with another filter have gone", "cursor", consumer.cursor, "error", conflict)
+	return sleep(ctx, conflictPause)
+}
+
+// explainOldPeer asks for an upgrade if the peer is too old for an option. It returns any other error as it is.
+func explainOldPeer(err error) error {
 	if isUnknownParameter(err, "erasures") {
 		refusalOf(err).Reason = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
 	}
 	if isUnknownParameter(err, "registerPattern") {
 		refusalOf(err).Reason = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer"
 	}
-	if err != nil {
-		return nil, nil, err
-	}
-	if what.done != nil && !answer.Acknowledged {
-		what.done.reportLoss()
-	}
-	if answer.Warning != "" {
-		connection.client.warnRarely(answer.Warning)
-	}
-	return answer, lease, nil
+	return err
 }
 
-// sendTake makes one attempt, without the parameters that the peer turns out to lack.
+// sendTake makes one attempt. It needs the mutex of the connection.
 func (consumer *consumer) sendTake(ctx context.Context, what takeRequest) (*taken, error) {
 	connection, wait := consumer.connection, consumer.chooseWait(what)
 	if what.isConcurrent && consumer.repeats > 0 {
 		// At a peer up to 0.2.0, a failing transaction would otherwise bring the rest of its batch back every time.
 		what.size, consumer.repeats = 1, consumer.repeats-1
 	}
-	path := consumer.takePath + "&wait=" + milliseconds(wait) + "&max=" + strconv.Itoa(what.size)
+	path := cursorPath(consumer.cursor) + "/take?" + consumer.query + what.parameters + "&wait=" + milliseconds(wait) + "&max=" + strconv.Itoa(what.size)
 	if what.done != nil {
 		parameters, isComplete := what.done.done()
 		if path += parameters; !isComplete {
@@ -174,25 +172,23 @@ func (consumer *consumer) sendTake(ctx context.Context, what takeRequest) (*take
 				"so processed transactions come again: upgrade the peer")
 		}
 	}
-	if what.size > 0 && consumer.isOrdered && !connection.lacks("ordered") {
-		path += "&ordered=true"
-	}
 	if what.size > 0 && connection.takesOver {
 		path += "&takeOver=true"
 	}
-	graceful, end := withGrace(ctx, consumer.takeGrace)
-	defer end()
-	downloading, endDownload := context.WithCancel(graceful)
+	downloading, endDownload := context.WithCancel(ctx)
 	defer endDownload()
-	post := request{method: http.MethodPost, path: path, wait: wait, observer: &arrivingBatch{ctx: downloading, consumer: consumer}}
+	observer := &arrivingBatch{ctx: downloading, consumer: consumer, held: what.held}
 	var answer taken
-	switch err := connection.call(graceful, post, &answer); {
-	case connection.learnLack(err, "results") || connection.learnLack(err, "ordered"):
+	switch err := connection.call(ctx, request{method: http.MethodPost, path: path, wait: wait, observer: observer}, &answer); {
+	case connection.learnLack(err, "results"):
 		return consumer.sendTake(ctx, what)
 	case err != nil:
 		return nil, cmp.Or(contextError(ctx), err)
 	case answer.Events == nil:
 		return nil, &UnavailableError{Reason: "the answer has no events: check that the address is that of a peer"}
+	}
+	if answer.Warning != "" {
+		connection.client.warnRarely(answer.Warning)
 	}
 	return &answer, nil
 }
@@ -202,8 +198,6 @@ func (consumer *consumer) chooseWait(what takeRequest) time.Duration {
 	switch {
 	case what.size == 0:
 		wait = 0
-	case consumer.held.Load() > 0:
-		wait = min(sharedTakeWait, consumer.options.Lease/20)
 	case consumer.connection.client.tls != nil:
 		wait = failoverWait
 	}

@@ -12,6 +12,8 @@ type taken struct {
 	Acknowledged           bool
 	DuplicateWindowMs      int64
 	Events                 []event
+	// Resume says that the peer does not know a batch that the worker holds.
+	Resume bool
 }
 
 // event is a transaction, a gap, an origin-gap, or an erasure.

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// waitingBatchesMax is how many batches may wait for a backoff or for their report, beside one for each handler. Guess.
+// waitingBatchesMax is how many batches may wait for a backoff, beside one for each handler. Guess.
 const waitingBatchesMax = 16
 
 // semaphore has an element for each place that is in use.
@@ -28,33 +28,29 @@ func (places semaphore) release() { <-places }
 
 // handlerPool runs several handlers at a time. It takes a further batch as soon as a slot is free and no transaction is left for it.
 type handlerPool struct {
-	consumer       *consumer
+	worker         *worker
 	handler        Handler
 	slots, batches semaphore
-	// running counts handlers, and unreported counts batches.
-	running, unreported sync.WaitGroup
+	// running counts handlers, and unfinished counts batches.
+	running, unfinished sync.WaitGroup
 }
 
-func newHandlerPool(consumer *consumer, handler Handler, concurrency int) *handlerPool {
+func newHandlerPool(worker *worker, handler Handler) *handlerPool {
 	return &handlerPool{
-		consumer: consumer, handler: handler, slots: make(semaphore, concurrency), batches: make(semaphore, concurrency+waitingBatchesMax),
+		worker: worker, handler: handler, slots: worker.slots, batches: make(semaphore, cap(worker.slots)+waitingBatchesMax),
 	}
 }
 
-// run returns after ctx has ended or an error has occurred, once all handlers have ended and their results are reported.
+// run returns after ctx has ended or an error has occurred, once all handlers have ended.
 func (pool *handlerPool) run(ctx context.Context) error {
-	consumer := pool.consumer
-	defer pool.unreported.Wait()
+	defer pool.unfinished.Wait()
 	ctx, endBackoffs := context.WithCancel(ctx)
 	defer endBackoffs()
 	for pool.batches.acquire(ctx) && pool.slots.acquire(ctx) {
 		pool.slots.release()
-		consumer.connection.leaveLonePeer(ctx, nil)
-		answer, lease, err := consumer.take(ctx, takeRequest{size: consumer.options.Size, isConcurrent: true, patience: forever})
-		if lease == nil {
-			pool.batches.release()
-		} else {
-			err = pool.dispatch(ctx, answer, lease)
+		batch, err := pool.worker.take(nil)
+		if err == nil {
+			err = pool.dispatch(ctx, batch)
 		}
 		if err != nil {
 			return err
@@ -63,18 +59,17 @@ func (pool *handlerPool) run(ctx context.Context) error {
 	return nil
 }
 
-// dispatch starts the handlers of a batch as slots become free. The batch is reported in the background when they have ended.
-func (pool *handlerPool) dispatch(ctx context.Context, answer *taken, lease *lease) error {
-	var unfinished sync.WaitGroup
-	pool.consumer.held.Add(1)
-	pool.unreported.Add(1)
-	defer func() { go pool.report(ctx, lease, &unfinished) }()
-	for index, event := range answer.Events {
+// dispatch starts the handlers of a batch as slots become free. The worker reports the batch when they have ended.
+func (pool *handlerPool) dispatch(ctx context.Context, batch *heldBatch) error {
+	var handlers sync.WaitGroup
+	pool.unfinished.Add(1)
+	defer func() { go pool.finish(batch, &handlers) }()
+	for index, event := range batch.answer.Events {
 		if !event.isTransaction() {
-			if pool.running.Wait(); ctx.Err() != nil {
+			if pool.running.Wait(); ctx.Err() != nil || !batch.begin(index) {
 				break
 			}
-			if err := pool.consumer.notify(answer, lease, index); err != nil {
+			if err := pool.worker.consumer.notify(batch.answer, batch.lease, index); err != nil {
 				return err
 			}
 			continue
@@ -82,45 +77,41 @@ func (pool *handlerPool) dispatch(ctx context.Context, answer *taken, lease *lea
 		if !pool.slots.acquire(ctx) {
 			break
 		}
-		if index > 0 && lease.isAtRisk() {
+		if !batch.begin(index) {
 			pool.slots.release()
 			break
 		}
 		pool.running.Add(1)
-		unfinished.Add(1)
+		handlers.Add(1)
 		go func() {
-			defer unfinished.Done()
-			pool.handle(ctx, event.transaction(pool.consumer.newDelivery(answer, lease), index), lease)
+			defer handlers.Done()
+			pool.handle(ctx, batch, index)
 		}()
 	}
 	return nil
 }
 
 // handle frees its slot before the backoff, in which the failed transaction stays leased.
-func (pool *handlerPool) handle(ctx context.Context, transaction *Transaction, lease *lease) {
+func (pool *handlerPool) handle(ctx context.Context, batch *heldBatch, index int) {
+	consumer := pool.worker.consumer
 	result, reason := failed, "the handler has called runtime.Goexit"
 	defer func() {
 		pool.slots.release()
 		pool.running.Done()
 		if result == failed {
-			_ = pool.consumer.backOff(ctx)
+			_ = consumer.backOff(ctx)
 		}
-		lease.results.settle(transaction.index, result, reason)
+		batch.lease.results.settle(index, result, reason)
 	}()
-	if result, reason = pool.handler.call(ctx, transaction); result == unsettled {
+	if result, reason = pool.handler.call(ctx, pool.worker, batch, index); result == unsettled {
 		// The slot stays taken, which spares a database that is away.
-		_ = sleep(ctx, pool.consumer.options.Backoff)
+		_ = sleep(ctx, consumer.options.Backoff)
 	}
 }
 
-func (pool *handlerPool) report(ctx context.Context, lease *lease, unfinished *sync.WaitGroup) {
-	defer pool.unreported.Done()
+func (pool *handlerPool) finish(batch *heldBatch, handlers *sync.WaitGroup) {
+	defer pool.unfinished.Done()
 	defer pool.batches.release()
-	defer pool.consumer.held.Add(-1)
-	unfinished.Wait()
-	lease.stop()
-	if _, _, err := pool.consumer.take(ctx, takeRequest{done: lease, patience: lease.duration}); err != nil {
-		// A last attempt is made even after ctx has ended, and logs its failure.
-		_ = pool.consumer.finish(ctx, lease)
-	}
+	handlers.Wait()
+	pool.worker.finish(batch)
 }

@@ -18,18 +18,23 @@ const (
 	reportTimeout = 10 * time.Second
 )
 
-// lease is a batch that a consumer works on. It is extended in the background until stop returns.
+// lease is a batch that a consumer works on. Either keepAlive or a worker extends it.
 type lease struct {
 	connection    *connection
 	cursor, batch string
 	// address is that of the peer that gave the batch.
-	address  string
-	duration time.Duration
-	results  *batchResults
-	stop     func()
+	address           string
+	duration, workMax time.Duration
+	results           *batchResults
+	// stop ends the extensions of keepAlive, and waits for the last one.
+	stop func()
 
 	// countsAttempts says that the peer accepts failed and reason; peers before 0.2.0 refuse them.
 	countsAttempts bool
+	// isRenewed ends when the work makes no progress, or the peer turns out to be too old for extensions.
+	isRenewed bool
+	// extensionDue is the time of the next extension. Like isRenewed, it belongs to the goroutine that extends the lease.
+	extensionDue time.Time
 	// isReported says that no warning of its loss is due any more.
 	isReported atomic.Bool
 	// isAbandoned says that the lease is lost, or that its peer is alone while a linked one answers.
@@ -37,15 +42,26 @@ type lease struct {
 	extended    atomic.Pointer[time.Time]
 }
 
-// startLease needs the mutex of the connection.
-func startLease(ctx context.Context, connection *connection, cursor string, answer *taken, options SubscribeOptions) *lease {
+// newLease needs the mutex of the connection.
+func newLease(connection *connection, cursor string, answer *taken, options SubscribeOptions) *lease {
 	lease := &lease{
-		connection: connection, cursor: cursor, batch: answer.Batch, address: connection.address(), duration: options.Lease,
+		connection: connection, cursor: cursor, batch: answer.Batch, address: connection.address(),
+		duration: options.Lease, workMax: options.WorkMax, isRenewed: true,
 		results:        newBatchResults(len(answer.Events)),
 		countsAttempts: slices.ContainsFunc(answer.Events, func(each event) bool { return each.Attempt > 0 }),
 	}
 	now := time.Now()
 	lease.extended.Store(&now)
+	lease.scheduleExtension()
+	return lease
+}
+
+func (lease *lease) scheduleExtension() {
+	lease.extensionDue = time.Now().Add(min(lease.duration/3, extendPauseMax))
+}
+
+// keepAlive extends the lease in the background until stop is called.
+func (lease *lease) keepAlive(ctx context.Context) {
 	// A program may finish its work after ctx has ended.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stopping, stopped := make(chan struct{}), make(chan struct{})
@@ -60,49 +76,65 @@ func startLease(ctx context.Context, connection *connection, cursor string, answ
 		for {
 			select {
 			case <-stopping:
-				// The take that ends the batch carries only one reason.
-				if lease.results.report(false).isPartial {
-					lease.extend(ctx)
+				if lease.hasSeveralReasons() {
+					lease.extendInBackground(ctx)
 				}
 				return
-			case <-time.After(min(options.Lease/3, extendPauseMax)):
+			case <-time.After(time.Until(lease.extensionDue)):
 			}
-			if stalled := lease.results.sinceProgress(); stalled > options.WorkMax {
-				slog.Warn("the lease is no longer extended, because the work makes no progress", "cursor", cursor, "for", stalled)
-				return
-			}
-			if !lease.extend(ctx) {
+			if !lease.extendInBackground(ctx) {
 				return
 			}
 		}
 	}()
-	return lease
 }
 
-// extend returns whether to extend again.
-func (lease *lease) extend(ctx context.Context) bool {
+// hasSeveralReasons says that an extension must precede the take that ends the batch, because a take carries only one reason.
+func (lease *lease) hasSeveralReasons() bool { return lease.results.report(false).isPartial }
+
+// extendInBackground returns whether to extend again.
+func (lease *lease) extendInBackground(ctx context.Context) bool {
 	connection := lease.connection
 	connection.mutex.Lock()
 	defer connection.mutex.Unlock()
-	began := time.Now()
-	err := lease.sendProgress(ctx)
+	err := lease.extend(ctx)
 	if _, isTemporary := connection.prepareRetry(err); isTemporary || ctx.Err() != nil {
 		return isTemporary
 	}
-	if status := refusalOf(err).Status; status == http.StatusUnauthorized || status == http.StatusNotFound {
-		// The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
-		return status == http.StatusUnauthorized
-	}
 	if err != nil {
-		lease.isAbandoned.Store(true)
 		lease.reportLoss()
 		return false
 	}
-	lease.extended.Store(&began)
 	if client := connection.client; connection.wantsToLeave() && client.linkedPeers.poll(client, connection.address()) {
 		lease.isAbandoned.Store(true)
 	}
-	return true
+	return lease.isRenewed
+}
+
+// extend makes one attempt, and returns ErrLeaseLost if the peer does not know the batch. It needs the mutex of the connection.
+func (lease *lease) extend(ctx context.Context) error {
+	defer lease.scheduleExtension()
+	if stalled := lease.results.sinceProgress(); stalled > lease.workMax {
+		slog.Warn("the lease is no longer extended, because the work makes no progress", "cursor", lease.cursor, "for", stalled)
+		lease.isRenewed = false
+		return nil
+	}
+	began := time.Now()
+	err := lease.sendProgress(ctx)
+	switch status := refusalOf(err).Status; {
+	case err == nil:
+		lease.extended.Store(&began)
+	case status == http.StatusUnauthorized:
+		// The token may be renewed.
+	case status == http.StatusNotFound:
+		// At a peer before 0.2.0, the lease runs to its end.
+		lease.isRenewed = false
+	case status != 0:
+		return ErrLeaseLost
+	default:
+		return err
+	}
+	return nil
 }
 
 // sendProgress extends the lease with the results so far, in one request for each reason.
@@ -140,7 +172,9 @@ func (lease *lease) isAtRisk() bool {
 	return lease.isAbandoned.Load() || time.Since(*lease.extended.Load()) > lease.duration/2
 }
 
+// reportLoss gives the lease up, with a warning.
 func (lease *lease) reportLoss() {
+	lease.isAbandoned.Store(true)
 	if !lease.isReported.Swap(true) {
 		slog.Warn(ErrLeaseLost.Error(), "cursor", lease.cursor, "batch", lease.batch)
 	}

@@ -89,6 +89,12 @@ func (results *batchResults) endRun(result outcome) {
 	results.runEnd, results.progressed = results.runStart, time.Now()
 }
 
+func (results *batchResults) isFailureSent(index int) bool {
+	results.mutex.Lock()
+	defer results.mutex.Unlock()
+	return results.events[index].isSent
+}
+
 func (results *batchResults) sinceProgress() time.Duration {
 	results.mutex.Lock()
 	defer results.mutex.Unlock()

@@ -65,6 +65,8 @@ type delivery struct {
 	isFetched bool
 	// settle takes the result of Ack or Fail. It is nil in Consume, where the handler's return decides.
 	settle func(index int, result outcome, reason string)
+	// onDatabaseReady is called by ConsumeTx when the database has recorded the transaction.
+	onDatabaseReady func()
 }
 
 // Ack marks the transaction as processed, whatever happens to the rest of its batch. The first call of Ack or Fail counts.

@@ -134,7 +134,7 @@ public abstract record CursorOptions
     /// <inheritdoc cref="SubscribeOptions.WorkMax"/>
     public TimeSpan WorkMax { get; init; } = Defaults.WorkMax;
 
-    /// <summary>The largest batch, at most 1,000.</summary>
+    /// <summary>The largest batch, at most 1,000. A consumer with a handler gets smaller ones, so that workers share the work.</summary>
     public int Size { get; init; } = 100;
 
     /// <inheritdoc cref="SubscribeOptions.ParkAfter"/>
@@ -168,6 +168,8 @@ public sealed record ConsumeOptions : CursorOptions
 {
     /// <summary>How many handlers run at a time. With 1 and without parking, the transactions of each origin keep their order.</summary>
     public int Concurrency { get; init; } = 1;
+
+    internal bool IsOrdered => Concurrency == 1 && ParkAfter == 0;
 }
 
 /// <summary>The options of a single fetch. Without parking, a failed transaction comes again at once.</summary>

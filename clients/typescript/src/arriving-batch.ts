@@ -19,6 +19,8 @@ export class ArrivingBatch {
     readonly connection: Connection,
     readonly cursor: string,
     readonly leaseMs: number,
+    /** The consumer's other batches, which are extended too. */
+    readonly held: string[],
   ) {}
 
   notePart(part: Buffer): void {
@@ -36,15 +38,18 @@ export class ArrivingBatch {
     this.#ended?.abort();
   }
 
-  async #extend(batch: string): Promise<void> {
+  async #extend(arriving: string): Promise<void> {
     this.#ended = new AbortController();
     const { signal } = this.#ended;
     const second = new Connection(this.connection.endpoint, this.connection.address);
-    const path = `${cursorPath(this.cursor)}/extend?batch=${batch}&lease=${this.leaseMs}`;
-    const attempt = () => second.json<{ extended: boolean }>("extended", { method: "POST", path, signal });
     try {
       while (!signal.aborted) {
-        await second.retry({ patienceMs: this.leaseMs, signal, needsThisPeer: true }, attempt);
+        for (const batch of [arriving, ...this.held]) {
+          const path = `${cursorPath(this.cursor)}/extend?batch=${batch}&lease=${this.leaseMs}`;
+          const attempt = () =>
+            second.json<{ extended: boolean }>("extended", { method: "POST", path, signal });
+          await second.retry({ patienceMs: this.leaseMs, signal, needsThisPeer: true }, attempt);
+        }
         await pause(this.leaseMs / EXTENSIONS_PER_LEASE, signal);
       }
     } catch {

@@ -25,8 +25,8 @@ export const PATIENCE_MS = 60_000;
 const STANDBY_PAUSE_MS = 1_000;
 /** The shortest time between two moves to a linked peer, which may send the client back. Guess. */
 const MOVE_PAUSE_MS = 1_000;
-/** Parameters that peers before 0.3.0 refuse, and without which a request still works. */
-const OPTIONAL_PARAMETERS = ["ordered", "results"] as const;
+/** Parameters that older peers refuse, and without which a request still works. `worker` came with 0.4.0, the others with 0.3.0. */
+const OPTIONAL_PARAMETERS = ["ordered", "results", "worker"] as const;
 /** The peer is busy, stops, or has no room at the moment: a later try may succeed. */
 const TEMPORARY = new Set([408, 429, 502, 503, 504, 507]);
 /** The request may have taken effect: a proxy has lost the answer, or the peer has failed or stopped during a write. */
@@ -110,6 +110,16 @@ export class Connection {
 
   mayUse(parameter: OptionalParameter): boolean {
     return this.parameters.get(parameter) !== false;
+  }
+
+  /** Whether the peer is known to accept acknowledgements of events that follow a failed one. */
+  get acceptsResults(): boolean {
+    return this.mayUse("worker") || this.parameters.get("results") === true;
+  }
+
+  /** Whether the peer has refused the last request only because the application sends too many. */
+  get isThrottled(): boolean {
+    return this.#last.status === 429;
   }
 
   /** Whether the peer is alone, and a linked one is known. */

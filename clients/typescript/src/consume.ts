@@ -2,22 +2,15 @@
 
 import { setImmediate } from "node:timers/promises";
 import { Connection } from "./connection.js";
-import {
-  BACKOFF_MS,
-  BATCH_SIZE,
-  Consumer,
-  type ConsumerOptions,
-  LEASE_MS,
-  type SubscribeOptions,
-} from "./consumer.js";
 import { type ConnectionOf, Database, type DatabaseSource } from "./database.js";
 import type { Endpoint } from "./endpoint.js";
 import { checkCount } from "./errors.js";
 import { reportEvent, warnOfFailure } from "./events.js";
 import { HandlerRunner } from "./handler.js";
-import type { Lease } from "./lease.js";
 import { LinkedController, pause } from "./signals.js";
+import { BACKOFF_MS, BATCH_SIZE, LEASE_MS, type SubscribeOptions, Taker } from "./take.js";
 import { type Delivery, Transaction, type TransactionFields } from "./transaction.js";
+import { type HeldBatch, Worker } from "./worker.js";
 
 /** How long synchronous handlers may follow each other before timers and signals get a turn. Guess. */
 const TURN_MS = 10;
@@ -33,26 +26,23 @@ export interface ConsumeOptions<Source extends DatabaseSource | undefined = unde
    * library commits before it acknowledges, or rolls back after a failure. `concurrency` needs a pool or a function.
    */
   database?: Source;
-  /** The most transactions that are taken from the peer at a time: 100 by default. */
+  /** The most transactions that the peer gives at a time: 100 by default. It gives fewer so that workers share the work. */
   size?: number;
 }
 
 /** A batch whose handlers have been started in part or in full. */
 interface BatchWork {
-  lease: Lease;
+  batch: HeldBatch;
   running: Set<Promise<void>>;
   hasFailure: boolean;
-  /** The transactions that are not begun go back to the peer. */
-  isAbandoned: boolean;
 }
 
 export class Dispatcher<Source extends DatabaseSource | undefined> {
   readonly #runner: HandlerRunner;
-  readonly #options: ConsumerOptions & { concurrency: number; size: number };
+  readonly #options: SubscribeOptions;
   readonly #stop: LinkedController;
-  /** Consumers without a batch. */
-  readonly #idle: Consumer[] = [];
-  /** Earlier batches whose last handlers are running, or whose results are being sent. */
+  readonly #worker: Worker;
+  /** Earlier batches whose last handlers are running. */
   readonly #finishing = new Set<Promise<void>>();
   readonly #errors: unknown[] = [];
   #running = 0;
@@ -74,57 +64,57 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
       );
     }
     this.#runner = new HandlerRunner(options.handler, database);
+    database?.tolerateIdleErrors();
     this.#stop = new LinkedController([options.signal, closed]);
-    const isOrdered = concurrency === 1 && !parkAfter;
-    this.#options = {
-      ...options,
-      concurrency,
+    this.#options = { ...options };
+    this.#worker = new Worker(new Taker(new Connection(endpoint), cursor, { ...options, leaseMs }), {
+      slots: concurrency,
       size,
-      leaseMs,
-      isOrdered,
-      conflictPatienceMs: Infinity,
+      isOrdered: concurrency === 1 && !parkAfter,
+      countFreeSlots: () => concurrency - this.#running,
       signal: this.#stop.signal,
-    };
+    });
   }
 
   async run(): Promise<void> {
-    let consumer = this.#findConsumer();
-    try {
-      while (!this.#stop.signal.aborted) {
-        const lease = await consumer.take(this.#options.size);
-        const running = lease && (await this.#dispatch(lease));
-        if (running?.size) {
-          this.#finishLater(consumer, running);
-          consumer = this.#findConsumer(consumer.connection.address);
-        }
-      }
-    } catch (error) {
-      this.#abort(error);
+    for (let batch = await this.#take(); batch; batch = await this.#take()) {
+      const work: BatchWork = { batch, running: new Set(), hasFailure: false };
+      await this.#dispatch(work).catch((error: unknown) => this.#abort(error));
+      await this.#awaitFewerThan(this.#worker.options.slots);
+      this.#finish(work);
     }
-    await this.#awaitFewerThan(1);
-    await consumer.close();
     await Promise.all(this.#finishing);
-    await Promise.all(this.#idle.map((idle) => idle.close()));
+    await this.#worker.close();
     this.#stop.release();
+    // Warnings are printed with the next tick, which an uncaught error of the caller would prevent.
+    await setImmediate();
     if (this.#errors.length > 0) {
       throw this.#errors[0];
     }
   }
 
-  /** Starts the handlers of a batch. Once there is room for a further handler, it returns those that still run. */
-  async #dispatch(lease: Lease): Promise<Set<Promise<void>>> {
-    const work: BatchWork = { lease, running: new Set(), hasFailure: false, isAbandoned: false };
+  #take(): Promise<HeldBatch | undefined> {
+    return this.#worker.take().catch((error: unknown) => {
+      this.#abort(error);
+      return undefined;
+    });
+  }
+
+  /** Starts the handlers of a batch as slots become free. */
+  async #dispatch(work: BatchWork): Promise<void> {
+    const { batch } = work;
+    const { lease } = batch;
     let turnBeganMs = performance.now();
     for (const [index, event] of lease.events.entries()) {
-      await this.#awaitFewerThan(event.event === "transaction" ? this.#options.concurrency : 1);
+      await this.#awaitFewerThan(event.event === "transaction" ? this.#worker.options.slots : 1);
       if (performance.now() - turnBeganMs > TURN_MS) {
         await setImmediate();
         turnBeganMs = performance.now();
       }
-      if (work.hasFailure && (this.#options.isOrdered || !(await lease.acceptsResults()))) {
+      if (work.hasFailure && (this.#worker.options.isOrdered || !lease.connection.acceptsResults)) {
         break;
       }
-      if (work.isAbandoned || this.#stop.signal.aborted || (index > 0 && lease.isAtRisk())) {
+      if (batch.isClosed || this.#stop.signal.aborted || (index > 0 && lease.isAtRisk())) {
         break;
       }
       if (event.event === "transaction") {
@@ -134,12 +124,11 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
         lease.results.acknowledge(index);
       }
     }
-    await this.#awaitFewerThan(this.#options.concurrency);
-    return work.running;
   }
 
   #start(work: BatchWork, index: number, fields: TransactionFields): void {
     this.#running += 1;
+    work.batch.begun.add(index);
     const handling = this.#handle(work, index, fields)
       .catch((error: unknown) => this.#abort(error))
       .then(() => {
@@ -151,46 +140,43 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
   }
 
   async #handle(work: BatchWork, index: number, fields: TransactionFields): Promise<void> {
-    const { parkAfter, backoffMs = BACKOFF_MS, signal } = this.#options;
-    const delivery: Delivery = { ...work.lease.delivery };
+    const { parkAfter, backoffMs = BACKOFF_MS } = this.#options;
+    const { batch } = work;
+    const delivery: Delivery = { ...batch.lease.delivery };
     const transaction = new Transaction(fields, delivery);
-    const outcome = await this.#runner.run(transaction, delivery);
+    const outcome = await this.#runner.run(transaction, delivery, () => this.#worker.setProblem(""));
     if (outcome.kind === "processed") {
       // Later transactions of the batch may be erased too.
-      work.isAbandoned ||= !!delivery.isErased;
-      work.lease.results.acknowledge(index);
+      batch.isClosed ||= !!delivery.isErased;
+      batch.lease.results.acknowledge(index);
     } else if (outcome.kind === "postponed") {
-      work.isAbandoned = true;
+      batch.isClosed = true;
+      batch.begun.delete(index);
+      this.#worker.setProblem(`the database fails: ${outcome.reason}`);
       this.endpoint.warnRarely(`the database fails, and is tried again: ${outcome.reason}`);
-      await pause(backoffMs, signal);
+      await pause(backoffMs, this.#stop.signal);
     } else {
       work.hasFailure = true;
       warnOfFailure(this.cursor, [transaction], outcome.reason);
       if (!parkAfter) {
         // Without parking, the peer repeats a transaction as soon as it learns of the failure.
-        await pause(backoffMs, signal);
+        await pause(backoffMs, this.#stop.signal);
       }
-      work.lease.results.fail(index, outcome.reason);
+      batch.lease.results.fail(index, outcome.reason);
     }
   }
 
-  #finishLater(consumer: Consumer, running: Set<Promise<void>>): void {
-    const finishing = Promise.all(running).then(async () => {
-      await consumer.finishBatch();
-      this.#idle.push(consumer);
+  /** Hands a batch back to the worker when its last handler has ended. */
+  #finish({ batch, running }: BatchWork): void {
+    if (running.size === 0) {
+      this.#worker.finish(batch);
+      return;
+    }
+    const finishing = Promise.all(running).then(() => {
+      this.#worker.finish(batch);
       this.#finishing.delete(finishing);
     });
     this.#finishing.add(finishing);
-  }
-
-  /** An idle consumer at another address is dropped, because its peer has probably failed. */
-  #findConsumer(address?: string): Consumer {
-    const idle = this.#idle.pop();
-    if (idle && idle.connection.address === address) {
-      return idle;
-    }
-    idle?.connection.close();
-    return new Consumer(new Connection(this.endpoint, address), this.cursor, this.#options);
   }
 
   async #awaitFewerThan(handlers: number): Promise<void> {

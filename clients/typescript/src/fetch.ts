@@ -1,11 +1,12 @@
 /** Takes a single batch, whose transactions the program acknowledges or fails one by one. */
 
 import { FAILOVER_PERIOD_MS } from "./connection.js";
-import { BATCH_SIZE, Consumer, LEASE_MS, type SubscribeOptions } from "./consumer.js";
+import { Consumer } from "./consumer.js";
 import { checkCount } from "./errors.js";
 import { reportEvent } from "./events.js";
 import type { Lease } from "./lease.js";
 import type { Pool } from "./pool.js";
+import { BATCH_SIZE, LEASE_MS, type SubscribeOptions } from "./take.js";
 import { type Delivery, Transaction } from "./transaction.js";
 
 const TIMEOUT_MS = 5_000;

@@ -31,12 +31,13 @@ export class HandlerRunner {
     }
   }
 
-  /** Rejects only if no later attempt can succeed. */
-  async run(transaction: Transaction, delivery: Delivery): Promise<Outcome> {
+  /** Calls `onReady` once the database, if any, has worked. Rejects only if no later attempt can succeed. */
+  async run(transaction: Transaction, delivery: Delivery, onReady: () => void): Promise<Outcome> {
     const { handler, database } = this;
     let hasBegun = false;
     const call = async (driver?: unknown) => {
       hasBegun = true;
+      onReady();
       if (types.isGeneratorObject(await handler(transaction, driver as never))) {
         throw new UnusableHandler("a function that returns a generator, whose code would never run");
       }
@@ -46,6 +47,9 @@ export class HandlerRunner {
     };
     try {
       await (database ? this.#callOnce(database, toEntry(transaction), call) : call());
+      if (!hasBegun) {
+        onReady();
+      }
       return { kind: "processed" };
     } catch (error) {
       if (

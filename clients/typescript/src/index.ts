@@ -3,7 +3,6 @@
 export { Incomplete } from "./body.js";
 export type { CallOptions } from "./connection.js";
 export type { ConsumeOptions } from "./consume.js";
-export type { SubscribeOptions } from "./consumer.js";
 export type { CursorInfo } from "./cursor.js";
 export type { DatabaseSource } from "./database.js";
 export type { PeerOptions } from "./endpoint.js";
@@ -14,4 +13,5 @@ export { Pending, type Receipt } from "./receipt.js";
 export type { AsyncSqlDatabase, SqlDatabase } from "./sql.js";
 export type { AckOptions, SubmitOptions } from "./submission.js";
 export type { Submission, SubmissionResult } from "./submit-many.js";
+export type { SubscribeOptions } from "./take.js";
 export { type Batch, type Erasure, type Gap, Missed, Transaction } from "./transaction.js";

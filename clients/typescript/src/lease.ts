@@ -1,8 +1,8 @@
-/** A batch that a consumer works on, and the timer that extends its lease. */
+/** A batch that a consumer works on, and the request that extends its lease. */
 
 import type { Connection } from "./connection.js";
 import { cursorPath } from "./cursor.js";
-import { Refused, Unavailable } from "./errors.js";
+import { Refused, refusesParameter } from "./errors.js";
 import type { EventFields } from "./events.js";
 import { Results } from "./results.js";
 import type { Delivery } from "./transaction.js";
@@ -17,15 +17,18 @@ export interface Terms {
   workMaxMs: number;
 }
 
-/** Is extended in the background, which has the connection until `finish` resolves. */
+/** The consumer that has taken the batch calls `extend` when that is due. */
 export class Lease {
   readonly results: Results;
+  /** No warning of its loss is due any more. */
   isReported = false;
+  /** False once the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions. */
+  isRenewed = true;
   /** Once an extension has used `results`, all later requests for this batch do. */
   #prefersCharacters = false;
   #extendedMs = performance.now();
-  #timer: NodeJS.Timeout | undefined;
-  #extending: Promise<void> | undefined;
+  /** When the last extension ended, with or without success. */
+  #attemptedMs = performance.now();
 
   constructor(
     readonly connection: Connection,
@@ -35,7 +38,17 @@ export class Lease {
     readonly delivery: Readonly<Delivery>,
   ) {
     this.results = new Results(events.length);
-    this.#schedule();
+  }
+
+  get extensionDueMs(): number {
+    return this.isRenewed
+      ? this.#attemptedMs + Math.min(this.terms.leaseMs / 3, EXTEND_PAUSE_MS_MAX)
+      : Infinity;
+  }
+
+  /** A take carries only one reason, so an extension must send failures with different reasons first. */
+  get hasSeveralReasons(): boolean {
+    return this.results.unsentReasons.length > 1 && this.connection.mayUse("results");
   }
 
   /**
@@ -44,29 +57,6 @@ export class Lease {
    */
   isAtRisk(): boolean {
     return performance.now() - this.#extendedMs > this.terms.leaseMs / 2 || this.connection.shouldMove;
-  }
-
-  /** Whether the peer can acknowledge events that follow a failed one. The first call asks it, with an extension. */
-  async acceptsResults(): Promise<boolean> {
-    if (!this.connection.parameters.has("results")) {
-      await this.#stop();
-      this.#prefersCharacters = true;
-      await this.#extendNow();
-    }
-    return this.connection.parameters.get("results") === true;
-  }
-
-  /** Ends the extensions. A take carries only one reason, so failures with different reasons are sent first. */
-  async finish(): Promise<void> {
-    await this.#stop();
-    if (this.results.unsentReasons.length > 1 && this.connection.mayUse("results")) {
-      await this.#extend();
-    }
-  }
-
-  async #stop(): Promise<void> {
-    await this.#extending;
-    clearTimeout(this.#timer);
   }
 
   /** The parameters of a take that end the batch. */
@@ -88,7 +78,10 @@ export class Lease {
     return `&${new URLSearchParams({ done: this.terms.batch, ...parameters })}`;
   }
 
+  /** Gives the lease up, with a warning. */
   reportLoss(): void {
+    this.isRenewed = false;
+    this.#extendedMs = Number.NEGATIVE_INFINITY;
     if (!this.isReported) {
       process.emitWarning(
         `the lease of a batch is lost, so its transactions may come again: cursor ${this.terms.cursor}`,
@@ -97,46 +90,34 @@ export class Lease {
     this.isReported = true;
   }
 
-  #schedule(): void {
-    const pauseMs = Math.min(this.terms.leaseMs / 3, EXTEND_PAUSE_MS_MAX);
-    this.#timer = setTimeout(() => this.#extendNow(), pauseMs).unref();
-  }
-
-  #extendNow(): Promise<void> {
-    this.#extending = this.#extend().then((goesOn) => (goesOn ? this.#schedule() : undefined));
-    return this.#extending;
-  }
-
-  /** Returns whether to extend again. */
-  async #extend(): Promise<boolean> {
+  /** Makes one attempt to extend the lease and to save the results so far. Returns false if the peer does not know the batch. */
+  async extend(signal?: AbortSignal): Promise<boolean> {
     const { cursor, workMaxMs } = this.terms;
     const beganMs = performance.now();
     if (beganMs - this.results.changedAtMs > workMaxMs) {
       process.emitWarning(
         `the lease is no longer extended, because the work makes no progress: cursor ${cursor}`,
       );
-      return false;
+      this.isRenewed = false;
+      return true;
     }
-    let extended = false;
     try {
-      extended = await this.connection.retry({ patienceMs: 0, needsThisPeer: true }, () =>
-        this.#sendExtension(),
-      );
+      const isExtended = await this.#sendExtension(signal);
+      this.#extendedMs = isExtended ? beganMs : Number.NEGATIVE_INFINITY;
+      return isExtended;
     } catch (error) {
-      const status = error instanceof Refused ? error.status : 0;
-      // The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
-      if (error instanceof Unavailable || status === 401 || status === 404) {
-        return status !== 404;
+      if (!(error instanceof Refused) || refusesParameter(error, "results")) {
+        throw error;
       }
+      // After a 401, the token may be renewed. A peer before 0.2.0 answers 404, and lets the lease run to its end.
+      this.isRenewed &&= error.status !== 404;
+      return error.status === 401 || error.status === 404;
+    } finally {
+      this.#attemptedMs = performance.now();
     }
-    this.#extendedMs = extended ? beganMs : Number.NEGATIVE_INFINITY;
-    if (!extended) {
-      this.reportLoss();
-    }
-    return extended;
   }
 
-  async #sendExtension(): Promise<boolean> {
+  async #sendExtension(signal: AbortSignal | undefined): Promise<boolean> {
     const { connection, results, terms } = this;
     this.#prefersCharacters ||= !results.isPrefix;
     const usesCharacters = this.#prefersCharacters && connection.mayUse("results");
@@ -144,12 +125,16 @@ export class Lease {
     const progress = usesCharacters ? results.toCharacters(reason) : { processed: `${results.processed}` };
     const query = new URLSearchParams({ batch: terms.batch, lease: `${terms.leaseMs}`, ...progress });
     const path = `${cursorPath(terms.cursor)}/extend?${query}`;
-    const { extended } = await connection.json<{ extended: boolean }>("extended", { method: "POST", path });
-    if (!("results" in progress)) {
+    const { extended } = await connection.json<{ extended: boolean }>("extended", {
+      method: "POST",
+      path,
+      signal,
+    });
+    if (!extended || !("results" in progress)) {
       return extended;
     }
     connection.parameters.set("results", true);
     results.noteSent(progress.results);
-    return extended && otherReasons.length > 0 ? this.#sendExtension() : extended;
+    return otherReasons.length === 0 || this.#sendExtension(signal);
   }
 }

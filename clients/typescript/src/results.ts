@@ -38,6 +38,10 @@ export class Results {
     return [...new Set(this.#reasons.values())];
   }
 
+  isFailureSent(index: number): boolean {
+    return this.#marks[index] === "f" && !this.#reasons.has(index);
+  }
+
   acknowledge(first: number, count = 1): void {
     this.#mark(first, count, "a");
   }

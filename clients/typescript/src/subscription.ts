@@ -1,11 +1,12 @@
 /** The loops of `subscribe` and `batches`, in which asking for the next item acknowledges the last one. */
 
 import { Connection } from "./connection.js";
-import { BACKOFF_MS, Consumer, type SubscribeOptions } from "./consumer.js";
+import { Consumer } from "./consumer.js";
 import type { Endpoint } from "./endpoint.js";
 import { reportEvent, warnOfFailure } from "./events.js";
 import type { Lease } from "./lease.js";
 import { LinkedController, pause } from "./signals.js";
+import { BACKOFF_MS, type SubscribeOptions } from "./take.js";
 import { Batch, type Delivery, Transaction } from "./transaction.js";
 
 const LOOP_LEASE_MS = 60_000;

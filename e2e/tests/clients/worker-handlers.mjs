@@ -17,7 +17,7 @@ async function openDatabase({ database, concurrency }) {
     return sqlite;
   }
   const { default: pg } = await import("pg");
-  if (concurrency) return new pg.Pool({ connectionString: database }).on("error", console.error);
+  if (concurrency) return new pg.Pool({ connectionString: database });
   const client = new pg.Client(database);
   await client.connect();
   return client;
@@ -33,6 +33,8 @@ export async function handle(peer, cursor, json) {
     if (slow.includes(body)) {
       console.log(`begun ${body} ${event.attempt}`);
       while (existsSync(hold)) await sleep(50);
+    } else if (options.seconds) {
+      await sleep(toMs(options.seconds));
     }
     if (bad !== undefined && body.startsWith(bad) && event.attempt <= badAttempts) {
       console.log(`failed ${body} ${event.attempt}`);

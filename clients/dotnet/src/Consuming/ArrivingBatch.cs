@@ -3,7 +3,8 @@ using System.Text;
 namespace Sorcha.PeerNetwork;
 
 /// <summary>Extends the lease of a batch during its download, which on a slow line can take longer than the lease.</summary>
-internal sealed class ArrivingBatch(Connection connection, string cursor, TimeSpan lease) : IDisposable
+/// <remarks><c>held</c> names the other batches of the consumer, which are extended too.</remarks>
+internal sealed class ArrivingBatch(Connection connection, string cursor, TimeSpan lease, string[] held) : IDisposable
 {
     /// <summary>The peer names the batch within these bytes.</summary>
     private const int HeadBytes = 64;
@@ -29,21 +30,20 @@ internal sealed class ArrivingBatch(Connection connection, string cursor, TimeSp
     public void Dispose() => ended.Cancel();
 
     /// <summary>Uses a second connection, because the download occupies that of the consumer.</summary>
-    private async Task ExtendAsync(string batch, CancellationToken cancellation)
+    private async Task ExtendAsync(string arriving, CancellationToken cancellation)
     {
-        var query = $"batch={Uri.EscapeDataString(batch)}&lease={(long)lease.TotalMilliseconds}";
-        var request = new Request(HttpMethod.Post, $"{CursorCalls.FormatPath(cursor)}/extend?{query}");
         using var second = new Connection(connection.Endpoint, connection.Route.Address);
-        while (true)
+        while (!cancellation.IsCancellationRequested)
         {
             await Task.Delay(lease / ExtensionsPerLease, cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (cancellation.IsCancellationRequested)
+            foreach (var batch in held.Prepend(arriving).TakeWhile(_ => !cancellation.IsCancellationRequested))
             {
-                return;
+                var query = $"batch={Uri.EscapeDataString(batch)}&lease={(long)lease.TotalMilliseconds}";
+                var request = new Request(HttpMethod.Post, $"{CursorCalls.FormatPath(cursor)}/extend?{query}");
+                // The consumer learns of a lost lease with its own next request.
+                Task extending = second.RetryAsync(lease, () => second.CallAsync(request, Answers.Default.Extension, cancellation), cancellation);
+                await extending.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
-            // The consumer learns of a lost lease with its own next request.
-            Task extending = second.RetryAsync(lease, () => second.CallAsync(request, Answers.Default.Extension, cancellation), cancellation);
-            await extending.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
 }

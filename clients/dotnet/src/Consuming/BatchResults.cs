@@ -37,6 +37,25 @@ internal sealed class BatchResults(int size, bool countsAttempts)
         }
     }
 
+    public bool HasUnsentFailure
+    {
+        get
+        {
+            lock (guard)
+            {
+                return unsent.Count > 0;
+            }
+        }
+    }
+
+    public bool IsFailureSent(int index)
+    {
+        lock (guard)
+        {
+            return marks[index] == Failed && !unsent.ContainsKey(index);
+        }
+    }
+
     public bool IsAcknowledged(int index) => marks[index] == Acknowledged;
 
     public bool IsOpen(int index) => marks[index] == Open;

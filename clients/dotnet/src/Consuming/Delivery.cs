@@ -25,7 +25,7 @@ internal abstract class Delivery(Lease lease)
 }
 
 /// <summary>One call of a handler.</summary>
-internal sealed class HandlerDelivery(Lease lease) : Delivery(lease)
+internal sealed class HandlerDelivery(Lease lease, Action onDatabaseReady) : Delivery(lease)
 {
     public string? Failure { get; private set; }
 
@@ -34,6 +34,9 @@ internal sealed class HandlerDelivery(Lease lease) : Delivery(lease)
 
     /// <summary>The program's handler has not begun, so an exception is the database's and counts as no attempt.</summary>
     public bool IsPreparing { get; set; }
+
+    /// <summary>The database has recorded the transaction, so an earlier problem with it is over.</summary>
+    public void NoteDatabaseReady() => onDatabaseReady();
 
     public override void Ack(Transaction transaction)
     {

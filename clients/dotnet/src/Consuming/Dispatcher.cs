@@ -6,43 +6,57 @@ namespace Sorcha.PeerNetwork;
 /// <summary>Processes one transaction. The token says that the consumer stops.</summary>
 internal delegate Task Handler(Transaction transaction, HandlerDelivery delivery, CancellationToken stopping);
 
-/// <summary>
-/// Runs the handlers of one call of ConsumeAsync. With concurrency it takes a further batch while handlers of earlier ones still run.
-/// Each open batch has its own <see cref="Consumer"/>, because only the connection that took it surely leads to its peer.
-/// </summary>
-internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handler, ConsumeOptions options, CancellationTokenSource stopping)
-    : IDisposable
+/// <summary>Runs the handlers of one call of ConsumeAsync. With concurrency it takes a further batch while handlers of earlier ones still run.</summary>
+internal sealed class Dispatcher : IDisposable
 {
     /// <summary>As many transactions as a peer lets the consumers of a cursor work on.</summary>
     private const int UnreportedMax = 4_000;
 
-    private readonly SubscribeOptions subscription = options.ToSubscribeOptions();
-    private readonly SemaphoreSlim slots = new(options.Concurrency);
-    private readonly List<OpenBatch> batches = [];
+    private readonly string cursor;
+    private readonly Handler handler;
+    private readonly ConsumeOptions options;
+    private readonly CancellationTokenSource stopping;
+    private readonly Connection connection;
+    private readonly Notices notices;
+    private readonly Worker worker;
+    private readonly SemaphoreSlim slots;
+
+    /// <summary>A task for each batch whose concurrent handlers may still run. These tasks never throw.</summary>
+    private readonly List<Task> finishing = [];
 
     /// <summary>The ids of processed transactions that a peer before 0.3.0 delivers again.</summary>
     private readonly ConcurrentDictionary<string, bool> unreported = new();
     private ExceptionDispatchInfo? fatal;
 
-    private bool IsOrdered => options is { Concurrency: 1, ParkAfter: 0 };
+    public Dispatcher(Endpoint endpoint, string cursor, Handler handler, ConsumeOptions options, CancellationTokenSource stopping)
+    {
+        var subscription = options.ToSubscribeOptions();
+        this.cursor = cursor;
+        this.handler = handler;
+        this.options = options;
+        this.stopping = stopping;
+        connection = new Connection(endpoint);
+        notices = new Notices(endpoint, subscription);
+        slots = new SemaphoreSlim(options.Concurrency);
+        var taker = new Taker(connection, cursor, subscription) { OnUnreported = RememberUnreported };
+        worker = new Worker(connection, cursor, options, taker, () => slots.CurrentCount);
+    }
 
     public void Dispose()
     {
-        batches.ForEach(batch => batch.Consumer.Connection.Dispose());
+        worker.Dispose();
+        connection.Dispose();
         slots.Dispose();
     }
 
     public async Task RunAsync()
     {
+        var exchanging = StopOnErrorAsync(Task.Run(() => worker.RunAsync(stopping.Token)));
         await StopOnErrorAsync(TakeBatchesAsync()).ConfigureAwait(false);
-        await Task.WhenAll(batches.Select(LeaveAsync)).ConfigureAwait(false);
+        await Task.WhenAll(finishing).ConfigureAwait(false);
+        worker.Close();
+        await exchanging.ConfigureAwait(false);
         fatal?.Throw();
-    }
-
-    private static async Task LeaveAsync(OpenBatch batch)
-    {
-        await Task.WhenAll([.. batch.Handlers, batch.Reporting]).ConfigureAwait(false);
-        await batch.Consumer.LeaveAsync().ConfigureAwait(false);
     }
 
     private async Task StopOnErrorAsync(Task work)
@@ -63,57 +77,52 @@ internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handl
 
     private async Task TakeBatchesAsync()
     {
-        for (string? address = null; ;)
+        for (HeldBatch? last = null; ;)
         {
             await WaitForSlotsAsync(1).ConfigureAwait(false);
-            var batch = await FindRoomAsync(address).ConfigureAwait(false);
-            batch.Handlers.Clear();
-            var lease = await batch.Consumer.TakeAsync(options.Size, stopping.Token).ConfigureAwait(false);
-            address = lease.Address;
-            await DispatchAsync(batch, lease).ConfigureAwait(false);
-            // Without concurrency, the next take carries the results.
-            if (options.Concurrency > 1)
+            await WaitForRoomAsync().ConfigureAwait(false);
+            var batch = await worker.TakeAsync(last).WaitAsync(stopping.Token).ConfigureAwait(false);
+            List<Task> handlers = [];
+            try
             {
-                batch.Reporting = StopOnErrorAsync(ReportAsync(batch));
+                await DispatchAsync(batch, handlers).ConfigureAwait(false);
+            }
+            finally
+            {
+                // Without concurrency, the next take carries the results.
+                last = options.Concurrency == 1 ? batch : null;
+                if (last is null)
+                {
+                    finishing.Add(FinishAsync(batch, handlers));
+                }
             }
         }
     }
 
     /// <summary>Allows a batch for each slot and one more, which also slows a consumer down whose handlers all fail.</summary>
-    private async Task<OpenBatch> FindRoomAsync(string? address)
+    private async Task WaitForRoomAsync()
     {
-        if (batches.Count <= options.Concurrency && !batches.Exists(batch => batch.Reporting.IsCompleted))
+        if (finishing.Count > options.Concurrency)
         {
-            batches.Add(new OpenBatch(new Consumer(new Connection(endpoint, address) { IsEstablished = address is not null }, cursor, subscription)
-            {
-                IsOrdered = IsOrdered,
-                ConflictPatience = TimeSpan.MaxValue,
-                OnUnreported = RememberUnreported,
-            }));
+            await Task.WhenAny(finishing).WaitAsync(stopping.Token).ConfigureAwait(false);
         }
-        await Task.WhenAny(batches.Select(batch => batch.Reporting)).WaitAsync(stopping.Token).ConfigureAwait(false);
-        var free = batches.First(batch => batch.Reporting.IsCompleted);
-        // After a failover, the other connections would each wait for the dead peer again.
-        if (address is not null && options.Concurrency > 1)
-        {
-            free.Consumer.Connection.Redirect(address);
-        }
-        return free;
+        finishing.RemoveAll(task => task.IsCompleted);
     }
 
-    private async Task DispatchAsync(OpenBatch batch, Lease lease)
+    /// <summary>Adds the concurrent handlers that it starts to <paramref name="handlers"/>.</summary>
+    private async Task DispatchAsync(HeldBatch batch, List<Task> handlers)
     {
+        var lease = batch.Lease;
         foreach (var (index, fields) in lease.Events.Index())
         {
             await WaitForSlotsAsync(fields.IsTransaction ? 1 : options.Concurrency).ConfigureAwait(false);
-            // The rest of a batch at risk is asked for again, so that two consumers do not work on it.
-            if (index > 0 && (lease.IsAtRisk || (IsOrdered && !lease.Results.IsAcknowledged(index - 1))))
+            if ((index > 0 && options.IsOrdered && !lease.Results.IsAcknowledged(index - 1)) || !batch.TryBegin(index))
             {
                 return;
             }
             if (!fields.IsTransaction)
             {
-                await batch.Consumer.NotifyAsync(lease, index, stopping.Token).ConfigureAwait(false);
+                await notices.NotifyAsync(lease, index, stopping.Token).ConfigureAwait(false);
             }
             else if (unreported.TryRemove(fields.Id, out _))
             {
@@ -124,11 +133,11 @@ internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handl
                 await slots.WaitAsync(stopping.Token).ConfigureAwait(false);
                 if (options.Concurrency == 1)
                 {
-                    await HandleAsync(lease, index).ConfigureAwait(false);
+                    await HandleAsync(batch, index).ConfigureAwait(false);
                 }
                 else
                 {
-                    batch.Handlers.Add(StopOnErrorAsync(Task.Run(() => HandleAsync(lease, index))));
+                    handlers.Add(StopOnErrorAsync(Task.Run(() => HandleAsync(batch, index))));
                 }
             }
         }
@@ -144,9 +153,10 @@ internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handl
         slots.Release(count);
     }
 
-    private async Task HandleAsync(Lease lease, int index)
+    private async Task HandleAsync(HeldBatch batch, int index)
     {
-        var delivery = new HandlerDelivery(lease);
+        var lease = batch.Lease;
+        var delivery = new HandlerDelivery(lease, () => worker.SetProblem(""));
         var transaction = new Transaction(delivery, index);
         try
         {
@@ -158,7 +168,9 @@ internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handl
         {
             if (delivery.IsPreparing)
             {
-                endpoint.WarnRarely($"transactions wait, because the database fails: cursor {cursor}", $", reason: {error.Message}");
+                batch.Postpone(index);
+                worker.SetProblem($"the database fails: {error.Message}");
+                connection.Endpoint.WarnRarely($"transactions wait, because the database fails: cursor {cursor}", $", reason: {error.Message}");
                 await Task.Delay(options.Backoff, stopping.Token).ConfigureAwait(false);
                 return;
             }
@@ -179,10 +191,10 @@ internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handl
         lease.Results.Settle(index, failure);
     }
 
-    private async Task ReportAsync(OpenBatch batch)
+    private async Task FinishAsync(HeldBatch batch, List<Task> handlers)
     {
-        await Task.WhenAll(batch.Handlers).ConfigureAwait(false);
-        await batch.Consumer.ReportAsync(options.Lease, stopping.Token).ConfigureAwait(false);
+        await Task.WhenAll(handlers).ConfigureAwait(false);
+        worker.Finish(batch);
     }
 
     private void RememberUnreported(string id)
@@ -193,16 +205,5 @@ internal sealed class Dispatcher(Endpoint endpoint, string cursor, Handler handl
             unreported.Clear();
         }
         unreported[id] = true;
-    }
-
-    /// <summary>The work on a consumer's current batch. Its tasks never throw.</summary>
-    private sealed class OpenBatch(Consumer consumer)
-    {
-        public Consumer Consumer => consumer;
-
-        public List<Task> Handlers { get; } = [];
-
-        /// <summary>Ends when the consumer can take its next batch.</summary>
-        public Task Reporting { get; set; } = Task.CompletedTask;
     }
 }

@@ -48,7 +48,7 @@ internal sealed class Fetcher(Pool pool, string cursor, FetchOptions options, Ca
                 {
                     return (lease, index);
                 }
-                await consumer.NotifyAsync(lease, index, cancellation).ConfigureAwait(false);
+                await consumer.Notices.NotifyAsync(lease, index, cancellation).ConfigureAwait(false);
             }
             left = timeout - Stopwatch.GetElapsedTime(began);
         }

@@ -2,35 +2,25 @@ using System.Diagnostics;
 
 namespace Sorcha.PeerNetwork;
 
-/// <summary>A batch that a consumer works on. It is extended in the background, which has the connection until <see cref="StopAsync"/> returns.</summary>
-internal sealed class Lease
+/// <summary>A batch that a consumer works on. A <see cref="LeaseKeeper"/> or a <see cref="Worker"/> extends it.</summary>
+internal sealed class Lease(Connection connection, string cursor, Taken taken, SubscribeOptions options)
 {
     /// <summary>It bounds the work that is repeated after a crash, because each extension saves the progress.</summary>
     private static readonly TimeSpan ExtendPauseMax = TimeSpan.FromSeconds(2);
 
-    private readonly Connection connection;
-    private readonly string cursor;
-    private readonly Taken taken;
-    private readonly SubscribeOptions options;
-    private readonly TaskCompletionSource stopping = new();
-    private readonly Task keeping;
-    private Action? abort;
-    private volatile bool isLost;
-    private volatile bool hasBetterPeer;
+    private volatile bool isAbandoned;
     private long extended = Stopwatch.GetTimestamp();
 
-    public Lease(Connection connection, string cursor, Taken taken, SubscribeOptions options)
-    {
-        (this.connection, this.cursor, this.taken, this.options) = (connection, cursor, taken, options);
-        Address = connection.Route.Address;
-        Results = new BatchResults(taken.Events.Length, countsAttempts: taken.Events.Any(each => each.Attempt > 0));
-        keeping = KeepAsync();
-    }
+    /// <summary>When the last extension ended, with or without success.</summary>
+    private long attempted = Stopwatch.GetTimestamp();
+
+    /// <summary>The peer's name for the batch.</summary>
+    public string Name => taken.Batch;
 
     public Endpoint Endpoint => connection.Endpoint;
 
     /// <summary>That of the peer that delivered the batch.</summary>
-    public string Address { get; }
+    public string Address { get; } = connection.Route.Address;
 
     /// <summary>With the token of an application, <c>application:cursor</c>.</summary>
     public string StoredCursor => taken.Cursor ?? cursor;
@@ -39,13 +29,26 @@ internal sealed class Lease
 
     public TakenEvent[] Events => taken.Events;
 
-    public BatchResults Results { get; }
+    public BatchResults Results { get; } = new(taken.Events.Length, countsAttempts: taken.Events.Any(each => each.Attempt > 0));
 
     /// <summary>No further warning about its loss is needed.</summary>
     public bool IsReported { get; set; }
 
-    /// <summary>Whether another consumer may get the batch: the lease is lost, was not extended in time, or is that of a lone peer.</summary>
-    public bool IsAtRisk => isLost || hasBetterPeer || Stopwatch.GetElapsedTime(Volatile.Read(ref extended)) > options.Lease / 2;
+    /// <summary>False once the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions.</summary>
+    public bool IsRenewed { get; private set; } = true;
+
+    /// <summary>The lease is lost, or its peer is alone while a linked one answers.</summary>
+    public bool IsAbandoned { get => isAbandoned; set => isAbandoned = value; }
+
+    /// <summary>Whether another consumer may get the batch: the lease is abandoned, or was not extended in time.</summary>
+    public bool IsAtRisk => isAbandoned || Stopwatch.GetElapsedTime(Volatile.Read(ref extended)) > options.Lease / 2;
+
+    public TimeSpan ExtendPause => options.Lease / 3 < ExtendPauseMax ? options.Lease / 3 : ExtendPauseMax;
+
+    public TimeSpan TimeToExtension => IsRenewed ? ExtendPause - Stopwatch.GetElapsedTime(attempted) : TimeSpan.MaxValue;
+
+    /// <summary>A request has room for one reason, and each parked transaction must get its own. An extension sends them all.</summary>
+    public bool HasSeveralReasons => options.ParkAfter > 0 && !connection.Link.IsOld && Results.HasSeveralReasons;
 
     /// <summary>The parameters of a take that end the batch.</summary>
     public string FormatDone(bool isOldPeer) => $"&done={taken.Batch}{Results.FormatFinal(isOldPeer)}";
@@ -62,24 +65,11 @@ internal sealed class Lease
         Endpoint.Warn($"transactions have failed, and come again: cursor {cursor}, count {failed.Count}, reason: {logged}");
     }
 
-    /// <summary>Stops without waiting for the answer to an extension.</summary>
-    public Task AbortAsync()
-    {
-        lock (stopping)
-        {
-            abort?.Invoke();
-        }
-        return StopAsync();
-    }
-
-    public Task StopAsync()
-    {
-        stopping.TrySetResult();
-        return keeping;
-    }
-
+    /// <summary>Gives the lease up, with a warning.</summary>
     public void ReportLoss()
     {
+        IsAbandoned = true;
+        IsRenewed = false;
         if (!IsReported)
         {
             connection.Endpoint.Warn($"the lease of a batch is lost, so its transactions may come again: cursor {cursor}");
@@ -87,109 +77,51 @@ internal sealed class Lease
         IsReported = true;
     }
 
-    private async Task KeepAsync()
+    /// <summary>Makes one attempt to extend the lease and to save the results so far. Returns false if the peer does not know the batch.</summary>
+    public async Task<bool> ExtendAsync(CancellationToken cancellation)
     {
-        var pause = options.Lease / 3 < ExtendPauseMax ? options.Lease / 3 : ExtendPauseMax;
-        using var aborting = new CancellationTokenSource();
-        abort = aborting.Cancel;
+        var began = Stopwatch.GetTimestamp();
+        if (Results.IdleTime > options.WorkMax)
+        {
+            IsRenewed = false;
+            connection.Endpoint.Warn($"the lease is no longer extended, because the work makes no progress: cursor {cursor}");
+            return true;
+        }
         try
         {
-            do
-            {
-                await stopping.Task.WaitAsync(pause).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-                await SendReasonsAsync(aborting.Token).ConfigureAwait(false);
-            }
-            while (!stopping.Task.IsCompleted && await ExtendAsync(aborting.Token).ConfigureAwait(false));
+            var isHeld = await SendProgressAsync(cancellation).ConfigureAwait(false);
+            Volatile.Write(ref extended, isHeld ? began : extended);
+            return isHeld;
         }
-        catch (OperationCanceledException)
+        catch (RefusedException refused)
         {
-            isLost = true;
+            // After a 401, the token may be renewed. A peer before 0.2.0 answers 404, and lets the lease run to its end.
+            IsRenewed &= refused.Status != 404;
+            return refused.Status is 401 or 404;
         }
         finally
         {
-            lock (stopping)
-            {
-                abort = null;
-            }
-        }
-    }
-
-    /// <summary>A request has room for one reason, and each parked transaction must get its own. The last one is left for the next request.</summary>
-    private async Task SendReasonsAsync(CancellationToken cancellation)
-    {
-        try
-        {
-            var isHeld = true;
-            while (isHeld && options.ParkAfter > 0 && !connection.Link.IsOld && Results.HasSeveralReasons)
-            {
-                isHeld = await SendProgressAsync(cancellation).ConfigureAwait(false);
-            }
-        }
-        catch (PeerException)
-        {
-            // The next request carries these results, and handles the error.
+            attempted = Stopwatch.GetTimestamp();
         }
     }
 
     private async Task<bool> SendProgressAsync(CancellationToken cancellation)
     {
         var isOld = connection.Link.IsOld;
+        var needsMore = HasSeveralReasons;
         var (progress, failures) = Results.FormatProgress(isOld, separatesReasons: options.ParkAfter > 0);
         var query = $"batch={taken.Batch}&lease={(long)options.Lease.TotalMilliseconds}{progress}";
         var request = new Request(HttpMethod.Post, $"{CursorCalls.FormatPath(cursor)}/extend?{query}");
         try
         {
             var answer = await connection.CallAsync(request, Answers.Default.Extension, cancellation).ConfigureAwait(false);
-            Results.MarkSent(failures);
-            return answer.Extended;
+            Results.MarkSent(answer.Extended ? failures : []);
+            return answer.Extended && (!needsMore || failures.Length == 0 || await SendProgressAsync(cancellation).ConfigureAwait(false));
         }
         catch (RefusedException refused) when (!isOld && refused.IsUnknownParameter("results"))
         {
             connection.Link.MarkOld();
             return await SendProgressAsync(cancellation).ConfigureAwait(false);
         }
-    }
-
-    /// <summary>Returns whether to extend again. The program's cancellation does not end it, because the program may finish its work.</summary>
-    private async Task<bool> ExtendAsync(CancellationToken cancellation)
-    {
-        var began = Stopwatch.GetTimestamp();
-        if (Results.IdleTime > options.WorkMax)
-        {
-            connection.Endpoint.Warn($"the lease is no longer extended, because the work makes no progress: cursor {cursor}");
-            return false;
-        }
-        try
-        {
-            // No other peer knows the batch, so a refusal does not move the connection.
-            isLost = !await SendProgressAsync(cancellation).ConfigureAwait(false);
-            connection.Route.EndOutage();
-            hasBetterPeer = await connection.FindLinkedPeerAsync(cancellation).ConfigureAwait(false);
-        }
-        catch (UnavailableException error)
-        {
-            connection.Recover(error);
-            return true;
-        }
-        // The token may be renewed.
-        catch (RefusedException refused) when (refused.Status == 401)
-        {
-            return true;
-        }
-        // At a peer before 0.2.0, the lease runs to its end.
-        catch (RefusedException refused) when (refused.Status == 404)
-        {
-            return false;
-        }
-        catch (PeerException)
-        {
-            isLost = true;
-        }
-        Volatile.Write(ref extended, began);
-        if (isLost)
-        {
-            ReportLoss();
-        }
-        return !isLost;
     }
 }

@@ -32,7 +32,7 @@ internal sealed class SubscriptionLoop(Consumer consumer)
         {
             if (!lease.Events[next].IsTransaction)
             {
-                await consumer.NotifyAsync(lease, next++, cancellation).ConfigureAwait(false);
+                await consumer.Notices.NotifyAsync(lease, next++, cancellation).ConfigureAwait(false);
                 continue;
             }
             var delivery = new LoopDelivery(lease);

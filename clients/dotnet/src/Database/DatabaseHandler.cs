@@ -33,6 +33,7 @@ internal sealed class DatabaseHandler(ApplicationDatabase database, Func<Transac
             (existing, delivery.IsFatal) = ([], error is NotSupportedException);
             throw;
         }
+        delivery.NoteDatabaseReady();
         // Once the handler has begun, its work is committed even if the consumer stops.
         var records = new Processed(open, delivery, CancellationToken.None);
         if (fresh.Count > 0)

@@ -29,7 +29,15 @@ internal sealed record CursorState(
     string? Stuck);
 
 internal sealed record Taken(
-    string Batch, [property: JsonRequired] TakenEvent[] Events, bool Acknowledged, string? Cursor, string? Warning, long DuplicateWindowMs);
+    string Batch, [property: JsonRequired] TakenEvent[] Events, bool Acknowledged, string? Cursor, string? Warning, long DuplicateWindowMs,
+    bool Resume);
+
+/// <summary>A batch in the body of a resumption. It has an id for each begun transaction, and an empty string for any other event.</summary>
+internal sealed record BegunBatch(string Batch, string[] Ids);
+
+internal sealed record BegunBatches(BegunBatch[] Batches);
+
+internal sealed record Resumption([property: JsonRequired] string[] Lost);
 
 /// <summary>A transaction, a gap, an origin-gap, or an erasure. The body is null if the peer left it out because of its size.</summary>
 internal sealed record TakenEvent(
@@ -49,4 +57,6 @@ internal sealed record TakenEvent(
 [JsonSerializable(typeof(HolderCounts))]
 [JsonSerializable(typeof(CursorState))]
 [JsonSerializable(typeof(Taken))]
+[JsonSerializable(typeof(BegunBatches))]
+[JsonSerializable(typeof(Resumption))]
 internal sealed partial class Answers : JsonSerializerContext;

@@ -121,16 +121,6 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
         }
     }
 
-    /// <summary>Continues at the address that has worked for another connection.</summary>
-    public void Redirect(string working)
-    {
-        if (working != Route.Address)
-        {
-            Dispose();
-            Route = new Route(endpoint, working);
-        }
-    }
-
     /// <summary>Chooses the peer of the next attempt, and returns the pause before it.</summary>
     public TimeSpan Recover(UnavailableException error)
     {

@@ -29,6 +29,7 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
     private Watchdog? current;
     private long began;
     private long? foundOld;
+    private long? foundWithoutWorkers;
 
     public string Address => address;
 
@@ -38,7 +39,12 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
     /// <summary>The peer has recently refused a route or parameter of version 0.3.0.</summary>
     public bool IsOld => foundOld is { } since && Stopwatch.GetElapsedTime(since) < OldPeriod;
 
+    /// <summary>The peer has recently shown that it is older than 0.4.0, and so knows no named workers.</summary>
+    public bool LacksWorkers => IsOld || (foundWithoutWorkers is { } since && Stopwatch.GetElapsedTime(since) < OldPeriod);
+
     public void MarkOld() => foundOld = Stopwatch.GetTimestamp();
+
+    public void MarkWithoutWorkers() => foundWithoutWorkers = Stopwatch.GetTimestamp();
 
     /// <summary>The next request connects again.</summary>
     public void Dispose()

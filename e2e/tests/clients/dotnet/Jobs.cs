@@ -116,6 +116,10 @@ static class Jobs
             Console.WriteLine($"begun {body} {each.Attempt}");
             await WaitUntil(() => !File.Exists(given.Hold));
         }
+        else
+        {
+            await Task.Delay(TimeSpan.FromSeconds(given.Seconds));
+        }
         if (given.Bad is null || !body.StartsWith(given.Bad) || each.Attempt > given.BadAttempts)
         {
             var headers = each.Headers.OrderBy(header => header.Key, StringComparer.Ordinal).Select(header => $" {header.Key}={header.Value}");
@@ -180,7 +184,7 @@ static class Jobs
 
 record HandleJob(
     string[]? Registers, int? Concurrency, int ParkAfter, double? Backoff, double? Lease, bool Erasures, string? Database, bool Shared,
-    string[]? Slow, string? Hold, string? Bad, int? BadAttempts, bool Swallow, string? Stop, bool Close);
+    string[]? Slow, string? Hold, string? Bad, int? BadAttempts, bool Swallow, string? Stop, bool Close, double Seconds);
 
 record FetchJob(string[] Rounds, int? Size, double? Timeout, bool Batches);
 

@@ -30,7 +30,7 @@ func awaitFile(path string, isWanted bool) {
 type handleJob struct {
 	Registers, Slow                     []string
 	Concurrency, ParkAfter, BadAttempts int
-	Backoff, Lease                      float64
+	Backoff, Lease, Seconds             float64
 	Database, Hold, Stop                string
 	Bad                                 *string
 	Erasures, Swallow, Close            bool
@@ -48,6 +48,8 @@ func (job handleJob) process(ctx context.Context, event *peer.Transaction, tx *s
 	if slices.Contains(job.Slow, body) {
 		fmt.Println("begun", body, event.Attempt)
 		awaitFile(job.Hold, false)
+	} else {
+		time.Sleep(seconds(job.Seconds))
 	}
 	if job.Bad != nil && strings.HasPrefix(body, *job.Bad) && (job.BadAttempts == 0 || event.Attempt <= job.BadAttempts) {
 		fmt.Println("failed", body, event.Attempt)

@@ -166,6 +166,7 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     routing::a_refusal_does_not_hide_a_submission_whose_answer_was_lost,
     routing::a_refused_retry_at_the_same_peer_does_not_hide_the_first_attempt,
     routing::a_private_submission_finds_the_member_of_its_register,
+    routing::a_consumer_behind_a_proxy_keeps_the_path_and_waits_briefly,
     databases::consume_commits_each_transaction_once_and_its_records_are_pruned,
     installing::the_unit_test_of_the_readme_passes,
 }}
@@ -253,6 +254,7 @@ side_by_side! {
     reading::a_subscription_ends_when_it_is_cancelled_in_an_outage,
     once::a_duplicate_is_dropped_and_a_reused_key_is_not,
     postgres::once_survives_a_race_for_its_tables_and_failures_and_drops_duplicates,
+    postgres::a_missing_database_is_reported_and_a_restart_is_outlasted,
     leases::a_handler_that_takes_longer_than_the_lease_keeps_its_batch,
     leases::progress_within_a_batch_survives_a_kill,
     leases::a_lost_lease_is_reported_and_its_rest_is_left,

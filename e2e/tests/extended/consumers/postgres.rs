@@ -18,7 +18,7 @@ use crate::consumers::installing::read_code_block;
 use crate::consumers::leases::read_cursor;
 use crate::consumers::mistakes::bill_with_failures;
 use crate::consumers::mock::{Mock, answer, batch, transaction};
-use crate::consumers::once::consume_duplicates;
+use crate::consumers::once::{consume_duplicates, submit_events};
 
 /// The user `nobody`, because PostgreSQL does not run as root.
 const NOBODY: u32 = 65_534;
@@ -34,6 +34,7 @@ const RIVAL: [&str; 5] = [
 /// A server in a temporary directory.
 struct Postgres {
     programs: PathBuf,
+    port: u16,
     url: String,
     server: Worker,
     directory: tempfile::TempDir,
@@ -63,12 +64,24 @@ impl Postgres {
             "--username=test",
         ]))?
         .ok()?;
-        let listen = ["-h", "127.0.0.1", "-p", &port.to_string(), "-k", ""];
-        let server = Worker::start(command("postgres").args(listen).arg("-F"))?;
+        let server = start_server(&programs, directory.path(), port)?;
         let url = format!("postgres://test@127.0.0.1:{port}/postgres?sslmode=disable");
-        let postgres = Self { programs, url, server, directory };
-        wait::until("PostgreSQL answers", STEP_MAX, || postgres.query("SELECT 1").ok())?;
+        let postgres = Self { programs, port, url, server, directory };
+        postgres.await_answer()?;
         Ok(postgres)
+    }
+
+    /// Ends all connections with an error, as the restart of a service does.
+    fn restart(&mut self) -> anyhow::Result<()> {
+        let mut pg_ctl = unprivileged(&self.programs.join("pg_ctl"), self.directory.path());
+        programs::run(pg_ctl.args(["stop", "--mode=fast"]))?.ok()?;
+        self.server = start_server(&self.programs, self.directory.path(), self.port)?;
+        self.await_answer()
+    }
+
+    fn await_answer(&self) -> anyhow::Result<()> {
+        wait::until("PostgreSQL answers", STEP_MAX, || self.query("SELECT 1").ok())?;
+        Ok(())
     }
 
     fn psql(&self, statements: &[&str]) -> Command {
@@ -92,6 +105,11 @@ impl Drop for Postgres {
                 .output(),
         );
     }
+}
+
+fn start_server(programs: &Path, directory: &Path, port: u16) -> anyhow::Result<Worker> {
+    let listen = ["-h", "127.0.0.1", "-p", &port.to_string(), "-k", ""];
+    Worker::start(unprivileged(&programs.join("postgres"), directory).args(listen).arg("-F"))
 }
 
 fn unprivileged(program: &Path, directory: &Path) -> Command {
@@ -225,5 +243,38 @@ pub(crate) fn frameworks_commit_each_transaction_once(client: &Client) -> anyhow
     let tests = repository().join("clients/python/tests");
     let script = r#""$PROGRAM" -B -S -m unittest frameworks"#;
     client.with("DATABASE_URL", &postgres.url).run_script(script, &tests)?.ok()?;
+    Ok(())
+}
+
+/// The worker has a pool of connections, as in the README of each library.
+pub(crate) fn a_missing_database_is_reported_and_a_restart_is_outlasted(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let Some(programs) = Postgres::find() else {
+        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
+    };
+    let mut postgres = Postgres::start(programs)?;
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit_events(&peer, 0..2)?;
+    let url = postgres.url.replace("/postgres?", "/shop?");
+    let options = json!({"database": url, "concurrency": 2, "backoff": 0.2});
+    let mut workers = [client.handle(&peer.api(), &options)?];
+    let is_reported = || read_cursor(&peer)["stuck"].to_string().contains("the database fails");
+    await_while(&mut workers, "the cursor names the database", |_| is_reported())?;
+
+    postgres.query("CREATE TABLE handled (event TEXT)")?;
+    postgres.query("CREATE DATABASE shop TEMPLATE postgres")?;
+    await_while(&mut workers, "all is acknowledged, and the report has ended", |_| {
+        read_cursor(&peer)["behind"] == 0 && !is_reported()
+    })?;
+
+    // The connections of the pool are idle now.
+    postgres.restart()?;
+    submit_events(&peer, 2..3)?;
+    await_line(&mut workers[0], "done event-2")?;
+    let mut lines: Vec<String> = workers[0].output().lines().map(str::to_owned).collect();
+    lines.sort();
+    assert_eq!(lines, ["done event-0 1", "done event-1 1", "done event-2 1"]);
     Ok(())
 }

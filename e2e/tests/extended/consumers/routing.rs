@@ -197,3 +197,23 @@ pub(crate) fn a_body_in_a_buffer_is_sent_again_to_the_next_peer(client: &Client)
     assert_eq!(stored, "an order", "{result}");
     Ok(())
 }
+
+/// Some proxies end a request that gets no answer for 15 s, which a library would log as an outage.
+pub(crate) fn a_consumer_behind_a_proxy_keeps_the_path_and_waits_briefly(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let proxy = Mock::start(|_| {
+        std::thread::sleep(Duration::from_millis(50));
+        answer("200 OK", &batch("", &[]))
+    })?;
+    let mut workers = [client.handle(&format!("http://{}/sorcha/", proxy.address), &json!({}))?];
+    await_while(&mut workers, "it asks for a batch", |_| !proxy.requests().is_empty())?;
+    let request = proxy.requests().remove(0);
+    ensure!(request.starts_with("POST /sorcha/v1/cursors/main/take?"), "{request}");
+    let wait = request.split(['?', '&', ' ']).find_map(|parameter| parameter.strip_prefix("wait="));
+    ensure!(
+        wait.and_then(|wait| wait.parse::<u32>().ok()).is_some_and(|wait_ms| wait_ms <= 10_000),
+        "{request}"
+    );
+    Ok(())
+}
