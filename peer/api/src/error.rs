@@ -25,6 +25,8 @@ pub(crate) enum ErrorKind {
     InvalidInput,
     /// The body is longer than the peer allows. Retries do not help.
     TooLarge,
+    /// The body has a format or an encoding that the route cannot read.
+    Unsupported,
     NotFound,
     Erased,
     /// The path has no such method.
@@ -57,6 +59,7 @@ impl ErrorKind {
         match self {
             Self::InvalidInput => (400, Code::InvalidArgument, "A value is not valid"),
             Self::TooLarge => (413, Code::InvalidArgument, "The body is too large"),
+            Self::Unsupported => (415, Code::InvalidArgument, "The format is not supported"),
             Self::NotFound => (404, Code::NotFound, "Not found"),
             Self::Erased => (410, Code::NotFound, "The body is erased"),
             Self::WrongMethod => (405, Code::Unimplemented, "The method is not allowed here"),

@@ -7,6 +7,7 @@
 //! | `rest`, `grpc` | the routes and methods with their permissions; they unpack a request and call the modules below |
 //! | `admin`, `dashboard` | the admin port: metrics, probes and pages |
 //! | `publish`, `subscribe`, `transactions`, `registers`, `manage` | what a request does, the same for REST and gRPC |
+//! | `ingest` | reads what standard senders post: CloudEvents, JSON Lines and gzip |
 //! | `problems`, `mutes` | find what needs an administrator, and keep which of it is expected |
 //! | `cursor_service` | carries out the effects of `sorcha_peer_cursors`, which makes all decisions about cursors |
 //! | `auth` | tokens, and what each caller may do |
@@ -25,6 +26,7 @@ mod error;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod grpc;
+mod ingest;
 pub mod listen;
 mod manage;
 mod mutes;

@@ -24,7 +24,7 @@ use crate::auth::application_table::ApplicationTable;
 use crate::auth::grant::{ApplicationSource, Grant};
 use crate::auth::quota::Resource;
 use crate::auth::refusal::TokenRefusal;
-use crate::auth::token::bearer_token;
+use crate::auth::token::{INGEST_PATH, bearer_token, presented_token};
 use crate::cursor_service::driver::CursorDriver;
 use crate::error::{ApiError, is_grpc};
 use crate::grpc::permissions;
@@ -62,7 +62,8 @@ impl RequestHandler {
 
     pub(super) async fn respond(&self, session: &Session, request: Request) -> Response {
         let is_http1 = request.version() <= Version::HTTP_11;
-        let mut response = match self.authenticate(session, request.headers()).await {
+        let is_ingest = request.uri().path() == INGEST_PATH;
+        let mut response = match self.authenticate(session, request.headers(), is_ingest).await {
             Ok(grant) => {
                 let answer = |request| self.respond_to_application(Arc::new(grant), request);
                 discard_unread(self.discarded_bytes_max, request, answer).await
@@ -78,6 +79,9 @@ impl RequestHandler {
                 discard_unread(ANONYMOUS_DISCARDED_BYTES_MAX, request, answer).await
             }
         };
+        if is_ingest {
+            response.headers_mut().remove(header::WWW_AUTHENTICATE);
+        }
         // On a new connection, a Service gives the client another peer.
         if is_http1
             && (response.status() == StatusCode::SERVICE_UNAVAILABLE || session.closing.is_cancelled())
@@ -87,9 +91,14 @@ impl RequestHandler {
         response
     }
 
-    /// Only bearer tokens count. Browsers send none by themselves, so a foreign web page can do nothing here.
-    async fn authenticate(&self, session: &Session, headers: &HeaderMap) -> Result<Grant, ApiError> {
-        let presented = String::from_utf8_lossy(bearer_token(headers).unwrap_or_default());
+    async fn authenticate(
+        &self,
+        session: &Session,
+        headers: &HeaderMap,
+        accepts_basic: bool,
+    ) -> Result<Grant, ApiError> {
+        let presented = read_token(headers, accepts_basic).inspect_err(|_| session.count_refusal())?;
+        let presented = String::from_utf8_lossy(&presented);
         let grant = match clean_token(&presented) {
             "" => Err(TokenRefusal::Missing),
             token => self.applications.authenticate(token, &session.signature_turn).await,
@@ -139,6 +148,20 @@ impl RequestHandler {
         };
         self.problems.latest().is_some_and(|problems| problems.iter().any(is_cause))
     }
+}
+
+/// The token of a request; empty if it has none. A browser never sends a bearer token by itself, but it may
+/// add a remembered password to the request of a foreign page. Every POST from a page has an `Origin`.
+fn read_token(headers: &HeaderMap, accepts_basic: bool) -> Result<Vec<u8>, ApiError> {
+    if let Some(token) = bearer_token(headers) {
+        return Ok(token.to_vec());
+    }
+    let password = presented_token(headers).filter(|_| accepts_basic);
+    if password.is_some() && headers.contains_key(header::ORIGIN) {
+        let message = "a web page may not use Basic authentication here: post from a program";
+        return Err(ApiError::forbidden("Origin", message));
+    }
+    Ok(password.unwrap_or_default())
 }
 
 /// Over TLS, REST clients choose HTTP/2 by themselves. A gRPC stream has no end to wait for.

@@ -197,6 +197,14 @@ impl Access {
         self.grant().map_or(Ok(()), |grant| grant.caller.quota.admit_submission())
     }
 
+    /// Counts further submissions of an admitted request, even beyond the application's
+    /// `submissionsPerSecond`.
+    pub(crate) fn charge_submissions(&self, count: u32) {
+        if let Some(grant) = self.grant() {
+            grant.caller.quota.charge_submissions(count);
+        }
+    }
+
     /// What stands between an application's name and its cursor. The two ports have different lists of
     /// applications.
     fn cursor_separator(&self) -> char {

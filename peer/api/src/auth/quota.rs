@@ -112,6 +112,14 @@ impl Quota {
         Err(ApiError { retry_after, ..ApiError::new(ErrorKind::Busy, message) })
     }
 
+    /// Counts submissions that cannot be refused any more. Later ones are refused until the rate has made up
+    /// for them.
+    pub(crate) fn charge_submissions(&self, count: u32) {
+        if let Some(SubmissionRate { per_second, limit }) = self.rate.lock().as_mut() {
+            limit.charge(Duration::from_secs(count.into()) / per_second.get(), Instant::now().into_std());
+        }
+    }
+
     /// Takes a part of the application's share until the result is dropped.
     pub(crate) fn reserve(
         self: &Arc<Self>,

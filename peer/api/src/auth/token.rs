@@ -23,6 +23,10 @@ use crate::auth::grant::ApplicationSource;
 use crate::error::{ApiError, ErrorKind};
 use crate::listen::Caller;
 
+/// The route for standard senders, many of which offer only Basic authentication. Its refusals have no
+/// challenge, so that no browser asks for the token and remembers it.
+pub(crate) const INGEST_PATH: &str = "/v1/ingest";
+
 /// Authenticates callers.
 #[derive(Debug, Clone, Default)]
 pub struct ApiAuth {
@@ -103,7 +107,7 @@ pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&[u8]> {
 }
 
 /// A bearer token, or the password of `Basic` (RFC 7617), which browsers ask for.
-fn presented_token(headers: &HeaderMap) -> Option<Vec<u8>> {
+pub(crate) fn presented_token(headers: &HeaderMap) -> Option<Vec<u8>> {
     if let Some(token) = bearer_token(headers) {
         return Some(token.to_vec());
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod ack_level;
 pub(crate) mod body_budget;
+pub(crate) mod bulk;
 pub(crate) mod holders;
 pub(crate) mod pipeline;
 pub(crate) mod submit;

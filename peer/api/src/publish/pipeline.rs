@@ -1,11 +1,12 @@
 //! Keeps many submissions of one caller in flight, so that they share signatures and disk commits, and has
-//! them numbered in order. The gRPC streams and `POST /v1/submissions` use it.
+//! them numbered in order. The gRPC streams, `POST /v1/submissions` and `POST /v1/ingest` use it.
 //!
 //! A temporary refusal stops the pipeline, because later submissions would overtake the caller's retry. Only
 //! if the store fails may later submissions be too far along to be stopped.
 
 use std::sync::OnceLock;
 
+use sorcha_peer_core::types::bounds::HEADERS_PER_SIGNATURE_MAX;
 use sorcha_peer_node::handle::SubmissionSeries;
 use tokio::sync::Mutex;
 
@@ -17,6 +18,12 @@ use crate::publish::submit::{self, CompleteSubmission, DurableSubmission};
 /// A longer body must be durable before the next one is submitted, so that one caller does not fill the
 /// store's queue (guess).
 const PIPELINED_BYTES_MAX: usize = 256 * 1024;
+/// Submissions of one request that are in flight. Guess: one full signature's worth is written while the next
+/// is prepared.
+const WINDOW: usize = 2 * HEADERS_PER_SIGNATURE_MAX;
+/// With less room on the disk, submissions go one by one: a nearly full store may refuse one group commit and
+/// accept a smaller, later one. Guess: several of the largest requests.
+const WINDOW_ROOM_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
 /// The submissions of one stream or request.
 #[derive(Debug)]
@@ -39,6 +46,12 @@ impl<'a> Pipeline<'a> {
             series: SubmissionSeries::default(),
             stopped_by: OnceLock::new(),
         }
+    }
+
+    /// How many submissions of one request may be in flight.
+    pub(crate) fn window(&self) -> usize {
+        let room_bytes = self.context.node.store().room_bytes();
+        if room_bytes.is_none_or(|bytes| bytes >= WINDOW_ROOM_BYTES_MIN) { WINDOW } else { 1 }
     }
 
     /// Submits what `prepare` returns, and waits until it is durable. One task must poll all calls, the first

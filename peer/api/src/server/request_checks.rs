@@ -104,10 +104,17 @@ async fn check_request(
             stated_user: request.headers().get(sorcha_proto::USER_HEADER).cloned(),
         };
         request.extensions_mut().insert(origin);
-        match checks.admit_connection(&connection.state, &request).or_else(|| checks.refuse(&request)) {
+        let is_ingest = request.uri().path() == token::INGEST_PATH;
+        let refusal =
+            checks.admit_connection(&connection.state, &request).or_else(|| checks.refuse(&request));
+        let mut response = match refusal {
             Some(refusal) => refusal,
             None => next.run(request).await,
+        };
+        if is_ingest {
+            response.headers_mut().remove(header::WWW_AUTHENTICATE);
         }
+        response
     };
     discard_after(DISCARDED_BYTES_MAX, request, answer).await
 }

@@ -300,7 +300,7 @@ fn only_the_listed_routes_are_open_to_callers_without_the_admin_token() {
     assert_eq!(ids(Permission::Public), "getStatus getOpenapi getPage");
     assert_eq!(
         ids(Permission::Application),
-        "submit submitPrivate submitMany awaitHolders \
+        "submit submitPrivate submitMany ingest awaitHolders \
          listTransactions getTransaction getTransactionBody getHolders traceTransaction searchTransactions subscribe listCursors \
          getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked parkFailing dropFailing \
          moveCursor listRegisters listOpenRegisters getRegister listErasures listPeers"
@@ -329,7 +329,8 @@ async fn every_route_refuses_a_caller_without_its_permission() {
             let method = route.method.to_uppercase().parse().expect("a method");
             let response = fixture.call(token, method, &path).await;
             assert_eq!(response.code, code, "{path}: {}", response.text());
-            assert_eq!(response.headers.contains_key(header::WWW_AUTHENTICATE), code == 401, "{path}");
+            let has_challenge = code == 401 && route.id != "ingest";
+            assert_eq!(response.headers.contains_key(header::WWW_AUTHENTICATE), has_challenge, "{path}");
             assert_eq!(response.text().contains("which is administrative"), code == 403, "{path}");
         }
     }

@@ -11,6 +11,7 @@ mod failed_reads;
 mod gaps;
 mod grpc;
 mod headers;
+mod ingest;
 mod lag;
 mod operate;
 mod order;

@@ -7,6 +7,7 @@ mod bans;
 mod cursors;
 mod drain;
 mod holders;
+mod ingest;
 mod outbox;
 mod ping;
 mod problems;
@@ -38,6 +39,7 @@ pub(crate) fn all() -> Vec<Route> {
     let resources = [
         submit::routes(),
         submit_many::routes(),
+        ingest::routes(),
         holders::routes(),
         transactions::routes(),
         search::routes(),

@@ -26,17 +26,17 @@ use crate::state::LocalApi;
 /// Characters of an idempotency key.
 pub(super) const KEY_CHARS_MAX: usize = 64;
 
-const REGISTER: Parameter = Parameter::query("register", text(REGISTER_BYTES_MAX, Some("")))
+pub(super) const REGISTER: Parameter = Parameter::query("register", text(REGISTER_BYTES_MAX, Some("")))
     .description("Register that the transaction belongs to, at most 128 bytes");
 pub(super) const ACK: Parameter = Parameter::query("ack", ValueType::Pattern("^(local|site|zone|[1-9]|[1-5][0-9]|6[0-4])$"))
     .description("When to respond: `local` (durable at this peer), the number of other peers that must hold it durably (1 to 64), or `site` or `zone` (a peer in another one holds it). Default: `local`; 1 if the peer has `state.durable: false`");
 pub(super) const WAIT: Parameter = Parameter::query("wait", millis(WAIT_MS_MAX, WAIT_MS_DEFAULT))
     .description("How long to wait for the copies that `ack` requires; 0 selects the default");
-const IDEMPOTENCY_KEY: Parameter = Parameter::header("Idempotency-Key", text(KEY_CHARS_MAX, None))
+pub(super) const IDEMPOTENCY_KEY: Parameter = Parameter::header("Idempotency-Key", text(KEY_CHARS_MAX, None))
     .description("At most 64 characters of visible ASCII. A second submission with the same key creates no second transaction");
 pub(super) const TIME: Parameter = Parameter::header("Sorcha-Time", ValueType::Pattern("^[0-9]+$"))
     .description("On the port for applications: the caller's clock in milliseconds since the Unix epoch. It lets consumers recognise a retry at another peer even if a peer's clock is wrong");
-const HEADER: Parameter = Parameter::query("header", ValueType::Pattern("^[^:]+:"))
+pub(super) const HEADER: Parameter = Parameter::query("header", ValueType::Pattern("^[^:]+:"))
     .description("`NAME:VALUE`, which consumers get with the transaction; at most 1 KiB in all. An erasure cannot remove headers, so keep personal data out of them")
     .repeated(Headers::COUNT_MAX);
 const SUBMISSION: &[Parameter] = &[REGISTER, ACK, WAIT, HEADER, IDEMPOTENCY_KEY, TIME];
@@ -102,10 +102,7 @@ async fn read_and_submit(
     // Before the body is read.
     context.access.check_write(query.text(&REGISTER))?;
     let level = AckLevel::parse(&context.node, query.given(&ACK), query.number(&WAIT))?;
-    let key = headers.get("idempotency-key").map_or(Ok(""), HeaderValue::to_str).map_err(|_| {
-        let message = "the idempotency key has characters other than visible ASCII";
-        ApiError::invalid(IDEMPOTENCY_KEY.name, message)
-    })?;
+    let key = read_key(headers)?;
     let attached = parse_headers(query)?;
     context.access.admit_submission()?;
     let incoming = api.body_budget.start(&context.access, declared_length(headers))?;
@@ -128,7 +125,16 @@ async fn read_and_submit(
     Ok((status_of(&response), [(header::LOCATION, location)], failover, Json(response)).into_response())
 }
 
-fn parse_headers(query: &Query) -> Result<Headers, ApiError> {
+/// The header `Idempotency-Key`; empty if the request has none.
+pub(super) fn read_key(headers: &HeaderMap) -> Result<&str, ApiError> {
+    headers.get("idempotency-key").map_or(Ok(""), HeaderValue::to_str).map_err(|_| {
+        let message = "the idempotency key has characters other than visible ASCII";
+        ApiError::invalid(IDEMPOTENCY_KEY.name, message)
+    })
+}
+
+/// The transaction headers that the parameter `header` gives.
+pub(super) fn parse_headers(query: &Query) -> Result<Headers, ApiError> {
     let pairs = query.values(&HEADER).map(|text| {
         text.split_once(':').ok_or_else(|| {
             ApiError::invalid(

@@ -10,7 +10,6 @@ use futures::future::join_all;
 use http::HeaderMap;
 use sorcha_peer_core::event::Privacy;
 use sorcha_peer_core::types::WallTime;
-use sorcha_peer_core::types::bounds::HEADERS_PER_SIGNATURE_MAX;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_text::excerpt;
 
@@ -30,13 +29,6 @@ use crate::rest::routes::submit::{ACK, KEY_CHARS_MAX, TIME, WAIT, declared_lengt
 use crate::rest::submissions_json::{
     AcceptedSubmission, SubmissionJson, SubmissionList, SubmissionResult, SubmissionResults,
 };
-
-/// Submissions of one request that are in flight. Guess: one full signature's worth is written while the next
-/// is prepared.
-const WINDOW: usize = 2 * HEADERS_PER_SIGNATURE_MAX;
-/// With less room on the disk, submissions go one by one: a nearly full store may refuse one group commit and
-/// accept a smaller, later one. Guess: several of the largest requests.
-const WINDOW_ROOM_BYTES_MIN: u64 = 32 * 1024 * 1024;
 
 type Outcome = Result<DurableSubmission, ApiError>;
 
@@ -83,12 +75,11 @@ async fn accept_all(
     level: AckLevel,
     submitted: Option<WallTime>,
 ) -> Vec<Outcome> {
-    let has_room = context.node.store().room_bytes().is_none_or(|bytes| bytes >= WINDOW_ROOM_BYTES_MIN);
     let pipeline = &Pipeline::new(context, holder_waits);
     let access = &context.access;
     let started = futures::stream::iter(submissions)
         .map(move |next| pipeline.submit(move || admit(access, next, level, submitted)));
-    let outcomes = started.buffered(if has_room { WINDOW } else { 1 }).boxed();
+    let outcomes = started.buffered(pipeline.window()).boxed();
     outcomes.collect().await
 }
 

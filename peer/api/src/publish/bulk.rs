@@ -1,0 +1,155 @@
+//! Submits all messages of one request in order, for a sender that reads only the status of the response.
+//!
+//! Such a sender cannot repeat a part of its request, and its messages may lack idempotency keys. So once the
+//! first message is stored, a busy peer slows the request down instead of refusing the rest.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::future::join_all;
+use schemars::JsonSchema;
+use serde::Serialize;
+use sorcha_peer_core::event::Privacy;
+use sorcha_peer_core::headers::Headers;
+use sorcha_peer_core::types::WallTime;
+use sorcha_proto::v1;
+use tokio::time::Instant;
+
+use crate::context::RequestContext;
+use crate::error::{ApiError, ErrorKind};
+use crate::publish::ack_level::{AckLevel, HolderWaits};
+use crate::publish::body_budget::BufferedBody;
+use crate::publish::pipeline::Pipeline;
+use crate::publish::submit::{CompleteSubmission, DurableSubmission};
+
+/// Messages that are submitted before the request waits for their holders. Well below `WAITING_MAX`.
+const ROUND_MAX: usize = 1_000;
+/// How long a request waits for a busy peer that accepts nothing. Guess: below the timeouts of senders.
+const BUSY_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// What becomes one transaction.
+#[derive(Debug, Clone)]
+pub(crate) struct Message {
+    pub(crate) body: Bytes,
+    pub(crate) headers: Headers,
+    /// The idempotency key; empty if the message has none.
+    pub(crate) key: String,
+}
+
+/// What all messages of a request have in common.
+#[derive(Debug)]
+pub(crate) struct Destination {
+    pub(crate) register: String,
+    pub(crate) level: AckLevel,
+    pub(crate) privacy: Privacy,
+    /// The caller's clock.
+    pub(crate) submitted: Option<WallTime>,
+}
+
+/// What has become of the messages of a request. All are durable at this peer.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+#[serde(rename = "Ingested")]
+pub(crate) struct BulkSummary {
+    /// Number of new transactions.
+    pub(crate) stored: u64,
+    /// Number of messages that were stored before.
+    pub(crate) duplicates: u64,
+    /// Number of messages that fewer peers than requested held after `wait`.
+    pub(crate) pending: u64,
+    /// Id of the last message's transaction; empty if the request had no message.
+    id: String,
+    /// The first warning of any message.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    warning: String,
+}
+
+impl BulkSummary {
+    fn add(&mut self, response: v1::SubmitResponse) {
+        self.stored += u64::from(!response.duplicate);
+        self.duplicates += u64::from(response.duplicate);
+        self.pending += u64::from(response.pending);
+        self.id = hex::encode(&response.id);
+        if self.warning.is_empty() {
+            self.warning = response.warning;
+        }
+    }
+
+    fn accepted(&self) -> u64 {
+        self.stored + self.duplicates
+    }
+}
+
+/// Returns when all messages are durable. The caller has counted the first one against the application's
+/// rate, and keeps the request's share of the memory budget.
+pub(crate) async fn submit_all(
+    context: &RequestContext,
+    holder_waits: &HolderWaits,
+    mut destination: Destination,
+    mut messages: Box<dyn Iterator<Item = Message> + Send>,
+) -> Result<BulkSummary, ApiError> {
+    let mut summary = BulkSummary::default();
+    let mut round: Vec<Message> = messages.next().into_iter().collect();
+    let mut progressed_at = Instant::now();
+    loop {
+        let counted = round.len();
+        round.extend(messages.by_ref().take(ROUND_MAX - counted));
+        if round.is_empty() {
+            return Ok(summary);
+        }
+        context.access.charge_submissions((round.len() - counted) as u32);
+        let outcomes = submit_round(context, holder_waits, &destination, round.clone()).await;
+        let mut answers = Vec::new();
+        let mut refusal = None;
+        for (message, outcome) in std::mem::take(&mut round).into_iter().zip(outcomes) {
+            match outcome {
+                Ok(durable) => answers.push(durable.answer(&context.node)),
+                Err(error) => {
+                    refusal.get_or_insert(error);
+                    round.push(message);
+                }
+            }
+        }
+        for answer in join_all(answers).await {
+            summary.add(answer.response);
+            progressed_at = Instant::now();
+        }
+        if summary.pending > 0 {
+            // The request as a whole waits for holders only once in vain.
+            destination.level.wait = Duration::ZERO;
+        }
+        let Some(error) = refusal else { continue };
+        if summary.accepted() == 0 {
+            return Err(error);
+        }
+        if error.kind != ErrorKind::Busy || progressed_at.elapsed() > BUSY_WAIT_MAX {
+            let message = format!("only {} of the messages are stored: {error}", summary.accepted());
+            return Err(ApiError { message, ..error });
+        }
+        tokio::time::sleep(error.retry_after.unwrap_or_default()).await;
+    }
+}
+
+async fn submit_round(
+    context: &RequestContext,
+    holder_waits: &HolderWaits,
+    destination: &Destination,
+    messages: Vec<Message>,
+) -> Vec<Result<DurableSubmission, ApiError>> {
+    let pipeline = &Pipeline::new(context, holder_waits);
+    let started = futures::stream::iter(messages).map(move |Message { body, headers, key }| {
+        pipeline.submit(move || {
+            Ok(CompleteSubmission {
+                register: destination.register.clone(),
+                body: BufferedBody::within_batch(body),
+                headers,
+                idempotency_key: key,
+                submitted: destination.submitted,
+                level: destination.level,
+                privacy: destination.privacy,
+            })
+        })
+    });
+    let outcomes = started.buffered(pipeline.window()).boxed();
+    outcomes.collect().await
+}
