@@ -31,7 +31,7 @@ use tonic::{Code, Streaming};
 use crate::client::{Client, PeerConnector};
 use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer, refuse_stray_words};
 use crate::tail_warnings::{
-    warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers,
+    warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_pipe, warn_of_unknown_registers,
 };
 use crate::{cursor_effects, headers, wait_until};
 
@@ -174,6 +174,7 @@ pub async fn tail(
         if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
             return Ok(());
         }
+        warn_of_pipe(console);
         let wanted = [args.registers.as_slice(), args.register_patterns.as_slice()].concat();
         if !wanted.is_empty()
             && let Ok(Some(cursor)) = cursor_effects::find_cursor(&client, &args.cursor).await

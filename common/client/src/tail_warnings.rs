@@ -1,4 +1,7 @@
 //! Warns that `tail` may print less than its user expects: because of a filter, or because it cuts a body.
+//! Also warns that a script behind `tail --cursor` can lose transactions.
+
+use std::os::unix::fs::FileTypeExt as _;
 
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_proto::v1::CheckLabelsRequest;
@@ -8,6 +11,15 @@ use crate::links;
 use crate::name_hints::{complete_name, is_private, list_open_briefly, list_peer_names};
 use crate::patterns::doubt_name;
 use crate::register_list::quote_name;
+
+/// Warns if a script reads what `tail --cursor` prints. A line is acknowledged once it is in the pipe, even if
+/// the script never processes it.
+pub(crate) fn warn_of_pipe(console: &mut Console<'_>) {
+    let output = std::fs::metadata("/dev/stdout").map(|metadata| metadata.file_type());
+    if output.is_ok_and(|output| output.is_fifo()) {
+        console.warn("--cursor acknowledges each transaction as it enters the pipe, so a script that fails loses transactions: use `sorcha-peer consume --exec`");
+    }
+}
 
 /// Warns of names that may be mistyped, or meant as patterns. A failed call is left to the subscription,
 /// because peers before 0.2.0 lack it. Returns whether there was a warning.

@@ -20,6 +20,7 @@ use sorcha_client::submit::SubmitArgs;
 use sorcha_client::tail::TailArgs;
 use sorcha_client::trace::TraceArgs;
 use sorcha_client::wait::WaitArgs;
+use sorcha_consume::ConsumeArgs;
 
 use super::config_file::FILE_DEFAULT;
 use super::membership::{self, STATE_DEFAULT};
@@ -84,6 +85,9 @@ pub(super) enum Command {
     Tail(TailArgs),
     /// Write whole transactions to standard output, one JSON object in each line
     Export(ExportArgs),
+    /// Run a command, or post to a web service, for each transaction. A failed transaction is tried again
+    #[command(after_long_help = help::CONSUME)]
+    Consume(Box<ConsumeArgs>),
     /// Print or save the body of a transaction
     Get(GetArgs),
     /// Find stored transactions by text, header and time, the newest first
@@ -302,6 +306,7 @@ impl Command {
             | Self::Submit(_)
             | Self::Tail(_)
             | Self::Export(_)
+            | Self::Consume(_)
             | Self::Get(_)
             | Self::Search(_)
             | Self::Trace(_)
@@ -362,6 +367,7 @@ impl Command {
             | Self::Run(_)
             | Self::Dev(_)
             | Self::Resume
+            | Self::Consume(_)
             | Self::Wait(_)
             | Self::Export(_)
             | Self::Bundle(_)

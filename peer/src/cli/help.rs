@@ -7,7 +7,10 @@ pub(super) const HELP: Help = Help {
     groups: &[
         ("Setup commands", &["init", "invite", "join", "run", "dev"]),
         ("Status commands", &["status", "dashboard", "members", "events", "wait"]),
-        ("Transaction commands", &["submit", "tail", "get", "search", "export", "register", "cursors"]),
+        (
+            "Transaction commands",
+            &["submit", "tail", "consume", "get", "search", "export", "register", "cursors"],
+        ),
         (
             "Administration commands",
             &[
@@ -65,6 +68,8 @@ pub(super) const HELP: Help = Help {
         ("Find order 1001 among those of the last day", "search 1001 --register orders --from 24h"),
         ("Submit each line of a file", "submit --register prices --each-line prices.jsonl"),
         ("Write a register's transactions as JSON Lines", "export --register orders --from 2027-01-01"),
+        ("Run a script for each order", "consume billing --register orders --exec ./bill.sh"),
+        ("Post each order to a service", "consume billing --register orders --post http://localhost:8080/"),
         ("Save a body; the beginning of the id is enough", "get 3fa81c07 order.json"),
         ("See how a transaction has arrived", "trace 3fa81c07"),
         ("Wait until two other peers have a transaction", "holders 3fa81c07 --wanted 2"),
@@ -142,6 +147,13 @@ If only SORCHA_API selects another peer, the command warns and continues. The co
 names another file than /etc/sorcha/peer.yaml.
 
 An option that has no effect gets a warning on standard error, such as --api with `init`, or `--output json` with `remove`.";
+
+pub(super) const CONSUME: &str = "\
+A command gets the variables SORCHA_ID, SORCHA_REGISTER, SORCHA_ORIGIN, SORCHA_PUBLISHED and SORCHA_ATTEMPT, and each header as in \
+SORCHA_HEADER_CONTENT_TYPE. --timeout limits one run of the command or one post, and is an hour by default.
+
+To fail over between peers, give --api or SORCHA_API the https:// addresses of their ports for applications, with commas between them. \
+The command then reads SORCHA_CA or SORCHA_CA_FILE, and SORCHA_TOKEN or SORCHA_TOKEN_FILE, as the client libraries do.";
 
 pub(super) const SECOND_PEER: &str = "\
 For a second peer on this machine, give both a new --config and a new --state. The command refuses a state directory that a running peer \

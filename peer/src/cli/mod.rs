@@ -86,6 +86,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Submit(args) => block_on(submit::submit(&options, &args, console)),
         Command::Tail(args) => block_on(tail::tail(&options, &args, console)),
         Command::Export(args) => block_on(export::export(&options, &args, console)),
+        Command::Consume(args) => block_on(sorcha_consume::consume(options.for_consumer()?, &args, console)),
         Command::Get(args) => block_on(get::get(&options, &args, console)),
         Command::Search(args) => block_on(search::search(&options, &args, console)),
         Command::Trace(args) if args.all => {

@@ -10,6 +10,7 @@ use sorcha_cli::{Failure, Format};
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_client::{Client, PeerConnector};
 use sorcha_config::{API_DEFAULT, Config};
+use sorcha_consume::ConsumeOptions;
 use sorcha_text::api_address::ApiAddress;
 use sorcha_text::environment::read_variable;
 
@@ -123,12 +124,25 @@ impl GlobalOptions {
         options
     }
 
+    /// The options of `consume`, which can also use the port for applications.
+    pub(super) fn for_consumer(&self) -> Result<ConsumeOptions, Failure> {
+        Ok(ConsumeOptions {
+            api: self.api_text()?,
+            token_file: self.token_file.clone(),
+            timeout: self.timeout,
+        })
+    }
+
+    fn api_text(&self) -> Result<String, Failure> {
+        match self.peer {
+            Some(_) => Ok(self.local_peer()?.api),
+            None => Ok(self.api.clone().unwrap_or_else(|| API_DEFAULT.to_owned())),
+        }
+    }
+
     /// The address of the selected peer's local API.
     pub(super) fn api_address(&self) -> Result<ApiAddress, Failure> {
-        let address = match self.peer {
-            Some(_) => self.local_peer()?.api,
-            None => self.api.clone().unwrap_or_else(|| API_DEFAULT.to_owned()),
-        };
+        let address = self.api_text()?;
         address.parse().map_err(|error| {
             if !address.starts_with("https://") {
                 return Failure::usage(error);

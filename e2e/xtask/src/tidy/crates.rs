@@ -77,7 +77,7 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
         &[DATABASE],
     ),
     (
-        &["sorcha-peer-system", "sorcha-peer-identity", "sorcha-peer-net", "sorcha-backup"],
+        &["sorcha-peer-system", "sorcha-peer-identity", "sorcha-peer-net", "sorcha-backup", "sorcha-consume"],
         &[CLUSTER_TYPES, CLUSTER_CLIENT, DATABASE],
     ),
     (

@@ -1,0 +1,96 @@
+//! `sorcha-peer consume`: a worker that runs a command, or posts to a web service, for each transaction of a
+//! cursor.
+//!
+//! It uses the REST API as the client libraries do, and keeps their rules (clients/README.md). Two loops share
+//! one thread and the leased batches:
+//!
+//! | module | job |
+//! |---|---|
+//! | `dispatcher` | takes batches, extends their leases and reports their results |
+//! | `runner` | runs the handler for the events of these batches |
+//! | `batches` | what the worker holds, and which event may begin next |
+//! | `peer` | the requests to a peer, and the failover to another |
+//! | `handler` | `--exec` and `--post` |
+
+mod args;
+mod batches;
+mod dispatcher;
+mod event;
+mod handler;
+mod peer;
+mod random;
+mod runner;
+mod tls;
+mod worker;
+
+use std::cell::RefCell;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_cli::runtime::stop_signal;
+use sorcha_cli::{Console, Failure};
+
+pub use self::args::ConsumeArgs;
+use self::dispatcher::Dispatcher;
+use self::handler::Handlers;
+use self::peer::Endpoint;
+use self::worker::Worker;
+
+/// The default of `--timeout`: as `work_max` in the client libraries.
+const HANDLER_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3600);
+/// How long a worker that stops tries to report its last results. Guess: enough for a failover.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The global options of the command line.
+#[derive(Debug)]
+pub struct ConsumeOptions {
+    /// The address of a local API, or the `https://` addresses of ports for applications.
+    pub api: String,
+    pub token_file: Option<PathBuf>,
+    /// How long one run of the handler may take.
+    pub timeout: Option<Duration>,
+}
+
+/// Works until SIGTERM or SIGINT, or until an error that no retry can fix. Running handlers finish first,
+/// unless a further signal arrives.
+pub async fn consume(
+    options: ConsumeOptions,
+    args: &ConsumeArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let endpoint = Arc::new(Endpoint::new(&options.api, options.token_file)?);
+    let handlers = Handlers::new(args, options.timeout.unwrap_or(HANDLER_TIMEOUT_DEFAULT)).await?;
+    let first_signal = stop_signal()?;
+    let console = RefCell::new(console);
+    let warn = |warning: &str| console.borrow_mut().warn(warning);
+    let worker = Worker::new(args, &warn);
+    let dispatcher = Dispatcher::new(&worker, Arc::clone(&endpoint));
+    let running = async {
+        runner::run(&worker, &handlers, &endpoint).await;
+        tokio::time::sleep(LEAVE_TIMEOUT).await;
+        if !worker.batches.borrow().is_empty() {
+            worker.warn("the peer has not confirmed the last results, so these transactions may come again");
+        }
+    };
+    let signals = async {
+        first_signal.await;
+        worker.stop();
+        let second_signal = stop_signal();
+        if worker.batches.borrow().running() > 0 {
+            worker.warn("waiting for the running handlers: a second signal ends them at once");
+        }
+        second_signal?.await;
+        std::io::Result::Ok(())
+    };
+    tokio::select! {
+        () = Box::pin(dispatcher.run()) => {}
+        () = Box::pin(running) => {}
+        received = signals => {
+            received?;
+            let message = "stopped at once: unfinished transactions come again when their lease ends";
+            return Err(Failure::Interrupted(message.to_owned()));
+        }
+    }
+    worker.take_failure().map_or(Ok(()), Err)
+}

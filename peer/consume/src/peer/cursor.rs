@@ -1,0 +1,233 @@
+//! The three requests of a worker to its cursor: `take`, `extend` and `resume`. Each call is one attempt.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::channel::PeerRequest;
+use super::connection::Connection;
+use super::endpoint::Endpoint;
+use super::error::RequestError;
+use crate::args::ConsumeArgs;
+use crate::batches::{BegunEvents, Report};
+use crate::event::Event;
+use crate::random::random_number;
+
+/// Events of a batch. The peer gives fewer, by the speed of this worker and the number of others.
+const BATCH_MAX: u32 = 1_000;
+/// Events of a batch from a peer before 0.4.0, unless the worker has many slots.
+const OLDER_PEER_BATCH: u32 = 32;
+/// After this time a peer that does not know workers is asked again, because it may have been upgraded.
+const OLDER_PEER_RETRY: Duration = Duration::from_secs(60);
+/// What the peer keeps of a reason or a problem.
+const TEXT_CHARS_MAX: usize = 200;
+/// Characters of the machine's name in the worker's name, which may have 100.
+const HOST_CHARS_MAX: usize = 60;
+
+type Parameters = Vec<(&'static str, String)>;
+
+/// What the peer needs to know to divide the work.
+#[derive(Debug)]
+pub(crate) struct WorkerLoad {
+    /// Slots in which no handler runs.
+    pub(crate) free: usize,
+    /// Batches that the worker holds, without one that the request ends.
+    pub(crate) held: usize,
+    /// Why the worker cannot begin any work.
+    pub(crate) problem: Option<String>,
+}
+
+/// What a `take` is for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Take<'a> {
+    /// The batch to end.
+    pub(crate) done: Option<&'a Report>,
+    /// How long to wait for the next batch; `None`: ask for none.
+    pub(crate) wait: Option<Duration>,
+}
+
+/// The answer to a `take`.
+#[derive(Debug, Deserialize)]
+pub(crate) struct TakeAnswer {
+    pub(crate) batch: String,
+    pub(crate) events: Vec<Event>,
+    /// The peer has accepted the results of the ended batch.
+    pub(crate) acknowledged: bool,
+    /// The peer does not know a batch that the worker holds.
+    #[serde(default)]
+    pub(crate) resume: bool,
+    #[serde(default)]
+    pub(crate) warning: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct ExtendAnswer {
+    extended: bool,
+}
+
+#[derive(Debug, Deserialize)]
+struct ResumeAnswer {
+    lost: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RequestKind {
+    /// Asks for events.
+    Take,
+    /// Only extends or ends a batch.
+    Report,
+    Resume,
+}
+
+/// One worker's client of one cursor.
+pub(crate) struct CursorClient {
+    pub(crate) connection: Connection,
+    /// The path of the cursor.
+    path: String,
+    /// The registers, and how they are consumed.
+    subscription: Parameters,
+    lease: Duration,
+    worker_name: String,
+    slots: u32,
+    /// The address of a peer before 0.4.0, and when it has refused the worker's name.
+    older_peer: Option<(String, Instant)>,
+    last_request: RequestKind,
+}
+
+impl CursorClient {
+    pub(crate) fn new(endpoint: Arc<Endpoint>, args: &ConsumeArgs) -> Self {
+        let mut subscription = vec![
+            ("from", args.from.clone()),
+            ("lease", millis(args.lease)),
+            // Also sent if it is false, so that a peer before 0.3.0 refuses the worker before any work.
+            ("ordered", args.is_ordered().to_string()),
+            ("erasures", args.on_erasure.is_some().to_string()),
+        ];
+        subscription.extend(args.registers.iter().map(|name| ("register", name.clone())));
+        subscription
+            .extend(args.register_patterns.iter().map(|pattern| ("registerPattern", pattern.clone())));
+        if let Some(attempts) = args.park_after {
+            subscription.extend([("parkAfter", attempts.to_string()), ("backoff", millis(args.backoff))]);
+        }
+        let host = shorten(&rustix::system::uname().nodename().to_string_lossy(), HOST_CHARS_MAX);
+        Self {
+            connection: Connection::new(endpoint),
+            path: format!("/v1/cursors/{}", utf8_percent_encode(&args.cursor, NON_ALPHANUMERIC)),
+            subscription,
+            lease: args.lease,
+            worker_name: format!("{host}-{}-{:06x}", std::process::id(), random_number() >> 40),
+            slots: args.concurrency,
+            older_peer: None,
+            last_request: RequestKind::Take,
+        }
+    }
+
+    /// `false` if the peer is known to be older than 0.4.0. It then cannot resume a lease.
+    pub(crate) fn knows_workers(&self) -> bool {
+        self.older_peer.as_ref().is_none_or(|(address, refused_at)| {
+            address != self.connection.address() || refused_at.elapsed() > OLDER_PEER_RETRY
+        })
+    }
+
+    /// Returns whether this error of the last request shows a peer that does not know workers.
+    pub(crate) fn note_older_peer(&mut self, error: &RequestError) -> bool {
+        let lacks_route =
+            self.last_request == RequestKind::Resume && matches!(error.status(), Some(404 | 405));
+        let is_older = lacks_route || error.unknown_parameter() == Some("worker");
+        if is_older {
+            self.older_peer = Some((self.connection.address().to_owned(), Instant::now()));
+        }
+        is_older
+    }
+
+    /// Whether the last request has only extended or ended a batch.
+    pub(crate) fn was_last_request_about_batch(&self) -> bool {
+        self.last_request == RequestKind::Report
+    }
+
+    pub(crate) async fn take(
+        &mut self,
+        load: &WorkerLoad,
+        take: Take<'_>,
+    ) -> Result<TakeAnswer, RequestError> {
+        let size = if self.knows_workers() {
+            BATCH_MAX
+        } else {
+            (2 * self.slots).clamp(OLDER_PEER_BATCH, BATCH_MAX)
+        };
+        let wait = take.wait.unwrap_or_default();
+        let mut parameters = self.describe_worker(load);
+        parameters.extend([("max", take.wait.map_or(0, |_| size).to_string()), ("wait", millis(wait))]);
+        if let Some(report) = take.done {
+            parameters.extend(describe_results("done", report));
+        }
+        self.last_request = if take.wait.is_some() { RequestKind::Take } else { RequestKind::Report };
+        let request = self.build_request("take", &parameters);
+        self.connection.call(request, wait).await
+    }
+
+    /// Saves the progress of a batch. Returns whether the peer has extended its lease.
+    pub(crate) async fn extend(&mut self, report: &Report) -> Result<bool, RequestError> {
+        let mut parameters = describe_results("batch", report);
+        parameters.push(("lease", millis(self.lease)));
+        self.last_request = RequestKind::Report;
+        let request = self.build_request("extend", &parameters);
+        Ok(self.connection.call::<ExtendAnswer>(request, Duration::ZERO).await?.extended)
+    }
+
+    /// Leases the begun events again. Returns the names of the batches that are lost.
+    pub(crate) async fn resume(
+        &mut self,
+        load: &WorkerLoad,
+        begun: &[BegunEvents],
+    ) -> Result<Vec<String>, RequestError> {
+        self.last_request = RequestKind::Resume;
+        let mut request = self.build_request("resume", &self.describe_worker(load));
+        request.body = json!({ "batches": begun }).to_string().into();
+        Ok(self.connection.call::<ResumeAnswer>(request, Duration::ZERO).await?.lost)
+    }
+
+    fn describe_worker(&self, load: &WorkerLoad) -> Parameters {
+        let mut parameters = self.subscription.clone();
+        if self.connection.takes_over() {
+            parameters.push(("takeOver", true.to_string()));
+        }
+        if self.knows_workers() {
+            // An older peer names the first parameter that it does not know.
+            parameters.extend([
+                ("worker", self.worker_name.clone()),
+                ("slots", self.slots.to_string()),
+                ("free", load.free.to_string()),
+                ("held", load.held.to_string()),
+            ]);
+            parameters
+                .extend(load.problem.as_deref().map(|problem| ("problem", shorten(problem, TEXT_CHARS_MAX))));
+        }
+        parameters
+    }
+
+    fn build_request(&self, verb: &str, parameters: &[(&str, String)]) -> PeerRequest {
+        let query = serde_urlencoded::to_string(parameters).expect("pairs of text");
+        PeerRequest::new(Method::POST, format!("{}/{verb}?{query}", self.path))
+    }
+}
+
+/// `name` is the parameter that names the batch.
+fn describe_results(name: &'static str, report: &Report) -> Parameters {
+    let mut parameters = vec![(name, report.batch.clone()), ("results", report.results.clone())];
+    parameters.extend(report.reason.as_deref().map(|reason| ("reason", shorten(reason, TEXT_CHARS_MAX))));
+    parameters
+}
+
+fn millis(duration: Duration) -> String {
+    duration.as_millis().to_string()
+}
+
+fn shorten(text: &str, chars_max: usize) -> String {
+    text.chars().take(chars_max).collect()
+}

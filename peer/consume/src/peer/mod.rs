@@ -1,0 +1,14 @@
+//! The REST client of a cursor, with the failover of the client libraries (docs/guides/failover.md, "Write
+//! your own client").
+
+mod channel;
+mod connection;
+mod cursor;
+mod endpoint;
+mod error;
+mod route;
+
+pub(crate) use self::channel::read_body;
+pub(crate) use self::cursor::{CursorClient, Take, WorkerLoad};
+pub(crate) use self::endpoint::Endpoint;
+pub(crate) use self::error::RequestError;
