@@ -75,8 +75,10 @@ impl Channel {
         Ok(Self { sender, address: address.to_owned(), host, is_alone: false })
     }
 
-    pub(super) fn is_closed(&self) -> bool {
-        self.sender.is_closed()
+    /// `None` if the peer or a proxy has closed the connection after its last response.
+    pub(super) async fn reuse(mut self) -> Option<Self> {
+        let is_ready = self.sender.ready().await.is_ok();
+        is_ready.then_some(self)
     }
 
     /// Returns the body of a successful response. `silence` limits the wait for its head.

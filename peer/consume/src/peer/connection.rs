@@ -79,7 +79,11 @@ impl Connection {
         wait: Duration,
     ) -> Result<T, RequestError> {
         let silence = if self.can_fail_over() { self.silence } else { SILENCE_MAX };
-        let mut channel = match self.channel.take().filter(|channel| !channel.is_closed()) {
+        let reused = match self.channel.take() {
+            Some(channel) => channel.reuse().await,
+            None => None,
+        };
+        let mut channel = match reused {
             Some(channel) => channel,
             None => {
                 Channel::open(&self.endpoint, self.route.address(), silence / CONNECT_TIMEOUT_DIVISOR).await?
