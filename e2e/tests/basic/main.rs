@@ -9,6 +9,7 @@ mod chaos;
 mod cli;
 mod clock;
 mod compression;
+mod consume;
 mod damaged_store;
 mod dev;
 mod export;

@@ -24,4 +24,5 @@ mod restarts;
 mod retention;
 mod shops;
 mod small_tills;
+mod tools;
 mod vectors;

@@ -4,7 +4,7 @@
 
 mod advice;
 mod installation;
-mod line;
+pub(crate) mod line;
 mod process;
 mod program;
 mod site;

@@ -6,6 +6,7 @@
 mod bodies;
 mod client;
 mod closing;
+mod command_line;
 mod cursors;
 mod databases;
 mod erasures;

@@ -11,11 +11,12 @@ use crate::shell::{output, print_line};
 const DIRECTORIES: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// The services that packages start when they are installed. Tests run these programs themselves.
-const SERVICES: [(&str, &str); 9] = [
+const SERVICES: [(&str, &str); 10] = [
     ("containerd", "containerd"),
     ("coturn", "coturn"),
     ("haproxy", "haproxy"),
     ("miniupnpd", "miniupnpd"),
+    ("mosquitto", "mosquitto"),
     ("nginx-light", "nginx"),
     ("postgresql", "postgresql"),
     ("prometheus", "prometheus"),

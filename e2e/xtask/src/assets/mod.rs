@@ -17,8 +17,8 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::shell::{human, print_line, run as run_command};
 use sets::{
-    ACTIONLINT, CERT_MANAGER, GITOPS_HEALTH, GRPCURL, HELM_3, HELM_4, NATS_SERVER, NEWEST, NODE_EXTRAS,
-    OLDEST, Set,
+    ACTIONLINT, BENTO, CERT_MANAGER, GITOPS_HEALTH, GRPCURL, HELM_3, HELM_4, NATS_SERVER, NEWEST,
+    NODE_EXTRAS, OLDEST, Set,
 };
 
 /// Build the programs that the Kubernetes tests need, or say that they are built already.
@@ -132,6 +132,12 @@ pub(crate) fn build_nats_server() -> Result<PathBuf> {
 pub(crate) fn build_actionlint() -> Result<()> {
     let assets = default_directory()?;
     if ACTIONLINT.is_built(&assets) { Ok(()) } else { ACTIONLINT.build(&assets) }
+}
+
+/// Builds Bento with Go, unless it is built already.
+pub(crate) fn build_bento() -> Result<()> {
+    let assets = default_directory()?;
+    if BENTO.is_built(&assets) { Ok(()) } else { BENTO.build(&assets) }
 }
 
 /// The actionlint that [`build_actionlint`] has installed, otherwise the one of this machine.

@@ -173,6 +173,17 @@ pub(super) const ACTIONLINT: Set = Set {
     ..COMMON
 };
 
+/// Connects a peer to an MQTT broker, as docs/guides/tools.md shows it.
+pub(super) const BENTO: Set = Set {
+    what: "Bento",
+    version: "1.8.2",
+    directory: "bento",
+    module: "github.com/warpstreamlabs/bento",
+    main: Some(include_str!("bento.go")),
+    programs: &[(".", "bento")],
+    ..COMMON
+};
+
 /// The name server of a node.
 const COREDNS: Set = Set {
     what: "CoreDNS",
@@ -310,7 +321,7 @@ mod tests {
         let all: Vec<&Set> = NODE_EXTRAS
             .iter()
             .chain([&HELM_3, &HELM_4, &OLDEST, &NEWEST, &GRPCURL, &CERT_MANAGER, &NATS_SERVER, &ACTIONLINT])
-            .chain([&GITOPS_HEALTH])
+            .chain([&GITOPS_HEALTH, &BENTO])
             .collect();
         for (at, one) in all.iter().enumerate() {
             for other in &all[at + 1..] {

@@ -43,6 +43,9 @@ const NEEDED: &[(&str, &str)] = &[
     ("sqlite3", "sqlite3"),
     // Where Sorcha's validator looks for blueprints.
     ("redis-server", "redis-server"),
+    // An MQTT broker, with its clients.
+    ("mosquitto", "mosquitto"),
+    ("mosquitto_pub", "mosquitto-clients"),
     // A browser for the dashboards.
     ("chromium", "chromium"),
     ("chromedriver", "chromium-driver"),
@@ -73,8 +76,8 @@ const GATEWAY_API_MODULE: &str = "sigs.k8s.io/gateway-api@v1.5.1";
 /// A part of what the tests need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Part {
-    /// Debian packages, axe-core from npm, .NET, Traefik and SeaweedFS from conda-forge, and actionlint for
-    /// `cargo xtask lint`.
+    /// Debian packages, axe-core from npm, .NET, Traefik and SeaweedFS from conda-forge, Bento, and
+    /// actionlint for `cargo xtask lint`.
     Tools,
     /// API servers, a node, Helm, grpcurl, kstatus and cert-manager (`cargo xtask assets --node`), and the
     /// definitions of Gateway API.
@@ -104,6 +107,9 @@ fn install_part(workspace: &Workspace, part: Part) -> Result<()> {
             install_packages()?;
             if let Err(error) = assets::build_actionlint() {
                 print_line(&format!("left out: actionlint needs micromamba or Go: {error:#}"));
+            }
+            if let Err(error) = assets::build_bento() {
+                print_line(&format!("left out: Bento needs Go: {error:#}"));
             }
             if assets::install_from_conda("dotnet", &DOTNET_PACKAGES)?.is_none() {
                 print_line(

@@ -1,0 +1,173 @@
+//! `sorcha-peer consume --exec`, as a user without a client library runs it.
+
+use anyhow::ensure;
+use rustix::process::Signal;
+use serde_json::Value;
+use sorcha_e2e::client::{SOON, await_answer, get, submit};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::worker::Worker;
+use sorcha_e2e::{process, programs, wait};
+
+const CURSOR: &str = "/v1/cursors/billing";
+
+/// Starts a worker of the cursor `billing` in the peer's folder.
+fn consume(peer: &Solo, script: &str, options: &[&str]) -> anyhow::Result<Worker> {
+    let mut command = programs::command("sorcha-peer");
+    command.args(["--api", &peer.api(), "consume", "billing", "--backoff", "20ms", "--exec", script]);
+    Worker::start(command.args(options).current_dir(peer.path()))
+}
+
+fn await_output(worker: &Worker, part: &str) -> anyhow::Result<()> {
+    let printed = || Ok(worker.output() + &worker.errors());
+    wait::for_answer(&format!("output with '{part}'"), SOON, printed, |text: &String| text.contains(part))
+        .map(drop)
+}
+
+/// Stops a worker as a service manager does, and returns its output.
+fn stop(worker: Worker) -> anyhow::Result<String> {
+    process::kill(worker.pid(), Signal::TERM);
+    Ok(worker.finish(SOON)?.ok()?.text())
+}
+
+#[test]
+fn a_script_gets_each_body_whole_and_in_order_and_a_failed_one_again() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let large: Vec<u8> = (0..300_000_u32).map(|number| (number % 251) as u8).collect();
+    let bodies: [&[u8]; 3] = [b"$(touch run); `touch run`\n\0", &large, b""];
+    let query = "orders&header=Shop-Name:%24(touch%20run)";
+    let ids = bodies.iter().map(|body| submit(&peer, query, body)).collect::<anyhow::Result<Vec<_>>>()?;
+    submit(&peer, "news", b"for another job")?;
+    let script = r#"cat >"$SORCHA_ID"; echo "$SORCHA_ID $SORCHA_ATTEMPT $SORCHA_REGISTER $SORCHA_HEADER_SHOP_NAME"
+        [ -e failed ] || { touch failed; exit 3; }"#;
+    let worker = consume(&peer, script, &["--register", "orders"])?;
+    await_output(&worker, &ids[2])?;
+    ensure!(worker.errors().contains("has failed: exit code 3"), "{}", worker.errors());
+
+    let expected = [(0, 1), (0, 2), (1, 1), (2, 1)]
+        .map(|(index, attempt): (usize, u32)| format!("{} {attempt} orders $(touch run)\n", ids[index]));
+    assert_eq!(stop(worker)?, expected.concat());
+    for (id, body) in ids.iter().zip(bodies) {
+        ensure!(std::fs::read(peer.path().join(id))? == body, "the body of {id} differs");
+    }
+    ensure!(!peer.path().join("run").exists(), "the shell has run a publisher's text");
+    assert_eq!(get(&peer, CURSOR)?["behind"], 0);
+    Ok(())
+}
+
+#[test]
+fn a_script_that_hangs_is_killed_and_its_transaction_is_parked_with_the_reason() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let bad = submit(&peer, "orders", b"bad")?;
+    submit(&peer, "orders", b"good")?;
+    let hangs_on = peer.path().join("hangs");
+    std::fs::write(&hangs_on, "")?;
+    let script = format!("grep -q good || tail -f {}; true", hangs_on.display());
+    let worker = consume(&peer, &script, &["--park-after", "1", "--concurrency", "2", "--timeout", "3s"])?;
+    await_answer(&peer, CURSOR, |cursor| cursor["parked"] == 1 && cursor["behind"] == 0)?;
+    let parked = get(&peer, &format!("{CURSOR}/parked"))?.to_string();
+    ensure!(parked.contains(&bad) && parked.contains("took longer than --timeout 3s"), "{parked}");
+    stop(worker)?;
+    wait::until("no handler is left", SOON, || programs::processes_in(&hangs_on).is_empty().then_some(()))
+}
+
+#[test]
+fn a_signal_lets_the_running_script_finish_and_a_second_signal_does_not() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"first")?;
+    submit(&peer, "orders", b"second")?;
+    let hold = peer.path().join("hold");
+    let script = r#"echo "begun $(cat) $SORCHA_ATTEMPT"; while [ -e hold ]; do sleep 0.05; done; echo ended"#;
+    let begin_and_stop = || {
+        std::fs::write(&hold, "")?;
+        let worker = consume(&peer, script, &[])?;
+        await_output(&worker, "begun")?;
+        process::kill(worker.pid(), Signal::TERM);
+        await_output(&worker, "waiting for the running handlers")?;
+        anyhow::Ok(worker)
+    };
+    let worker = begin_and_stop()?;
+    std::fs::remove_file(&hold)?;
+    assert_eq!(worker.finish(SOON)?.ok()?.text(), "begun first 1\nended\n");
+
+    let worker = begin_and_stop()?;
+    process::kill(worker.pid(), Signal::INT);
+    let interrupted = worker.finish(SOON)?;
+    assert_eq!((interrupted.code, interrupted.text().as_str()), (Some(130), "begun second 1\n"));
+    assert_eq!(get(&peer, CURSOR)?["behind"], 1);
+    Ok(())
+}
+
+#[test]
+fn a_worker_outlasts_a_restart_of_its_peer_without_repeating_its_running_script() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let running = peer.start()?;
+    submit(&peer, "orders", b"first ")?;
+    std::fs::write(peer.path().join("hold"), "")?;
+    let worker = consume(&peer, "cat; while [ -e hold ]; do sleep 0.05; done", &["--concurrency", "4"])?;
+    await_output(&worker, "first")?;
+    running.stop()?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"second")?;
+    await_output(&worker, "second")?;
+    std::fs::remove_file(peer.path().join("hold"))?;
+    await_answer(&peer, CURSOR, |cursor| cursor["behind"] == 0)?;
+    assert_eq!(stop(worker)?, "first second");
+    Ok(())
+}
+
+#[test]
+fn an_erasure_comes_again_until_its_handler_succeeds() -> anyhow::Result<()> {
+    let peer = Solo::prepare("member")?;
+    let _running = peer.start()?;
+    peer.cli(&["register", "create", "customers", "--members", "member"])?.ok()?;
+    let id = submit(&peer, "solo.test/customers", b"ada")?;
+    let worker = consume(&peer, "cat", &["--on-erasure", "false"])?;
+    await_output(&worker, "ada")?;
+    peer.cli(&["register", "erase", "customers", &id, "--reason", "request 14", "--yes"])?.ok()?;
+    let failed = worker.finish(SOON)?;
+    ensure!(failed.code == Some(1) && failed.err.contains("'erasure' has failed"), "{failed:?}");
+
+    let worker = consume(&peer, "cat", &["--on-erasure", "cat"])?;
+    await_output(&worker, "request 14")?;
+    let erasure: Value = serde_json::from_str(stop(worker)?.lines().next().unwrap_or_default())?;
+    ensure!(erasure["event"] == "erasure" && erasure["transactions"][0] == id, "{erasure}");
+    Ok(())
+}
+
+#[test]
+fn a_mistake_is_named_and_acknowledges_nothing() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"order")?;
+    let mistakes: [(&[&str], i32, &str); 6] = [
+        (&["billing", "--exec", "./bil.sh"], 2, "'./bil.sh' is not a program"),
+        (&["billing", "--exec", " "], 2, "the command is empty"),
+        (&["billing", "--post", "localhost:8080"], 2, "write it as http://"),
+        (&["billing"], 2, "--exec"),
+        (&["Not A Name", "--exec", "true"], 4, "is not a name"),
+        (&["billing", "--exec", "true", "--lease", "100h"], 4, "lease"),
+    ];
+    for (arguments, code, message) in mistakes {
+        let mut command = programs::command("sorcha-peer");
+        let output =
+            Worker::start(command.args(["--api", &peer.api(), "consume"]).args(arguments))?.finish(SOON)?;
+        ensure!(output.code == Some(code) && output.err.contains(message), "{arguments:?}: {output:?}");
+    }
+    assert_eq!(get(&peer, "/v1/cursors")?["cursors"], serde_json::json!([]));
+    Ok(())
+}
+
+#[test]
+fn tail_with_a_cursor_warns_if_it_writes_into_a_pipe() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let tail = ["--api", &peer.api(), "tail", "--cursor", "billing", "--no-follow"];
+    let piped = programs::peer(&tail)?.ok()?;
+    ensure!(piped.err.contains("use `sorcha-peer consume --exec`"), "{piped:?}");
+    let into_file = Worker::start(programs::command("sorcha-peer").args(tail))?;
+    assert_eq!(into_file.finish(SOON)?.ok()?.err, "");
+    Ok(())
+}

@@ -1,0 +1,4 @@
+//! Other people's programs send to a peer and receive from `consume --post`, as docs/guides/tools.md shows.
+
+mod cloud_events;
+mod mqtt;
