@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use prost::Message as _;
-use sorcha_peer_core::failover::CursorReplica;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_cursors::{CursorService, Input};
@@ -21,19 +21,36 @@ use crate::store_reads::read_store;
 /// Guess: short in comparison with the time after which the service claims such a cursor.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The filters of the last report, by their encoding. `None` stands for a filter without a requested pattern.
+type DecodedFilters = BTreeMap<Bytes, Option<Arc<CursorFilter>>>;
+
 /// Runs until the peer stops.
 pub(super) async fn report_unserved(driver: &Arc<CursorDriver>) -> Result<(), Stopped> {
     let node = &driver.node;
+    let mut filters = DecodedFilters::new();
     loop {
         tokio::time::sleep(REPORT_INTERVAL).await;
         if driver.inspect(CursorService::other_keepers).is_empty() {
             continue;
         }
         let mut unserved = Vec::new();
-        for (name, replica) in node.store().replicas() {
-            if let Some((server, filter)) = read_pattern_claim(&replica)
-                && server != node.identity().id
-                && has_unserved(node, &name, server, filter).await?
+        let mut earlier = std::mem::take(&mut filters);
+        let private_names = node.store().private_names().list();
+        // Without a private register, this peer has nothing that another peer could lack.
+        let replicas = if private_names.is_empty() { BTreeMap::new() } else { node.store().replicas() };
+        for (name, replica) in replicas {
+            let Some(server) = replica.claim.map(|claim| claim.server) else { continue };
+            let Some(shared) = replica.filter.as_ref().filter(|_| server != node.identity().id) else {
+                continue;
+            };
+            let filter = filters
+                .entry(shared.encoded.clone())
+                .or_insert_with_key(|encoded| {
+                    earlier.remove(encoded).unwrap_or_else(|| decode_patterns(encoded))
+                })
+                .clone();
+            if let Some(filter) = filter
+                && has_unserved(node, &name, server, &filter, &private_names).await?
             {
                 unserved.push((Arc::<str>::from(name), server));
             }
@@ -42,11 +59,9 @@ pub(super) async fn report_unserved(driver: &Arc<CursorDriver>) -> Result<(), St
     }
 }
 
-/// The server and the filter of a cursor whose subscriber has asked for a pattern.
-fn read_pattern_claim(replica: &CursorReplica) -> Option<(PeerId, CursorFilter)> {
-    let server = replica.claim?.server;
-    let filter = CursorFilter::decode(replica.filter.as_ref()?.encoded.clone()).ok()?;
-    filter.has_requested_patterns.then_some((server, filter))
+/// Decodes a filter. `None` unless its subscriber has asked for a pattern.
+fn decode_patterns(encoded: &Bytes) -> Option<Arc<CursorFilter>> {
+    CursorFilter::decode(encoded.clone()).ok().filter(|filter| filter.has_requested_patterns).map(Arc::new)
 }
 
 /// Whether transactions wait for the cursor in a matching register of this peer that the server lacks.
@@ -54,13 +69,16 @@ async fn has_unserved(
     node: &NodeHandle,
     cursor: &str,
     server: PeerId,
-    filter: CursorFilter,
+    filter: &CursorFilter,
+    private_names: &[String],
 ) -> Result<bool, Stopped> {
     let store = node.store();
-    let mut names = store.private_names().list();
-    names.retain(|name| matches_any(&filter.patterns, name));
+    let names = private_names.iter().filter(|name| matches_any(&filter.patterns, name));
     let matching: BTreeMap<RegisterId, String> =
-        names.into_iter().filter_map(|name| Some((store.private_id(&name)?, name))).collect();
+        names.filter_map(|name| Some((store.private_id(name)?, name.clone()))).collect();
+    if matching.is_empty() {
+        return Ok(false);
+    }
     let ids = matching.keys().copied().collect();
     let shared = node.registers().disclosable(vec![node.identity().id, server], ids).await?;
     let [own, of_server] = &shared[..] else { return Ok(false) };
@@ -68,7 +86,7 @@ async fn has_unserved(
     if registers.is_empty() {
         return Ok(false);
     }
-    let lacking = CursorFilter { registers, origins: filter.origins, ..CursorFilter::default() };
+    let lacking = CursorFilter { registers, origins: filter.origins.clone(), ..CursorFilter::default() };
     let cursor = cursor.to_owned();
     // A peer that cannot read its store must not take a cursor over.
     let waiting = read_store(store, move |store| store.count_unacknowledged(&cursor, &lacking)).await;
