@@ -11,7 +11,7 @@ use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{
     Cursor, DeleteCursorRequest, Lease, ListCursorsRequest, ListParkedRequest, MoveCursorRequest, ParkedIds,
-    ParkedTransaction, ParkedTransactions, ReleaseLeasesRequest, SetAside,
+    ParkedTransaction, ParkedTransactions, ReleaseLeasesRequest, SetAside, WorkerStatus,
 };
 use tonic::{Code, Status};
 
@@ -25,8 +25,8 @@ use crate::{cursor_effects, print_list, tail};
 pub enum CursorsVerb {
     /// List all cursors
     List,
-    /// Show a cursor's progress, the registers that it reads, and the batches of transactions that programs
-    /// are processing
+    /// Show a cursor's progress, the registers that it reads, its workers, and the batches of transactions
+    /// that they are processing
     Show {
         /// Name of the cursor
         name: String,
@@ -372,20 +372,59 @@ fn print(
 
 fn print_one(console: &mut Console<'_>, format: Format, cursor: &Cursor) -> Result<(), Failure> {
     print(console, format, cursor, std::slice::from_ref(cursor))?;
-    if format != Format::Table || cursor.leases.is_empty() {
+    if format == Format::Table {
+        print_workers(console, &cursor.workers)?;
+        print_leases(console, &cursor.leases)?;
+    }
+    Ok(())
+}
+
+fn print_workers(console: &mut Console<'_>, workers: &[WorkerStatus]) -> Result<(), Failure> {
+    if workers.is_empty() {
         return Ok(());
     }
-    let row = |lease: &Lease| {
-        let cells = [
-            lease.batch.clone(),
-            lease.events.to_string(),
-            text::span(lease.age_ms),
-            text::span(lease.expires_in_ms),
+    let has_problems = workers.iter().any(|worker| !worker.problem.is_empty());
+    let row = |worker: &WorkerStatus| {
+        let heard = if worker.silent_ms < 1_000 {
+            "now".to_owned()
+        } else {
+            format!("{} ago", text::span(worker.silent_ms))
+        };
+        let mut row = vec![
+            Cell::new(&worker.name),
+            Cell::new(worker.slots.to_string()),
+            Cell::new(worker.events.to_string()),
+            Cell::new(worker.processed.to_string()),
+            Cell::new(heard),
         ];
-        cells.map(Cell::new).into()
+        row.extend(has_problems.then(|| Cell::toned(worker.problem.clone(), Tone::Bad)));
+        row
     };
+    let mut head = vec!["WORKER", "SLOTS", "LEASED", "PROCESSED", "HEARD"];
+    head.extend(has_problems.then_some("PROBLEM"));
     writeln!(console.out)?;
-    console.table(&["LEASED BATCH", "EVENTS", "AGE", "ENDS IN"], cursor.leases.iter().map(row))
+    console.table(&head, workers.iter().map(row))
+}
+
+fn print_leases(console: &mut Console<'_>, leases: &[Lease]) -> Result<(), Failure> {
+    if leases.is_empty() {
+        return Ok(());
+    }
+    let has_workers = leases.iter().any(|lease| !lease.worker.is_empty());
+    let row = |lease: &Lease| {
+        let mut row = vec![
+            Cell::new(&lease.batch),
+            Cell::new(lease.events.to_string()),
+            Cell::new(text::span(lease.age_ms)),
+            Cell::new(text::span(lease.expires_in_ms)),
+        ];
+        row.extend(has_workers.then(|| Cell::new(if lease.worker.is_empty() { "-" } else { &lease.worker })));
+        row
+    };
+    let mut head = vec!["LEASED BATCH", "EVENTS", "AGE", "ENDS IN"];
+    head.extend(has_workers.then_some("WORKER"));
+    writeln!(console.out)?;
+    console.table(&head, leases.iter().map(row))
 }
 
 fn describe_registers(cursor: &Cursor) -> String {
@@ -462,6 +501,21 @@ mod tests {
                 .expect("printed");
             assert_eq!(String::from_utf8_lossy(&err).contains("reads in batches"), retrying);
         }
+    }
+
+    #[test]
+    fn workers_are_listed_with_their_problems_as_plain_text() {
+        let problem = "no database \u{1b}[2J".to_owned();
+        let worker = WorkerStatus { name: "pod-7".to_owned(), slots: 8, problem, ..WorkerStatus::default() };
+        let cursor = Cursor { workers: vec![worker], ..Cursor::default() };
+        let mut out = Vec::new();
+        let mut err = Vec::new();
+        print_one(&mut Console::plain("sorcha-peer", &mut out, &mut err), Format::Table, &cursor)
+            .expect("printed");
+        let shown = String::from_utf8_lossy(&out);
+        let row: Vec<&str> = shown.lines().last().expect("a row").split_whitespace().take(7).collect();
+        assert_eq!(row, ["pod-7", "8", "0", "0", "now", "no", "database"]);
+        assert!(!shown.contains('\u{1b}'));
     }
 
     #[test]

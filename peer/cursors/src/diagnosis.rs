@@ -3,20 +3,26 @@
 //! A *cursor* is a subscriber's stored progress. Its consumers *lease* batches of transactions until a
 //! deadline. A transaction that keeps failing is *parked*: put on a dead-letter list, so that the cursor can
 //! advance. If many transactions fail at once, the queue assumes an *outage* of the consumers and parks none.
+//! A *worker* is a consumer that has named itself.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::types::Time;
 use sorcha_text::format_duration;
 
+use crate::lease::BatchId;
 use crate::queued_event::QueuedEvent;
-use crate::request::BatchId;
+use crate::resumption::Resumption;
 use crate::session::Session;
 use crate::work_queue::WorkQueue;
+use crate::workers::{Workers, count_holdings};
 
 /// A cursor whose retry policy never parks counts as stuck once a transaction has failed this many times.
 /// Guess.
 const STUCK_FAILURES: u32 = 10;
+/// A cursor counts as stuck once its workers have said for this long that they cannot work. Guess.
+const PROBLEM_WAIT: Duration = Duration::from_secs(5);
 
 /// The state of a cursor's consumers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,14 +30,35 @@ pub struct GroupStatus {
     pub leases: Vec<LeaseStatus>,
     /// The number of events that have failed and wait for another attempt.
     pub retrying: usize,
-    /// Why failing transactions keep the cursor from advancing, and what to do.
+    pub workers: Vec<WorkerStatus>,
+    /// Why the cursor does not advance, and what to do.
     pub stuck: Option<String>,
+    /// The cursor is stuck because its consumers process nothing, and not because of certain transactions.
+    pub are_consumers_failing: bool,
+}
+
+/// A consumer that has named itself.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WorkerStatus {
+    pub name: Arc<str>,
+    /// How many transactions it runs at once.
+    pub slots: usize,
+    /// The number of its leased events that have no result yet.
+    pub events: usize,
+    /// The number of events that it has processed at this peer.
+    pub processed: u64,
+    /// The time since its last request; zero while it waits for a batch.
+    pub silence: Duration,
+    /// Why it cannot begin any work.
+    pub problem: Option<String>,
 }
 
 /// A batch that a consumer works on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaseStatus {
     pub batch: BatchId,
+    /// `None` if the consumer is anonymous.
+    pub worker: Option<Arc<str>>,
     /// The number of events in the batch that have no result yet.
     pub events: usize,
     /// The time since the consumer got the batch.
@@ -46,8 +73,54 @@ pub(crate) struct Diagnosis<'a> {
 }
 
 impl Diagnosis<'_> {
+    /// Describes the leases and the workers, and says whether the cursor is stuck.
+    pub(crate) fn describe(&self, workers: &Workers, resumption: &Resumption, now: Time) -> GroupStatus {
+        let live = || self.queue.leases().filter(move |(_, lease)| lease.until > now);
+        let leases = live().map(|(number, lease)| LeaseStatus {
+            batch: resumption.name_batch(number, lease.resumed),
+            worker: lease.holder.as_ref().map(|holder| Arc::clone(&holder.name)),
+            events: lease.count_open(),
+            age: now.since(lease.granted),
+            expires_in: lease.until.since(now),
+        });
+        let holdings = count_holdings(live().map(|(_, lease)| lease));
+        let shown =
+            workers.iter().filter(|(name, worker)| worker.is_present(now) || holdings.contains_key(*name));
+        let statuses = shown.map(|(name, worker)| WorkerStatus {
+            name: Arc::clone(name),
+            slots: worker.slots,
+            events: holdings.get(name).map_or(0, |holding| holding.events),
+            processed: worker.processed,
+            silence: if worker.is_waiting { Duration::ZERO } else { now.since(worker.heard) },
+            problem: worker.problem.as_ref().map(|(problem, _)| problem.clone()),
+        });
+        let of_transactions = self.explain_stuck();
+        let of_consumers =
+            if of_transactions.is_none() { self.explain_failing_consumers(workers, now) } else { None };
+        GroupStatus {
+            leases: leases.collect(),
+            retrying: self.queue.retrying(),
+            workers: statuses.collect(),
+            are_consumers_failing: of_consumers.is_some(),
+            stuck: of_transactions.or(of_consumers),
+        }
+    }
+
+    /// Returns a message if transactions wait, and the consumers take them but process none.
+    fn explain_failing_consumers(&self, workers: &Workers, now: Time) -> Option<String> {
+        if self.queue.unfinished() == 0 {
+            return None;
+        }
+        if let Some((worker, problem)) = workers.find_common_problem(PROBLEM_WAIT, now) {
+            return Some(format!("no worker can begin any work, and {worker} reports: {problem}"));
+        }
+        let message =
+            "its consumers take transactions, but fail, crash or return them unprocessed: read their logs";
+        self.queue.setbacks.are_lasting().then(|| message.to_owned())
+    }
+
     /// Returns a message if failing transactions block the cursor because they cannot be parked.
-    pub(crate) fn explain_stuck(&self) -> Option<String> {
+    fn explain_stuck(&self) -> Option<String> {
         // With `park_after == 0` the policy never parks. Otherwise the cursor is stuck if a transaction has
         // used up its attempts, and an outage or a full dead-letter list prevents parking it.
         let is_stuck = if self.queue.policy.park_after == 0 {

@@ -106,6 +106,8 @@ pub enum Output {
 pub enum Notice {
     /// This peer now serves a cursor that another peer has served.
     TookOver(Arc<str>),
+    /// This peer has claimed a cursor, because it has a gap that its server with a new disk cannot report.
+    TookOverForGap(Arc<str>),
     /// The cursor has put a transaction that keeps failing on its dead-letter list.
     Parked(Arc<str>, TxId, ParkedEntry),
     /// The cursor holds back transactions that only an earlier filter selects.

@@ -9,33 +9,39 @@
 //! The group's `Session` records the acknowledgements and stores them in the cursor. An *erasure* is an
 //! owner's order to delete the bodies of some private transactions. A *gap* is an event that reports
 //! transactions which the subscriber does not get.
+//!
+//! A *worker* is a consumer that has named itself. [`Workers`] decides how much it gets, and [`Resumption`]
+//! lets it keep what it is running after its lease has ended or the cursor has come from another peer.
+//!
+//! Size: the steps from a request to its batch share the queue, the session and the reader.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::PARKED_MAX;
 use sorcha_peer_core::types::{Time, TxId};
 
-use crate::diagnosis::{Diagnosis, GroupStatus, LeaseStatus};
+use crate::awaited_workers::{AwaitedWorkers, RECONNECT_WAIT, make_entry};
+use crate::diagnosis::{Diagnosis, GroupStatus};
 use crate::effects::{Context, GroupRead, ReadPurpose};
 use crate::error::CursorError;
 use crate::event::RequestId;
+use crate::lease::{BatchId, BatchResults, Job, JobKind};
 use crate::parking::{LOOK_UP_INTERVAL, Parking};
 use crate::queued_event::{QueuedEvent, count_fitting, restore_events};
-use crate::reader::{Event, GapCause, Reader, ReaderOutput};
-use crate::request::{AfterResults, Batch, BatchId, Reply, SetAside, Take};
+use crate::read_ahead::{ReadAhead, count_room};
+use crate::reader::{Event, GapCause, Reader};
+use crate::request::{AfterResults, Batch, ConsumerRequest, HeldBatch, Reply, SetAside, Take};
+use crate::resumption::Resumption;
 use crate::session::Session;
 use crate::storage::{LogData, LogRead, is_erased};
-use crate::work_queue::{BatchResults, Job, JobKind, WorkQueue};
+use crate::work_queue::WorkQueue;
+use crate::workers::{Allowance, CONSUMER_SILENCE, Holdings, Workers, count_holdings};
 
-/// The limit on events that are read and not acknowledged. A cursor stores the acknowledged positions in the
-/// log as *runs* (ranges). In the worst case each such event splits off another run, and the stored cursor
-/// has room for 4,096 runs.
-const WINDOW: usize = 4_000;
-/// The limit on unacknowledged events when those that have used up their attempts are counted too. Guess:
-/// consumers retry this many, one by one, within minutes.
-const UNFINISHED_MAX: usize = 16_000;
+/// How many events are read to find the transactions of resumed batches. Guess: the largest batch.
+const RESUME_READ_AHEAD: usize = 1_000;
 /// Erasures in one batch, each with up to 64 KiB of ids.
 const BATCH_ERASURES_MAX: usize = 32;
 /// The minimum wait before a consumer gets an empty batch, so that a consumer which polls in a loop does not
@@ -46,9 +52,6 @@ const WAIT_MIN: Duration = Duration::from_millis(50);
 const READ_WAIT: Duration = Duration::from_millis(500);
 /// How long a consumer waits for further reads to fill its batch. Guess: a few reads of the store.
 const GATHER_WAIT: Duration = Duration::from_millis(10);
-/// A consumer that is silent for this long counts as gone. The client libraries send a request at least every
-/// 2 s.
-const CONSUMER_SILENCE: Duration = Duration::from_secs(4);
 /// A group ends after this long without consumers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The idle timeout of a group with failed events, whose attempt counts would be lost. Kubernetes restarts a
@@ -56,7 +59,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const FAILING_IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// A consumer that waits for a batch.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Waiter {
     id: RequestId,
     take: Take,
@@ -72,32 +75,20 @@ struct RepeatedBatch {
     jobs: Vec<Job<QueuedEvent>>,
 }
 
-/// What the reader is doing.
-#[derive(Debug, PartialEq, Eq)]
-enum ReadState {
-    /// It waits for room, for new transactions, or until this time.
-    Idle(Option<Time>),
-    Reading,
-    /// The next consumer that would have to wait gets this error, and the read is then tried again.
-    Failed(StoreFault),
-}
-
 /// The consumers of one cursor, and the events that they have not acknowledged.
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
     pub(crate) session: Session,
-    /// The value of [`BatchId::subscription`] in this group's batches. Results with another value are
-    /// refused.
-    subscription: u64,
-    reader: Reader,
-    read_state: ReadState,
-    /// Events that no consumer has had yet.
-    fresh: VecDeque<Event>,
-    /// How many fresh events to keep ready: the batch size of the last request.
-    read_ahead: usize,
+    ahead: ReadAhead,
     queue: WorkQueue<QueuedEvent>,
     parking: Parking,
+    workers: Workers,
+    awaited: AwaitedWorkers,
+    resumption: Resumption,
     waiters: VecDeque<Waiter>,
+    /// Requests to resume batches, each with the batches that are lost. They get their reply once the log is
+    /// read, so that the results which follow can be stored at once.
+    resuming: Vec<(RequestId, Vec<BatchId>)>,
     /// By batch number.
     repeating: BTreeMap<u64, RepeatedBatch>,
     /// When a consumer last sent a request or got a reply.
@@ -110,19 +101,25 @@ pub(crate) struct ConsumerGroup {
 }
 
 impl ConsumerGroup {
-    pub(crate) fn new(session: Session, reader: Reader, subscription: u64, now: Time) -> Self {
+    pub(crate) fn new(
+        session: Session,
+        reader: Reader,
+        resumption: Resumption,
+        awaited: AwaitedWorkers,
+        now: Time,
+    ) -> Self {
         let mut queue = WorkQueue::default();
         queue.parking_room = PARKED_MAX;
         Self {
             session,
-            subscription,
-            reader,
-            read_state: ReadState::Idle(None),
-            fresh: VecDeque::new(),
-            read_ahead: 0,
+            ahead: ReadAhead::new(reader),
             queue,
             parking: Parking::default(),
+            workers: Workers::default(),
+            awaited,
+            resumption,
             waiters: VecDeque::new(),
+            resuming: Vec::new(),
             repeating: BTreeMap::new(),
             last_used: now,
             has_left: true,
@@ -130,21 +127,58 @@ impl ConsumerGroup {
         }
     }
 
-    /// Accepts a consumer's request for a batch. The reply follows when there are events, or when the wait
-    /// ends.
-    pub(crate) fn take(&mut self, cx: &mut Context<'_>, id: RequestId, take: Take, wants_erasures: bool) {
-        self.queue.policy = take.policy;
-        self.read_ahead = take.max;
-        self.last_used = cx.now.time;
+    /// Accepts a consumer's request. A request for a batch gets its reply when there are events, or when the
+    /// wait ends.
+    pub(crate) fn serve(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: RequestId,
+        request: ConsumerRequest,
+        wants_erasures: bool,
+    ) {
+        let now = cx.now.time;
+        self.last_used = now;
         self.has_left = false;
-        self.waiters.push_back(Waiter { id, take, wants_erasures, since: cx.now.time });
+        match request {
+            ConsumerRequest::Take(mut take) => {
+                self.queue.policy = take.policy;
+                self.ahead.wanted = take.max;
+                take.worker.take_if(|worker| !self.workers.register(worker, now));
+                if let Some(worker) = &take.worker {
+                    self.workers.set_waiting(&worker.name, true, now);
+                }
+                self.waiters.push_back(Waiter { id, take, wants_erasures, since: now });
+            }
+            ConsumerRequest::ResumeLeases(take, batches) => {
+                let lost = self.resume_leases(&take, batches, now);
+                self.resuming.push((id, lost));
+            }
+        }
         self.advance(cx);
+    }
+
+    /// Leases to a worker the batches that it is running. Returns those that it cannot keep.
+    fn resume_leases(&mut self, take: &Take, batches: Vec<HeldBatch>, now: Time) -> Vec<BatchId> {
+        let is_registered = take.worker.as_ref().is_some_and(|worker| self.workers.register(worker, now));
+        let Some(holder) = take.to_holder().filter(|_| is_registered) else {
+            return batches.iter().map(|batch| batch.id).collect();
+        };
+        self.queue.policy = take.policy;
+        self.ahead.wanted = RESUME_READ_AHEAD;
+        self.awaited.note_arrival(&self.session.name, &holder.name, now);
+        self.resumption.resume(&mut self.queue, &holder, batches, take.lease, now)
     }
 
     /// Forgets a request whose client has gone, and takes back a batch that was being read for it.
     pub(crate) fn cancel(&mut self, cx: &mut Context<'_>, id: RequestId) {
-        self.has_left |= self.waiters.iter().any(|waiter| waiter.id == id);
-        self.waiters.retain(|waiter| waiter.id != id);
+        self.resuming.retain(|(resuming, _)| *resuming != id);
+        let index = self.waiters.iter().position(|waiter| waiter.id == id);
+        if let Some(waiter) = index.and_then(|index| self.waiters.remove(index)) {
+            self.has_left = true;
+            if let Some(worker) = &waiter.take.worker {
+                self.workers.note_left(&worker.name, cx.now.time);
+            }
+        }
         for (number, _) in self.repeating.extract_if(.., |_, batch| batch.request == id) {
             self.queue.revoke(number);
         }
@@ -158,10 +192,14 @@ impl ConsumerGroup {
             self.queue.revoke(number);
             cx.reply(batch.request, Err(error.clone()));
         }
-        for waiter in self.waiters.drain(..) {
+        for (id, _) in self.resuming.drain(..) {
+            cx.reply(id, Err(error.clone()));
+        }
+        for waiter in std::mem::take(&mut self.waiters) {
+            self.end_wait(&waiter, cx.now.time);
             cx.reply(waiter.id, Err(error.clone()));
         }
-        self.read_ahead = 0;
+        self.ahead.wanted = 0;
         self.deadline = None;
     }
 
@@ -177,26 +215,63 @@ impl ConsumerGroup {
         then: AfterResults,
     ) {
         self.parking.refresh(cx, &self.session, &mut self.queue);
+        let now = cx.now.time;
+        let Some(number) = self.resumption.find_lease(&mut self.queue, batch) else {
+            return cx.reply(id, Ok(Reply::Settled(false)));
+        };
+        let lease = self.queue.lease_mut(number).expect("it was just found");
+        let worker = lease.holder.as_ref().map(|holder| Arc::clone(&holder.name));
+        let reserved = lease.take_reserved_successes(results);
+        // A resumed batch has begun earlier than its lease, so its time says nothing.
+        let pace = lease.resumed.is_none().then(|| (lease.count_settled(results), now.since(lease.granted)));
         let done = match then {
-            // The batch belongs to an earlier subscription or to another peer, so its lease has ended.
-            _ if batch.subscription != self.subscription => None,
-            AfterResults::Extend(lease) => {
-                self.queue.extend(batch.number, results, reason, lease, cx.now.time)
-            }
+            AfterResults::Extend(lease) => self.queue.extend(number, results, reason, lease, now),
             AfterResults::Continue | AfterResults::Leave => {
-                self.queue.finish(batch.number, results, reason, cx.now.time)
+                if let Some(worker) = &worker {
+                    self.note_finished(worker, pace);
+                }
+                self.queue.finish(number, results, reason, now)
             }
         };
         let Some(done) = done else { return cx.reply(id, Ok(Reply::Settled(false))) };
-        self.last_used = cx.now.time;
+        self.last_used = now;
         self.has_left = then == AfterResults::Leave;
+        self.workers.note_results(worker.as_deref(), done.len() + reserved.len(), now);
         self.acknowledge(cx, done);
+        self.acknowledge_reserved(cx, &reserved);
         self.parking.park(cx, &mut self.session, self.queue.take_parked());
         // If the session has lost the cursor, the results are still saved, but the consumer learns that its
         // lease has ended.
         let has_lost_rest = matches!(then, AfterResults::Extend(_)) && !self.session.is_current(cx.store);
         self.session.save(cx, Some((id, Reply::Settled(!has_lost_rest))));
         self.advance(cx);
+    }
+
+    /// Notes that a worker has ended a batch. `pace` is the number of its results, and the time for them.
+    fn note_finished(&mut self, name: &Arc<str>, pace: Option<(usize, Duration)>) {
+        if let Some((events, time)) = pace {
+            self.workers.note_pace(name, events, time);
+        }
+        // A request that waits on another connection has counted this batch.
+        let waiting = self.waiters.iter_mut().filter_map(|waiter| waiter.take.worker.as_mut());
+        for worker in waiting.filter(|worker| worker.name == *name) {
+            worker.held = worker.held.saturating_sub(1);
+        }
+    }
+
+    /// Marks transactions as processed that their worker had only reserved. The caller saves the session.
+    fn acknowledge_reserved(&mut self, cx: &mut Context<'_>, ids: &[TxId]) {
+        if ids.is_empty() {
+            return;
+        }
+        let processed = self.resumption.accept_successes(&mut self.queue, ids, cx.now.time);
+        self.acknowledge(cx, processed);
+        self.read(cx);
+        // The end of the worker's earlier lease may have parked them.
+        let replica = cx.store.replica(&self.session.name).unwrap_or_default();
+        for id in ids {
+            self.parking.unlist(cx, &mut self.session, &replica, *id);
+        }
     }
 
     /// Marks events as processed in the session. The caller saves the session.
@@ -220,6 +295,7 @@ impl ConsumerGroup {
 
     /// Ends all leases without counting a failed attempt, so that their events go to the next consumers.
     pub(crate) fn release(&mut self, cx: &mut Context<'_>) {
+        self.resumption.note_release(&self.queue);
         self.queue.release();
         self.has_left = true;
         self.advance(cx);
@@ -267,11 +343,7 @@ impl ConsumerGroup {
         result: Result<LogData, StoreFault>,
     ) {
         match (read, result) {
-            (GroupRead::Log, Ok(data)) => {
-                self.reader.handle(cx.now, data, cx.store);
-                self.read_state = ReadState::Idle(None);
-            }
-            (GroupRead::Log, Err(fault)) => self.read_state = ReadState::Failed(fault),
+            (GroupRead::Log, result) => self.ahead.finish_read(cx, result),
             (GroupRead::Repeats(number), result) => self.send_repeats(cx, number, result),
             (GroupRead::Unparked, result) => {
                 let found = result.map(LogData::into_transactions).unwrap_or_default();
@@ -287,9 +359,19 @@ impl ConsumerGroup {
             self.expire(cx);
         }
         self.read(cx);
+        if !self.ahead.is_reading() {
+            for (id, lost) in self.resuming.drain(..) {
+                cx.reply(id, Ok(Reply::Resumed { lost }));
+            }
+        }
+        let mut holdings = None;
         for waiter in std::mem::take(&mut self.waiters) {
-            if self.answer(cx, &waiter) {
+            let current =
+                holdings.get_or_insert_with(|| count_holdings(self.queue.leases().map(|(_, lease)| lease)));
+            if self.answer(cx, &waiter, current) {
+                holdings = None;
                 self.last_used = cx.now.time;
+                self.end_wait(&waiter, cx.now.time);
                 self.read(cx);
             } else {
                 self.waiters.push_back(waiter);
@@ -299,74 +381,65 @@ impl ConsumerGroup {
         self.deadline = self.find_deadline(cx.now.time);
     }
 
-    /// Polls the reader until enough fresh events are ready, or the reader has to wait for the store or for
-    /// new transactions.
+    fn end_wait(&mut self, waiter: &Waiter, now: Time) {
+        if let Some(worker) = &waiter.take.worker {
+            self.workers.set_waiting(&worker.name, false, now);
+        }
+    }
+
+    /// Reads ahead, and takes out what workers are running or have processed, so that no batch gets it.
     fn read(&mut self, cx: &mut Context<'_>) {
-        let mut wanted = self.read_ahead.min(self.room());
-        while matches!(self.read_state, ReadState::Idle(_)) && self.fresh.len() < wanted {
-            let held_before = self.session.held_runs();
-            let mark = match self.reader.poll_output(cx.now.time, cx.store) {
-                // The cursor may have a wider filter by now, whose transactions this reader would skip.
-                ReaderOutput::Read(_) if !self.session.is_current(cx.store) => return,
-                ReaderOutput::Read(read) => {
-                    let purpose =
-                        ReadPurpose::Group { generation: self.session.generation, read: GroupRead::Log };
-                    self.read_state = ReadState::Reading;
-                    return cx.read(&self.session.name, read, purpose);
-                }
-                ReaderOutput::Wait(until) => {
-                    self.read_state = ReadState::Idle(until);
-                    return;
-                }
-                ReaderOutput::Deliver(Event::CaughtUp(_)) => continue,
-                ReaderOutput::Deliver(event) => {
-                    let mark = event.mark();
-                    self.fresh.push_back(event);
-                    mark
-                }
-                ReaderOutput::Record(mark) => Some(mark),
-            };
-            if let Some(mark) = mark {
-                self.session.record(cx, mark).expect("a session has room for more runs than UNFINISHED_MAX");
+        loop {
+            self.ahead.fill(cx, &mut self.session, &self.queue);
+            let count = self.ahead.fresh.len();
+            let processed = self.resumption.match_jobs(
+                &mut self.queue,
+                &mut self.ahead.fresh,
+                &self.session.filter,
+                cx.now.time,
+            );
+            if !processed.is_empty() {
+                self.acknowledge(cx, processed);
+                self.session.save(cx, None);
             }
-            // Runs that are held back for an earlier filter count against `room`.
-            if self.session.held_runs() != held_before {
-                wanted = self.read_ahead.min(self.room());
+            if self.ahead.fresh.len() == count {
+                return;
             }
         }
     }
 
-    /// How many more events may be unacknowledged. Transactions that have used up their attempts count only
-    /// as far as they split the acknowledged positions into runs. The cursor can thus reach good transactions
-    /// behind a long series of bad ones.
-    fn room(&self) -> usize {
-        let unfinished = self.queue.unfinished();
-        let exhausted = self.queue.exhausted();
-        let splits = exhausted.min(self.session.acknowledged().ahead.len());
-        // Each run that is held back for an earlier filter of the cursor splits the positions too.
-        let used = unfinished - exhausted + splits + self.session.held_runs();
-        WINDOW.saturating_sub(used).min(UNFINISHED_MAX.saturating_sub(unfinished))
-    }
-
     /// Returns whether the consumer has got its answer, or will get it after a read.
-    fn answer(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
-        let is_its_turn = !waiter.take.is_ordered || !self.has_leases();
+    fn answer(&mut self, cx: &mut Context<'_>, waiter: &Waiter, holdings: &Holdings) -> bool {
+        let now = cx.now.time;
+        let mut allowance = Allowance::Anything;
+        if let Some(worker) = &waiter.take.worker {
+            let holding = holdings.get(&worker.name).copied().unwrap_or_default();
+            if worker.held > holding.batches {
+                cx.reply(waiter.id, Ok(Reply::Batch(Batch { must_resume: true, ..Batch::default() })));
+                return true;
+            }
+            self.awaited.note_arrival(&self.session.name, &worker.name, now);
+            allowance =
+                self.workers.decide_allowance(&worker.name, holding, self.queue.has_due_suspect(now), now);
+        }
+        let is_its_turn = allowance != Allowance::Nothing
+            && now >= self.awaited.find_end(waiter.take.worker.is_some())
+            && (!waiter.take.is_ordered || !self.has_leases());
         if is_its_turn
             && (self.lease_erasures(cx, waiter)
-                || self.lease_repeats(cx, waiter)
+                || self.lease_repeats(cx, waiter, allowance)
                 || self.lease_fresh(cx, waiter))
         {
             return true;
         }
-        if let ReadState::Failed(fault) = &self.read_state {
-            cx.reply(waiter.id, Err(fault.clone().into()));
-            self.read_state = ReadState::Idle(None);
-            self.read_ahead = 0;
+        if let Some(fault) = self.ahead.take_fault() {
+            cx.reply(waiter.id, Err(fault.into()));
             return true;
         }
-        let is_over = cx.now.time >= self.end_of_wait(waiter);
+        let is_over = now >= self.end_of_wait(waiter);
         if is_over {
-            let full = if self.room() == 0 { self.diagnose().explain_full_window(cx.now.time) } else { None };
+            let is_full = count_room(&self.session, &self.queue) == 0;
+            let full = if is_full { self.diagnose().explain_full_window(now) } else { None };
             let warning = full.or_else(|| self.diagnose().warning());
             cx.reply(waiter.id, Ok(Reply::Batch(Batch { warning, ..Batch::default() })));
         }
@@ -374,15 +447,27 @@ impl ConsumerGroup {
     }
 
     fn end_of_wait(&self, waiter: &Waiter) -> Time {
-        let shortest = if self.read_state == ReadState::Reading { READ_WAIT } else { WAIT_MIN };
+        let shortest = if self.ahead.is_reading() { READ_WAIT } else { WAIT_MIN };
         waiter.since + waiter.take.wait.max(shortest)
+    }
+
+    /// The most transactions that a consumer gets in its next batch. Ordered workers take turns, so they have
+    /// nothing to share.
+    fn choose_size(&self, cx: &Context<'_>, take: &Take) -> usize {
+        let backlog = self.ahead.estimate_backlog(cx.store).saturating_add(self.queue.returned());
+        match &take.worker {
+            Some(worker) if !take.is_ordered && backlog > 0 => {
+                self.workers.choose_size(worker, backlog, cx.now.time).min(take.max)
+            }
+            _ => take.max,
+        }
     }
 
     /// Leases a batch of erasures, and returns whether there were any. Only a consumer that asks for erasures
     /// gets them, because other consumers would not understand them.
     fn lease_erasures(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
         let max = if waiter.wants_erasures { waiter.take.max.min(BATCH_ERASURES_MAX) } else { 0 };
-        let erasures = std::iter::from_fn(|| self.reader.next_erasure(cx.store)).take(max);
+        let erasures = std::iter::from_fn(|| self.ahead.reader.next_erasure(cx.store)).take(max);
         let events = erasures.map(Event::Erasure).collect();
         self.lease_new(cx, waiter, events)
     }
@@ -391,16 +476,14 @@ impl ConsumerGroup {
     /// fill the batch.
     fn lease_fresh(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
         self.skip_erased(cx);
-        let is_filling = self.read_state == ReadState::Reading && self.fresh.len() < waiter.take.max;
+        let size = self.choose_size(cx, &waiter.take);
+        let is_filling = self.ahead.is_reading() && self.ahead.fresh.len() < size;
         if is_filling && cx.now.time < waiter.since + GATHER_WAIT {
             return false;
         }
-        let next = self
-            .fresh
-            .iter()
-            .take(waiter.take.max)
-            .map(|event| QueuedEvent::new(event, &self.session.filter));
-        let events = self.fresh.drain(..count_fitting(next)).collect();
+        let next = self.ahead.fresh.iter().take(size);
+        let fitting = count_fitting(next.map(|event| QueuedEvent::new(event, &self.session.filter)));
+        let events = self.ahead.fresh.drain(..fitting).collect();
         self.lease_new(cx, waiter, events)
     }
 
@@ -410,9 +493,10 @@ impl ConsumerGroup {
         let store = cx.store;
         let is_gone =
             |event: &Event| matches!(event, Event::Transaction { stored, .. } if is_erased(store, stored));
-        if self.fresh.iter().any(is_gone) {
-            let (erased, rest): (VecDeque<Event>, VecDeque<Event>) = self.fresh.drain(..).partition(is_gone);
-            self.fresh = rest;
+        if self.ahead.fresh.iter().any(is_gone) {
+            let (erased, rest): (VecDeque<Event>, VecDeque<Event>) =
+                self.ahead.fresh.drain(..).partition(is_gone);
+            self.ahead.fresh = rest;
             self.acknowledge(
                 cx,
                 erased.iter().map(|event| QueuedEvent::new(event, &self.session.filter)).collect(),
@@ -436,18 +520,22 @@ impl ConsumerGroup {
             };
             Job::new(QueuedEvent::new(event, &self.session.filter), kind)
         });
-        let number = self.queue.grant(jobs.collect(), waiter.take.lease, cx.now.time);
+        let number =
+            self.queue.grant(jobs.collect(), waiter.take.to_holder(), waiter.take.lease, cx.now.time);
         self.send(cx, waiter.id, number, events);
         true
     }
 
     /// Leases a batch of events that are due again, and returns whether there were any. The queue does not
     /// keep transactions in memory, so the batch is sent only after they have been read again.
-    fn lease_repeats(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
+    fn lease_repeats(&mut self, cx: &mut Context<'_>, waiter: &Waiter, allowance: Allowance) -> bool {
+        let now = cx.now.time;
         let mut jobs = Vec::new();
         let mut erased = Vec::new();
         while jobs.is_empty() {
-            let due = self.queue.take_repeats(waiter.take.max, cx.now.time);
+            let size = self.choose_size(cx, &waiter.take);
+            let suspect = if allowance == Allowance::Anything { self.queue.take_suspect(now) } else { None };
+            let due = suspect.map_or_else(|| self.queue.take_repeats(size, now), |suspect| vec![suspect]);
             if due.is_empty() {
                 break;
             }
@@ -462,7 +550,7 @@ impl ConsumerGroup {
                         if !waiter.wants_erasures
                             && let Event::Erasure(erasure) = &**event =>
                     {
-                        self.reader.return_erasure(erasure.clone());
+                        self.ahead.reader.return_erasure(erasure.clone());
                     }
                     _ => jobs.push(job),
                 }
@@ -482,7 +570,7 @@ impl ConsumerGroup {
             QueuedEvent::Other(_) => None,
         });
         let read = LogRead::Positions(positions.collect::<BTreeSet<_>>().into_iter().collect());
-        let number = self.queue.grant(jobs.clone(), waiter.take.lease, cx.now.time);
+        let number = self.queue.grant(jobs.clone(), waiter.take.to_holder(), waiter.take.lease, cx.now.time);
         self.repeating.insert(number, RepeatedBatch { request: waiter.id, jobs });
         let purpose =
             ReadPurpose::Group { generation: self.session.generation, read: GroupRead::Repeats(number) };
@@ -504,8 +592,9 @@ impl ConsumerGroup {
     }
 
     fn send(&self, cx: &mut Context<'_>, id: RequestId, number: u64, events: Vec<Event>) {
-        let batch = BatchId { subscription: self.subscription, number };
-        cx.reply(id, Ok(Reply::Batch(Batch { id: Some(batch), events, warning: self.diagnose().warning() })));
+        let batch = Some(self.resumption.name_batch(number, None));
+        let warning = self.diagnose().warning();
+        cx.reply(id, Ok(Reply::Batch(Batch { id: batch, events, warning, must_resume: false })));
     }
 
     /// When `advance` has to run next. `None` while no consumer waits, so a consumer can still extend a lease
@@ -513,16 +602,16 @@ impl ConsumerGroup {
     fn find_deadline(&self, now: Time) -> Option<Time> {
         self.waiters.front()?;
         let mut times = vec![now + LOOK_UP_INTERVAL];
-        if let ReadState::Idle(until) = self.read_state {
-            times.extend(until);
-        }
+        times.extend(self.ahead.deadline());
         for waiter in &self.waiters {
             times.push(self.end_of_wait(waiter));
-            if !self.fresh.is_empty() {
+            times.push(self.awaited.find_end(waiter.take.worker.is_some()));
+            if !self.ahead.fresh.is_empty() {
                 times.push(waiter.since + GATHER_WAIT);
             }
         }
         times.extend(self.queue.deadline());
+        times.extend(self.queue.next_trial());
         // `advance` has dealt with the times that have passed. Only the end of a lease stays due.
         times.into_iter().filter(|time| *time > now).chain(self.queue.next_expiry()).min()
     }
@@ -532,7 +621,7 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn has_leases(&self) -> bool {
-        self.queue.leased() > 0
+        self.queue.leases().any(|(_, lease)| lease.count_open() > 0)
     }
 
     pub(crate) fn has_waiters(&self) -> bool {
@@ -556,18 +645,19 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn status(&self, now: Time) -> GroupStatus {
-        let leases =
-            self.queue.leases().filter(|(_, lease)| lease.until > now).map(|(number, lease)| LeaseStatus {
-                batch: BatchId { subscription: self.subscription, number },
-                events: lease.jobs.len(),
-                age: now.since(lease.granted),
-                expires_in: lease.until.since(now),
-            });
-        GroupStatus {
-            leases: leases.collect(),
-            retrying: self.queue.retrying(),
-            stuck: self.diagnose().explain_stuck(),
-        }
+        self.diagnose().describe(&self.workers, &self.resumption, now)
+    }
+
+    /// The entries of the workers that may be running something when another subscription begins.
+    /// `grants_batches`: a worker that holds nothing may still get a batch here.
+    pub(crate) fn list_workers(&self, grants_batches: bool, now: Time) -> Vec<u64> {
+        let live = self.queue.leases().map(|(_, lease)| lease).filter(|lease| lease.until > now);
+        let holdings = count_holdings(live);
+        let listed = self.workers.iter().filter(|(name, worker)| {
+            let is_working = holdings.contains_key(*name) && now.since(worker.heard) < RECONNECT_WAIT;
+            is_working || (grants_batches && worker.is_present(now))
+        });
+        listed.map(|(name, _)| make_entry(&self.session.name, name)).collect()
     }
 
     fn diagnose(&self) -> Diagnosis<'_> {

@@ -19,12 +19,16 @@
 //! | `session` | tracks what the current subscriber has acknowledged, and stores it |
 //! | `hidden_registers` | protects the private registers that are missing from this peer's copy of a filter |
 //! | `reader`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
-//! | `group`, `work_queue`, `parking` | lease batches to the consumers of a cursor, count attempts, and park what keeps failing |
-//! | `keeper`, `unserved`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
+//! | `group`, `read_ahead`, `lease`, `work_queue`, `parking` | lease batches to the consumers of a cursor, count attempts, and park what keeps failing |
+//! | `workers` | divides the work between the consumers that have named themselves |
+//! | `resumption`, `awaited_workers` | let such a worker keep what it is running, also at the next keeper |
+//! | `diagnosis`, `setbacks` | tell an administrator why a cursor does not advance |
+//! | `keeper`, `unserved`, `new_disks`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
 //! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
 //! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
 //! | [`ledger`] | a state machine of its own, which tells what the whole peer has missed |
 
+mod awaited_workers;
 mod diagnosis;
 mod effects;
 mod erasures;
@@ -36,36 +40,44 @@ mod hand_over;
 mod hidden_registers;
 mod inbox;
 mod keeper;
+mod lease;
 pub mod ledger;
 mod limits;
+mod new_disks;
 mod parking;
 mod queued_event;
+mod read_ahead;
 mod reader;
 mod removed_positions;
 mod removed_ranges;
 mod replication;
 mod request;
+mod resumption;
 mod service;
 mod session;
 mod sessions;
+mod setbacks;
 mod start_times;
 mod storage;
 mod transition;
 mod translation;
 mod unserved;
 mod work_queue;
+mod workers;
 
-pub use diagnosis::{GroupStatus, LeaseStatus};
+pub use diagnosis::{GroupStatus, LeaseStatus, WorkerStatus};
 pub use error::CursorError;
 pub use event::{Input, Notice, OperationId, Output, PeerHealth, RequestId};
 pub use filter::{Filter, RegisterRule};
+pub use lease::{BatchId, BatchResults, EventResult, LEASE_MAX};
 pub use limits::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_PER_APPLICATION_MAX, fails_over, has_room};
 pub use reader::{Event, GapCause, Mark, OriginGap, Reader, ReaderOutput};
 pub use removed_ranges::{EvictedRanges, RemovedRange, RemovedRanges};
 pub use request::{
-    AfterResults, Batch, BatchId, ClientKind, Members, Reply, Request, SetAside, Subscription, Take,
+    AfterResults, Batch, ClientKind, HeldBatch, Members, Reply, Request, SetAside, Subscription, Take,
+    WorkerReport,
 };
 pub use service::{CursorService, CursorStatus};
 pub use start_times::START_TIMES_ORIGIN;
 pub use storage::{CursorWrite, LogData, LogRead, Start, StoreView};
-pub use work_queue::{BatchResults, EventResult, LEASE_MAX, RetryPolicy};
+pub use work_queue::RetryPolicy;

@@ -12,13 +12,16 @@ use sorcha_peer_core::delivery::StoredTransaction;
 use sorcha_peer_core::failover::{CursorReplica, PARKED_MAX, ParkedEntry, ParkedState};
 use sorcha_peer_core::types::{Time, TxId};
 
-use crate::effects::{Context, GroupRead, ReadPurpose};
-use crate::event::Notice;
+use crate::effects::{Context, GroupRead, ReadPurpose, WritePurpose};
+use crate::error::CursorError;
+use crate::event::{Notice, RequestId};
+use crate::lease::{Job, JobKind};
 use crate::queued_event::QueuedEvent;
 use crate::reader::Event;
+use crate::request::Reply;
 use crate::session::Session;
 use crate::storage::LogRead;
-use crate::work_queue::{Job, JobKind, WorkQueue};
+use crate::work_queue::WorkQueue;
 
 /// How often the store is asked again for transactions that are to be retried, and that it does not have yet.
 pub(crate) const LOOK_UP_INTERVAL: Duration = Duration::from_secs(1);
@@ -139,4 +142,20 @@ impl Parking {
         }
         self.queued.remove(&id);
     }
+}
+
+/// Stores changed entries of a cursor's list of parked transactions, each dated so that it wins against the
+/// stored entry.
+pub(crate) fn set_parked(
+    cx: &mut Context<'_>,
+    name: &Arc<str>,
+    id: RequestId,
+    entries: Vec<(TxId, ParkedEntry)>,
+) -> Result<(), CursorError> {
+    cx.store.cursor_state(name)?.ok_or_else(|| CursorError::NotFound(Arc::clone(name)))?;
+    let stored = cx.store.replica(name).unwrap_or_default();
+    let parked = entries.into_iter().map(|(id, entry)| (id, stored.parked.succeed(&id, entry))).collect();
+    let update = CursorReplica { parked, ..CursorReplica::empty(stored.identity) };
+    cx.write(name, update.into(), WritePurpose::Progress(Some((id, Reply::Done))));
+    Ok(())
 }

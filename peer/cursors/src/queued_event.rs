@@ -9,9 +9,9 @@ use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::TxId;
 
 use crate::filter::Filter;
+use crate::lease::Job;
 use crate::reader::{Event, GapCause};
 use crate::storage::{LogData, StoreView};
-use crate::work_queue::Job;
 
 /// A batch takes no more events once its bodies have this many bytes. It has to fit into a gRPC message of 4
 /// MiB.

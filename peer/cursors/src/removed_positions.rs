@@ -12,7 +12,7 @@
 use std::slice;
 
 use sorcha_peer_core::delivery::{CursorState, Run, RunSet};
-use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica, Numbered, Selection};
+use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica, Numbered, ReplicatedCursor, Selection};
 
 use crate::hidden_registers::list_selections;
 use crate::removed_ranges::{RemovedRange, RemovedRanges};
@@ -61,6 +61,23 @@ pub(crate) fn is_settled(
     store.last_unnumbered() < run.0
         && run.1 <= removed.last_position()
         && find_owed(&removed, replica, slice::from_ref(selection), run).next().is_none()
+}
+
+/// Whether a cursor has an owed transaction at or before `last_position` that was published before this time.
+pub(crate) fn owes_old_transaction(
+    store: &dyn StoreView,
+    cursor: &ReplicatedCursor,
+    last_position: u64,
+    before_unix_ms: u64,
+) -> bool {
+    let selections = list_selections(&cursor.replica);
+    store.removed_ranges().iter().any(|range| {
+        range.positions.0 <= last_position
+            && range.published.as_unix_ms() < before_unix_ms
+            && !cursor.state.lacks(range.positions).is_empty()
+            && is_wanted(range, &selections)
+            && !cursor.replica.has_passed(&range.stream, range.numbers)
+    })
 }
 
 /// The start position of a cursor that this peer learns of from another keeper. It is `earliest`, or just

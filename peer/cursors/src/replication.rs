@@ -17,11 +17,13 @@ use sorcha_peer_core::failover::{ExchangeMessage, Replicas};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, Time};
 
+use crate::awaited_workers::limit_entries;
 use crate::effects::{Context, WritePurpose};
 use crate::event::{Notice, Output};
 use crate::hand_over::HandOver;
 use crate::keeper::{Keeper, hash_name};
 use crate::limits::fails_over;
+use crate::new_disks::OwnDisk;
 use crate::sessions::Sessions;
 use crate::storage::{CursorWrite, StoreView};
 use crate::translation::Translation;
@@ -56,6 +58,7 @@ struct Probe {
 #[derive(Debug, Default)]
 pub(crate) struct Replication {
     pub(crate) translation: Translation,
+    pub(crate) own_disk: OwnDisk,
     next_tick: Time,
     /// A message may be due for another keeper.
     is_send_due: bool,
@@ -235,12 +238,18 @@ impl Replication {
         disclosable: Vec<BTreeSet<RegisterId>>,
     ) {
         let Some(PreparedMessages { remotes, replicas }) = self.prepared.take() else { return };
+        let accepts_workers = keeper.hand_over == HandOver::NotBegun && keeper.keeps_subscriptions();
         let Some(exchange) = &mut keeper.exchange else { return };
         for (remote, shared) in remotes.into_iter().zip(disclosable) {
             exchange.set_shared(&remote, shared);
             if let Some(message) = exchange.poll_message(&remote, &replicas, cx.now.time) {
                 let in_use = sessions.in_use(cx.now.time).map(hash_name).collect();
-                cx.emit(Output::Send(remote, ExchangeMessage { in_use, ..message }));
+                let workers = limit_entries(sessions.list_workers(cx, accepts_workers));
+                let new_disk_age_ms = self.own_disk.age_ms(cx.now.time);
+                cx.emit(Output::Send(
+                    remote,
+                    ExchangeMessage { in_use, workers, new_disk_age_ms, ..message },
+                ));
             }
         }
     }

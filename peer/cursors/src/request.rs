@@ -12,9 +12,10 @@ use sorcha_peer_core::failover::ParkedEntry;
 use sorcha_peer_core::types::{PeerId, TxId};
 
 use crate::filter::Filter;
+use crate::lease::{BatchId, BatchResults, Holder};
 use crate::reader::{Event, Reader};
 use crate::storage::Start;
-use crate::work_queue::{BatchResults, RetryPolicy};
+use crate::work_queue::RetryPolicy;
 
 /// A request about one cursor. Unless a variant names another reply, it gets [`Reply::Done`] when its change
 /// is durable.
@@ -30,6 +31,9 @@ pub enum Request {
     },
     /// Leases the next batch to one of the cursor's consumers. Gets [`Reply::Batch`].
     Take(Subscription, Take),
+    /// Leases to a named worker the batches that it is running, even if their leases have expired or were
+    /// granted by another peer. Gets [`Reply::Resumed`]. `max` and `wait` of the `Take` are ignored.
+    ResumeLeases(Subscription, Take, Vec<HeldBatch>),
     /// Reports what a consumer has done with a batch. Gets [`Reply::Settled`]. `reason` is the consumer's
     /// explanation of its failures.
     Settle {
@@ -66,6 +70,10 @@ pub enum Reply {
     /// `true`: the results are stored. `false`: the lease has ended, and the events may go to another
     /// consumer.
     Settled(bool),
+    Resumed {
+        /// The batches that the worker cannot keep. All others are leased to it.
+        lost: Vec<BatchId>,
+    },
     SetAside {
         /// How many transactions were parked or dropped.
         count: usize,
@@ -98,7 +106,7 @@ pub enum Members {
 }
 
 /// How a consumer wants its next batch.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Take {
     /// The maximum number of events in the batch, at least 1.
     pub max: usize,
@@ -109,14 +117,45 @@ pub struct Take {
     pub policy: RetryPolicy,
     /// The consumer gets no batch while another one is leased.
     pub is_ordered: bool,
+    /// `None` if the consumer is anonymous. It then gets as many events as there are, up to `max`.
+    pub worker: Option<WorkerReport>,
 }
 
-/// Names a leased batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct BatchId {
-    /// Differs between peers, and between the subscriptions of a cursor.
-    pub subscription: u64,
-    pub number: u64,
+impl Take {
+    /// Who holds the batch that this request gets; `None` if the consumer is anonymous.
+    pub(crate) fn to_holder(&self) -> Option<Holder> {
+        let worker = self.worker.as_ref()?;
+        Some(Holder { name: Arc::clone(&worker.name), is_ordered: self.is_ordered })
+    }
+}
+
+/// What a named consumer, a *worker*, says about itself with each request for a batch.
+#[derive(Debug, Clone)]
+pub struct WorkerReport {
+    pub name: Arc<str>,
+    /// How many transactions it runs at once, at least 1.
+    pub slots: usize,
+    /// How many of the slots are idle, at least 1.
+    pub free: usize,
+    /// How many batches it holds.
+    pub held: usize,
+    /// Why it cannot begin any work.
+    pub problem: Option<String>,
+}
+
+/// A batch that a worker wants to keep.
+#[derive(Debug, Clone)]
+pub struct HeldBatch {
+    pub id: BatchId,
+    /// The transactions that the worker has begun, each with its index in the batch.
+    pub begun: Vec<(usize, TxId)>,
+}
+
+/// A request that joins the consumers of a cursor.
+#[derive(Debug, Clone)]
+pub(crate) enum ConsumerRequest {
+    Take(Take),
+    ResumeLeases(Take, Vec<HeldBatch>),
 }
 
 /// Events for one consumer.
@@ -127,6 +166,9 @@ pub struct Batch {
     pub events: Vec<Event>,
     /// A message that says why transactions are not delivered or not parked.
     pub warning: Option<String>,
+    /// The worker holds a batch that this peer does not know, and gets nothing until it has sent
+    /// [`Request::ResumeLeases`].
+    pub must_resume: bool,
 }
 
 /// What a consumer does after it has reported results.

@@ -18,9 +18,10 @@ use std::sync::Arc;
 use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::delivery::AckMode;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{CursorExchange, CursorReplica, ParkedEntry};
+use sorcha_peer_core::failover::CursorExchange;
 use sorcha_peer_core::types::{Now, PeerId, Time, TxId};
 
+use crate::awaited_workers::{ListSource, WorkerLists};
 use crate::diagnosis::GroupStatus;
 use crate::effects::{Context, Effects, PendingWrite, ReadPurpose, WritePurpose};
 use crate::error::CursorError;
@@ -30,11 +31,14 @@ use crate::group::ConsumerGroup;
 use crate::inbox::{Inbox, write_new_replica};
 use crate::keeper::Keeper;
 use crate::limits::{fails_over, owner_of};
+use crate::new_disks::NewDisks;
+use crate::parking::set_parked;
 use crate::replication::Replication;
-use crate::request::{ClientKind, Reply, Request, Subscription, Take};
+use crate::request::{ClientKind, ConsumerRequest, Reply, Request, Subscription};
+use crate::resumption::{Resumption, name_subscription};
 use crate::session::Session;
 use crate::sessions::{OpenStream, Sessions};
-use crate::storage::{LogData, StoreView};
+use crate::storage::{LogData, StoreView, is_deleted};
 use crate::transition::{Goal, Subscriber, Transition};
 use crate::unserved::UnservedCursors;
 
@@ -65,6 +69,8 @@ struct Parts {
     replication: Replication,
     inbox: Inbox,
     unserved: UnservedCursors,
+    new_disks: NewDisks,
+    worker_lists: WorkerLists,
     time_bounds: TimeBounds,
 }
 
@@ -78,6 +84,8 @@ impl CursorService {
             replication: Replication::default(),
             inbox: Inbox::default(),
             unserved: UnservedCursors::default(),
+            new_disks: NewDisks::default(),
+            worker_lists: WorkerLists::default(),
             time_bounds: TimeBounds::default(),
         };
         Self { effects: Effects::default(), parts }
@@ -87,6 +95,8 @@ impl CursorService {
     pub fn handle(&mut self, now: Now, input: Input, store: &dyn StoreView) {
         let parts = &mut self.parts;
         let cx = &mut Context { now, time_bounds: parts.time_bounds, store, effects: &mut self.effects };
+        parts.worker_lists.note_start(now.time);
+        parts.replication.own_disk.update(cx, &parts.keeper);
         parts.dispatch(cx, input);
         // Any input may make a message to the other keepers due, or complete a transition.
         parts.replication.advance(cx, &mut parts.keeper, &mut parts.sessions);
@@ -190,7 +200,12 @@ impl Parts {
                 }
             }
             Input::Time(bounds) => self.time_bounds = bounds,
-            Input::Message(from, message) => {
+            Input::Message(from, mut message) => {
+                if self.keeper.remotes().contains(&from) {
+                    let source = ListSource::Keeper { id: from, incarnation: message.incarnation };
+                    self.worker_lists.insert(source, std::mem::take(&mut message.workers), cx.now.time);
+                    self.new_disks.receive(cx, &self.keeper, from, &message);
+                }
                 self.inbox.receive(cx, &mut self.keeper, from, message);
                 self.replication.announce();
             }
@@ -250,7 +265,16 @@ impl Parts {
                 positions.into_iter().try_for_each(|position| session.acknowledge_through(position))?;
                 session.save(cx, Some((id, Reply::Done)));
             }
-            Request::Take(subscription, take) => self.take(cx, name, id, subscription, take)?,
+            Request::Take(subscription, take) => {
+                self.join_consumers(cx, name, id, subscription, ConsumerRequest::Take(take))?;
+            }
+            // Unlike a request for a batch, this one must not bring a deleted cursor back.
+            Request::ResumeLeases(_, _, held) if is_deleted(cx.store, name)? => {
+                cx.reply(id, Ok(Reply::Resumed { lost: held.iter().map(|batch| batch.id).collect() }));
+            }
+            Request::ResumeLeases(subscription, take, held) => {
+                self.join_consumers(cx, name, id, subscription, ConsumerRequest::ResumeLeases(take, held))?;
+            }
             Request::Settle { batch, results, reason, then } => match group {
                 Some(group) => group.settle(cx, id, batch, &results, &reason, then),
                 None => cx.reply(id, Ok(Reply::Settled(false))),
@@ -276,7 +300,9 @@ impl Parts {
     fn check_route(&mut self, cx: &Context<'_>, name: &str, request: &Request) -> Result<(), CursorError> {
         match request {
             _ if !fails_over(name) => Ok(()),
-            Request::OpenStream(subscription, _) | Request::Take(subscription, _) => {
+            Request::OpenStream(subscription, _)
+            | Request::Take(subscription, _)
+            | Request::ResumeLeases(subscription, ..) => {
                 self.keeper.check_serves_subscriber(cx, name, &subscription.members, subscription.takes_over)
             }
             Request::Release | Request::SetAside(..) | Request::Move(_) => self.keeper.check_serves(cx, name),
@@ -292,19 +318,19 @@ impl Parts {
     /// Adds a consumer to the cursor's group. A new group begins if there is none, if the group has lost the
     /// cursor, or if the filter differs. A different filter is refused while the group has consumers, unless
     /// only their rights have changed.
-    fn take(
+    fn join_consumers(
         &mut self,
         cx: &mut Context<'_>,
         name: &Arc<str>,
         id: RequestId,
         subscription: Subscription,
-        take: Take,
+        request: ConsumerRequest,
     ) -> Result<(), CursorError> {
         if let Some(group) =
             self.sessions.groups.get_mut(name).filter(|group| group.session.is_current(cx.store))
         {
             if group.session.filter.is_equivalent(&subscription.filter) {
-                group.take(cx, id, take, subscription.wants_erasures);
+                group.serve(cx, id, request, subscription.wants_erasures);
                 return Ok(());
             }
             let has_consumers = group.has_waiters() || group.has_active_consumer(cx.now.time);
@@ -312,8 +338,12 @@ impl Parts {
                 return Err(CursorError::OtherFilter(name[owner_of(name).len()..].into()));
             }
         }
+        if let Some(group) = self.sessions.groups.get(name) {
+            let source = ListSource::Subscription { generation: group.session.generation };
+            self.worker_lists.insert(source, group.list_workers(false, cx.now.time), cx.now.time);
+        }
         self.sessions.make_room(cx, name)?;
-        self.begin_transition(cx, name, id, Goal::Subscribe(subscription, Subscriber::Consumer(take)))
+        self.begin_transition(cx, name, id, Goal::Subscribe(subscription, Subscriber::Consumer(request)))
     }
 
     /// Forgets a request whose client has gone. A transition that the request has begun continues, but sends
@@ -413,19 +443,24 @@ impl Parts {
             mode,
         );
         let reader = session.start_reader(transition.unassigned, cx.store);
-        match *subscriber {
+        match subscriber.clone() {
             Subscriber::Stream(client) => {
                 self.sessions.streams.insert(Arc::clone(name), OpenStream { session, id, client });
                 let reader = Box::new(reader.with_erasures(subscription.wants_erasures));
                 cx.reply(id, Ok(Reply::Stream { generation, position, reader }));
             }
-            Subscriber::Consumer(take) => {
+            Subscriber::Consumer(request) => {
                 self.sessions.make_room(cx, name)?;
                 // Two peers that start together have similar generations, and must not take each other's
                 // batches for their own.
                 let peer = if fails_over(name) { self.keeper.me.prefix() } else { 0 };
-                let mut group = ConsumerGroup::new(session, reader, generation ^ peer, cx.now.time);
-                group.take(cx, id, take, subscription.wants_erasures);
+                let resumption = Resumption::new(
+                    name_subscription(generation ^ peer, replica.identity),
+                    transition.has_existed || fails_over(name),
+                );
+                let awaited = self.worker_lists.find_awaited(name, transition.has_existed);
+                let mut group = ConsumerGroup::new(session, reader, resumption, awaited, cx.now.time);
+                group.serve(cx, id, request, subscription.wants_erasures);
                 self.sessions.groups.insert(Arc::clone(name), group);
             }
         }
@@ -545,20 +580,4 @@ impl Parts {
             self.replication.report(cx, fault);
         }
     }
-}
-
-/// Stores changed entries of a cursor's list of parked transactions, each dated so that it wins against the
-/// stored entry.
-fn set_parked(
-    cx: &mut Context<'_>,
-    name: &Arc<str>,
-    id: RequestId,
-    entries: Vec<(TxId, ParkedEntry)>,
-) -> Result<(), CursorError> {
-    cx.store.cursor_state(name)?.ok_or_else(|| CursorError::NotFound(Arc::clone(name)))?;
-    let stored = cx.store.replica(name).unwrap_or_default();
-    let parked = entries.into_iter().map(|(id, entry)| (id, stored.parked.succeed(&id, entry))).collect();
-    let update = CursorReplica { parked, ..CursorReplica::empty(stored.identity) };
-    cx.write(name, update.into(), WritePurpose::Progress(Some((id, Reply::Done))));
-    Ok(())
 }

@@ -214,6 +214,16 @@ impl Sessions {
         self.get(name).is_some_and(|session| session.is_current(store))
     }
 
+    /// The entries of the workers for which the next server of their cursor must wait. `accepts_workers`:
+    /// this peer still gives out batches.
+    pub(crate) fn list_workers(&self, cx: &Context<'_>, accepts_workers: bool) -> Vec<u64> {
+        let groups = self.groups.iter().filter(|(name, _)| fails_over(name)).map(|(_, group)| group);
+        let list = |group: &ConsumerGroup| {
+            group.list_workers(accepts_workers && group.session.is_current(cx.store), cx.now.time)
+        };
+        groups.flat_map(list).collect()
+    }
+
     /// The cursors that fail over and have active consumers.
     pub(crate) fn in_use(&self, now: Time) -> impl Iterator<Item = &str> {
         let active = self

@@ -20,6 +20,7 @@ use sorcha_peer_core::failover::{
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
+use crate::limits::fails_over;
 use crate::removed_ranges::RemovedRanges;
 
 /// The durable state that a store has in memory. No method blocks.
@@ -73,6 +74,15 @@ pub trait StoreView {
 pub(crate) fn is_erased(store: &dyn StoreView, stored: &StoredTransaction) -> bool {
     let private = stored.envelope.header().private;
     stored.is_erased || private.is_some_and(|register| store.is_erased(register, &stored.envelope.id()))
+}
+
+/// Whether a cursor that once existed is gone. A missing cursor that other keepers store too may only not
+/// have arrived yet.
+pub(crate) fn is_deleted(store: &dyn StoreView, name: &str) -> Result<bool, StoreFault> {
+    if fails_over(name) {
+        return Ok(store.replica(name).is_some_and(|replica| replica.identity.is_deleted()));
+    }
+    Ok(store.cursor_state(name)?.is_none())
 }
 
 /// Where a cursor starts.

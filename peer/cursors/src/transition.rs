@@ -24,7 +24,7 @@ use crate::filter::Filter;
 use crate::hidden_registers::adopt_selection;
 use crate::keeper::Keeper;
 use crate::limits::{CURSORS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
-use crate::request::{ClientKind, Request, Subscription, Take};
+use crate::request::{ClientKind, ConsumerRequest, Request, Subscription};
 use crate::start_times::record_start;
 use crate::storage::{CursorWrite, LogRead, Start};
 
@@ -37,10 +37,10 @@ pub(crate) enum Goal {
 }
 
 /// The client for which a cursor is claimed.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) enum Subscriber {
     Stream(ClientKind),
-    Consumer(Take),
+    Consumer(ConsumerRequest),
 }
 
 /// The start of a cursor that has to be created.
@@ -63,6 +63,8 @@ pub(crate) struct Transition {
     pub(crate) queued: VecDeque<(RequestId, Request)>,
     /// Positions that the client has named as its start, and that this store never assigned.
     pub(crate) unassigned: Option<Run>,
+    /// Whether the cursor existed at this peer when the transition began.
+    pub(crate) has_existed: bool,
     began: WallTime,
     /// The writes that are still to be requested, each after the previous one has succeeded.
     writes: VecDeque<CursorWrite>,
@@ -107,6 +109,7 @@ impl Transition {
             goal,
             queued: VecDeque::new(),
             unassigned: None,
+            has_existed: exists,
             began: cx.now.wall,
             writes: VecDeque::new(),
             result: CursorReplica::default(),

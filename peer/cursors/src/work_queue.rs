@@ -8,6 +8,9 @@
 //! An outage of the consumers' database makes every transaction fail, and must not park them all. A single
 //! failing transaction is parked. If up to eight fail (`FAILING_MAX`), they are parked once a later batch has
 //! succeeded. If more fail, the queue assumes an outage and parks none.
+//!
+//! A *worker* is a consumer that has named itself. If its lease expires, its transactions become *suspects*:
+//! any of them may have killed it. Each suspect is then tried alone, and only such a trial can park it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,8 +19,9 @@ use std::time::Duration;
 use sorcha_peer_core::failover::REASON_CHARS_MAX;
 use sorcha_peer_core::types::Time;
 
-/// The longest time for which a consumer has a batch, with all extensions: half a day.
-pub const LEASE_MAX: Duration = Duration::from_hours(12);
+use crate::lease::{BatchResults, FirstDelivery, Holder, Job, JobKind, Lease, Report, Tried};
+use crate::setbacks::Setbacks;
+
 /// The backoff doubles up to this, unless it begins higher.
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// If more transactions than this have failed since the last success, the queue assumes an outage of the
@@ -37,146 +41,6 @@ pub struct RetryPolicy {
     pub backoff: Duration,
 }
 
-/// What a consumer has done with one event of its batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum EventResult {
-    Processed,
-    Failed,
-    /// The consumer has not begun the event, or is still working on it.
-    Open,
-}
-
-/// What a consumer has done with a batch. Events count from the beginning of the batch, and those that are
-/// not mentioned are open.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BatchResults {
-    /// The first `processed` events have succeeded. The next `failed` events have failed together, so any of
-    /// them may be the cause.
-    Counts { processed: usize, failed: usize },
-    /// One result for each event. The consumer has tried each event separately.
-    Each(Vec<EventResult>),
-}
-
-impl BatchResults {
-    /// The consumer has not begun the batch.
-    pub const NONE: Self = Self::Counts { processed: 0, failed: 0 };
-}
-
-/// What a job delivers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum JobKind {
-    /// A transaction that has not been parked before.
-    Transaction,
-    /// A parked transaction that an administrator retries. Its failure does not count towards an outage.
-    Unparked,
-    /// A gap or an erasure, which is never parked and does not count towards an outage.
-    Other,
-}
-
-/// Where a job was first delivered. Jobs that are repeated keep this order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct FirstDelivery {
-    batch: u64,
-    index: usize,
-}
-
-/// How a consumer has tried the deliveries that have failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Tried {
-    /// Each delivery has failed by itself.
-    Separately,
-    /// Any of the deliveries may have caused the failure of all.
-    Together,
-}
-
-/// The deliveries for which a consumer has reported a result.
-struct Report<T> {
-    processed: Vec<Job<T>>,
-    failed: Vec<Job<T>>,
-    tried: Tried,
-}
-
-/// A delivery and its history.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Job<T> {
-    /// What the caller needs to deliver it again.
-    pub(crate) item: T,
-    /// Attempts that have failed, or whose lease has ended.
-    pub(crate) failures: u32,
-    /// Why the last attempt has failed.
-    pub(crate) reason: Arc<str>,
-    kind: JobKind,
-    first_delivery: Option<FirstDelivery>,
-    /// The number of the latest batch at the time of the first failure. A success in a later batch shows that
-    /// the consumers work.
-    first_failed_after: u64,
-    /// The value of `WorkQueue::successes` at the last failure, so that the job counts only once between two
-    /// successes.
-    failed_after_successes: Option<u64>,
-}
-
-impl<T> Job<T> {
-    /// A first attempt.
-    pub(crate) fn new(item: T, kind: JobKind) -> Self {
-        Self {
-            item,
-            failures: 0,
-            reason: Arc::default(),
-            kind,
-            first_delivery: None,
-            first_failed_after: 0,
-            failed_after_successes: None,
-        }
-    }
-
-    fn is_transaction(&self) -> bool {
-        self.kind != JobKind::Other
-    }
-}
-
-/// A batch that is with a consumer.
-#[derive(Debug)]
-pub(crate) struct Lease<T> {
-    /// When the consumer got it.
-    pub(crate) granted: Time,
-    /// When it ends.
-    pub(crate) until: Time,
-    /// The deliveries that have no result yet, each with its index in the batch.
-    pub(crate) jobs: Vec<(usize, Job<T>)>,
-}
-
-impl<T> Lease<T> {
-    /// Removes the deliveries that have a result, and returns them.
-    fn take_results(&mut self, results: &BatchResults) -> Report<T> {
-        let mut processed = Vec::new();
-        let mut failed = Vec::new();
-        for (index, job) in std::mem::take(&mut self.jobs) {
-            let result = match results {
-                BatchResults::Each(each) => each.get(index).copied().unwrap_or(EventResult::Open),
-                BatchResults::Counts { processed, .. } if index < *processed => EventResult::Processed,
-                BatchResults::Counts { processed, failed } if index - processed < *failed => {
-                    EventResult::Failed
-                }
-                BatchResults::Counts { .. } => EventResult::Open,
-            };
-            match result {
-                EventResult::Processed => processed.push(job),
-                EventResult::Failed => failed.push(job),
-                EventResult::Open => self.jobs.push((index, job)),
-            }
-        }
-        let tried = match results {
-            BatchResults::Each(_) => Tried::Separately,
-            BatchResults::Counts { .. } => Tried::Together,
-        };
-        Report { processed, failed, tried }
-    }
-
-    fn into_jobs(self) -> Vec<Job<T>> {
-        self.jobs.into_iter().map(|(_, job)| job).collect()
-    }
-}
-
 /// The deliveries of one cursor that are with a consumer, or wait to be delivered again.
 #[derive(Debug)]
 pub(crate) struct WorkQueue<T> {
@@ -191,6 +55,8 @@ pub(crate) struct WorkQueue<T> {
     returned: VecDeque<Job<T>>,
     /// Transactions that are retried in a batch of their own, sorted by the time at which they are due.
     retries: VecDeque<(Time, Job<T>)>,
+    /// Suspects that wait for a consumer with nothing else, sorted by the time at which they are due.
+    suspects: VecDeque<(Time, Job<T>)>,
     /// No retry is delivered before this time. It is `None` after a failure, until the next request for a
     /// batch sets it; see [`FRESH_TURN`].
     retries_from: Option<Time>,
@@ -202,6 +68,8 @@ pub(crate) struct WorkQueue<T> {
     last_succeeded_batch: u64,
     /// The number of different transactions that have failed since the last success.
     failing: usize,
+    /// The batches that have achieved nothing since a transaction was last processed or parked.
+    pub(crate) setbacks: Setbacks,
 }
 
 impl<T> Default for WorkQueue<T> {
@@ -213,11 +81,13 @@ impl<T> Default for WorkQueue<T> {
             last_batch: 0,
             returned: VecDeque::new(),
             retries: VecDeque::new(),
+            suspects: VecDeque::new(),
             retries_from: Some(Time::default()),
             parked: Vec::new(),
             successes: 0,
             last_succeeded_batch: 0,
             failing: 0,
+            setbacks: Setbacks::default(),
         }
     }
 }
@@ -228,6 +98,21 @@ impl<T> WorkQueue<T> {
         self.leases.iter().map(|(batch, lease)| (*batch, lease))
     }
 
+    /// As [`Self::leases`], for changing them.
+    pub(crate) fn leases_mut(&mut self) -> impl Iterator<Item = (u64, &mut Lease<T>)> {
+        self.leases.iter_mut().map(|(batch, lease)| (*batch, lease))
+    }
+
+    /// The lease of the batch with this number, unless it has ended.
+    pub(crate) fn lease_mut(&mut self, batch: u64) -> Option<&mut Lease<T>> {
+        self.leases.get_mut(&batch)
+    }
+
+    /// The number of deliveries that the next batches repeat.
+    pub(crate) fn returned(&self) -> usize {
+        self.returned.len()
+    }
+
     /// The number of deliveries that are with consumers.
     pub(crate) fn leased(&self) -> usize {
         self.leases.values().map(|lease| lease.jobs.len()).sum()
@@ -235,12 +120,12 @@ impl<T> WorkQueue<T> {
 
     /// The number of deliveries that have failed and wait for their next attempt.
     pub(crate) fn retrying(&self) -> usize {
-        self.retries.len() + self.returned.iter().filter(|job| job.failures > 0).count()
+        self.retries.len() + self.suspects.len() + self.returned.iter().filter(|job| job.failures > 0).count()
     }
 
     /// The number of deliveries that are neither processed nor parked.
     pub(crate) fn unfinished(&self) -> usize {
-        self.leased() + self.returned.len() + self.retries.len()
+        self.leased() + self.returned.len() + self.retries.len() + self.suspects.len()
     }
 
     /// Whether so many transactions fail that none is parked.
@@ -249,14 +134,41 @@ impl<T> WorkQueue<T> {
     }
 
     /// Hands deliveries to a consumer. Returns the number of the batch.
-    pub(crate) fn grant(&mut self, mut jobs: Vec<Job<T>>, lease: Duration, now: Time) -> u64 {
+    pub(crate) fn grant(
+        &mut self,
+        mut jobs: Vec<Job<T>>,
+        holder: Option<Holder>,
+        lease: Duration,
+        now: Time,
+    ) -> u64 {
         self.last_batch += 1;
         for (index, job) in jobs.iter_mut().enumerate() {
             job.first_delivery.get_or_insert(FirstDelivery { batch: self.last_batch, index });
         }
-        let jobs = jobs.into_iter().enumerate().collect();
-        self.leases.insert(self.last_batch, Lease { granted: now, until: now + lease, jobs });
+        let lease = Lease {
+            granted: now,
+            until: now + lease,
+            jobs: jobs.into_iter().enumerate().collect(),
+            settled: 0,
+            holder,
+            resumed: None,
+            reserved: Vec::new(),
+        };
+        self.leases.insert(self.last_batch, lease);
         self.last_batch
+    }
+
+    /// Puts a job in the place of the reservation with this index, in a batch that its worker has resumed.
+    pub(crate) fn attach(&mut self, batch: u64, index: usize, mut job: Job<T>) {
+        let lease = self.leases.get_mut(&batch).expect("a reservation belongs to a lease");
+        // The worker is alive, so the end of its earlier lease was no failed attempt.
+        if std::mem::take(&mut job.is_suspect) {
+            job.failures -= 1;
+        }
+        job.first_delivery.get_or_insert(FirstDelivery { batch, index });
+        lease.reserved.retain(|(reserved, _)| *reserved != index);
+        let place = lease.jobs.partition_point(|(other, _)| *other < index);
+        lease.jobs.insert(place, (index, job));
     }
 
     /// Takes a consumer's results, and extends the lease of the open deliveries to `duration` from now.
@@ -269,8 +181,10 @@ impl<T> WorkQueue<T> {
         duration: Duration,
         now: Time,
     ) -> Option<Vec<T>> {
-        let lease = self.leases.get_mut(&batch).filter(|lease| now < lease.granted + LEASE_MAX)?;
-        lease.until = (now + duration).min(lease.granted + LEASE_MAX);
+        let lease = self.leases.get_mut(&batch)?;
+        if !lease.renew(duration, now) {
+            return None;
+        }
         let report = lease.take_results(results);
         Some(self.apply(batch, report, reason, now))
     }
@@ -285,6 +199,9 @@ impl<T> WorkQueue<T> {
     ) -> Option<Vec<T>> {
         let mut lease = self.leases.remove(&batch)?;
         let report = lease.take_results(results);
+        if lease.settled == 0 && !lease.jobs.is_empty() {
+            self.setbacks.note_batch(now);
+        }
         self.give_back(lease.into_jobs());
         Some(self.apply(batch, report, reason, now))
     }
@@ -307,6 +224,11 @@ impl<T> WorkQueue<T> {
             self.failing = 0;
             self.last_succeeded_batch = self.last_succeeded_batch.max(batch);
         }
+        if !report.processed.is_empty() {
+            self.setbacks.clear();
+        } else if !report.failed.is_empty() {
+            self.setbacks.note_batch(now);
+        }
         self.fail(report.failed, report.tried, reason, now);
         report.processed.into_iter().map(|job| job.item).collect()
     }
@@ -315,12 +237,18 @@ impl<T> WorkQueue<T> {
     pub(crate) fn expire(&mut self, now: Time) {
         let ended: Vec<_> = self.leases.extract_if(.., |_, lease| lease.until <= now).collect();
         for (_, lease) in ended.into_iter().rev() {
-            self.fail(
-                lease.into_jobs(),
-                Tried::Together,
-                "its lease ended: the consumer has crashed or hangs",
-                now,
-            );
+            // An ordered worker has one batch at a time, and its transactions must keep their order.
+            let makes_suspects = lease.holder.as_ref().is_some_and(|holder| !holder.is_ordered);
+            let tried =
+                if makes_suspects && !lease.is_trial() { Tried::BesideOthers } else { Tried::Together };
+            let mut jobs = lease.into_jobs();
+            for job in &mut jobs {
+                job.is_suspect |= makes_suspects && job.is_transaction();
+            }
+            if !jobs.is_empty() {
+                self.setbacks.note_expiry(now);
+            }
+            self.fail(jobs, tried, "its lease ended: the consumer has crashed or hangs", now);
         }
     }
 
@@ -346,10 +274,10 @@ impl<T> WorkQueue<T> {
                 self.failing += 1;
             }
         }
-        let is_alone = tried == Tried::Separately || jobs.len() == 1;
+        let is_alone = tried == Tried::Separately || (tried == Tried::Together && jobs.len() == 1);
         let RetryPolicy { park_after, backoff } = self.policy;
         let (retried, repeated) = jobs.into_iter().partition(|job| match job.kind {
-            JobKind::Transaction => park_after > 0,
+            JobKind::Transaction => park_after > 0 || job.is_suspect,
             JobKind::Unparked => true,
             JobKind::Other => false,
         });
@@ -359,12 +287,14 @@ impl<T> WorkQueue<T> {
             // failing, or a later batch has succeeded.
             let consumers_work = !self.is_outage() && self.last_succeeded_batch > job.first_failed_after;
             let is_at_fault = job.kind == JobKind::Unparked || self.failing == 1 || consumers_work;
+            let may_park = park_after > 0 || job.kind == JobKind::Unparked;
             if !is_alone {
                 // Any transaction of the batch may have caused the failure. Retrying each alone shows which.
                 self.retry(job, now);
-            } else if job.failures >= park_after && is_at_fault && self.parking_room > 0 {
+            } else if may_park && job.failures >= park_after && is_at_fault && self.parking_room > 0 {
                 self.parking_room -= 1;
                 self.parked.push(job);
+                self.setbacks.clear();
             } else {
                 let pause = backoff.saturating_mul(2_u32.saturating_pow(job.failures - 1));
                 self.retry(job, now + pause.min(BACKOFF_MAX.max(backoff)));
@@ -376,14 +306,16 @@ impl<T> WorkQueue<T> {
 
     /// Queues a transaction for a batch of its own, which is delivered at `due` or later.
     pub(crate) fn retry(&mut self, job: Job<T>, due: Time) {
-        let index = self.retries.partition_point(|(other_due, _)| *other_due <= due);
-        self.retries.insert(index, (due, job));
+        let waiting = if job.is_suspect { &mut self.suspects } else { &mut self.retries };
+        let index = waiting.partition_point(|(other_due, _)| *other_due <= due);
+        waiting.insert(index, (due, job));
     }
 
     /// The transactions that have failed before, including those that a consumer is trying again.
     pub(crate) fn failing(&self) -> impl Iterator<Item = &Job<T>> {
         let leased = self.leases.values().flat_map(|lease| lease.jobs.iter().map(|(_, job)| job));
-        let all = leased.chain(&self.returned).chain(self.retries.iter().map(|(_, job)| job));
+        let alone = self.retries.iter().chain(&self.suspects).map(|(_, job)| job);
+        let all = leased.chain(&self.returned).chain(alone);
         all.filter(|job| job.is_transaction() && job.failures > 0)
     }
 
@@ -399,6 +331,15 @@ impl<T> WorkQueue<T> {
         for lease in self.leases.values_mut() {
             removed.extend(lease.jobs.extract_if(.., |(_, job)| is_removed(job)).map(|(_, job)| job));
         }
+        removed.extend(self.remove_waiting(is_removed));
+        // What remains gets a new chance before the cursor counts as stuck again.
+        self.setbacks.clear();
+        removed
+    }
+
+    /// As [`Self::remove`], for the deliveries that no consumer has.
+    pub(crate) fn remove_waiting(&mut self, mut is_removed: impl FnMut(&Job<T>) -> bool) -> Vec<Job<T>> {
+        let mut removed = Vec::new();
         for job in std::mem::take(&mut self.returned) {
             if is_removed(&job) {
                 removed.push(job);
@@ -406,11 +347,13 @@ impl<T> WorkQueue<T> {
                 self.returned.push_back(job);
             }
         }
-        for (due, job) in std::mem::take(&mut self.retries) {
-            if is_removed(&job) {
-                removed.push(job);
-            } else {
-                self.retries.push_back((due, job));
+        for waiting in [&mut self.retries, &mut self.suspects] {
+            for (due, job) in std::mem::take(waiting) {
+                if is_removed(&job) {
+                    removed.push(job);
+                } else {
+                    waiting.push_back((due, job));
+                }
             }
         }
         self.failing = self.failing.min(self.failing().count());
@@ -421,12 +364,27 @@ impl<T> WorkQueue<T> {
     /// if a batch comes back in parts.
     pub(crate) fn give_back(&mut self, jobs: Vec<Job<T>>) {
         for job in jobs.into_iter().rev() {
+            if job.is_suspect {
+                self.retry(job, Time::ZERO);
+                continue;
+            }
             let index = self.returned.partition_point(|other| other.first_delivery < job.first_delivery);
             self.returned.insert(index, job);
         }
     }
 
+    /// Whether a suspect waits for a consumer that has nothing else.
+    pub(crate) fn has_due_suspect(&self, now: Time) -> bool {
+        self.suspects.front().is_some_and(|(due, _)| *due <= now)
+    }
+
+    /// The next suspect, if one is due.
+    pub(crate) fn take_suspect(&mut self, now: Time) -> Option<Job<T>> {
+        self.suspects.pop_front_if(|(due, _)| *due <= now).map(|(_, job)| job)
+    }
+
     /// The next batch of deliveries that must be repeated, at most `max`; empty if new ones come next.
+    /// Suspects are not among them.
     pub(crate) fn take_repeats(&mut self, max: usize, now: Time) -> Vec<Job<T>> {
         if !self.returned.is_empty() {
             self.retries_from.get_or_insert(now);
@@ -446,6 +404,11 @@ impl<T> WorkQueue<T> {
     /// When the next lease ends.
     pub(crate) fn next_expiry(&self) -> Option<Time> {
         self.leases.values().map(|lease| lease.until).min()
+    }
+
+    /// When the next suspect is due.
+    pub(crate) fn next_trial(&self) -> Option<Time> {
+        self.suspects.front().map(|(due, _)| *due)
     }
 
     /// When the next lease ends or the next retry is due.

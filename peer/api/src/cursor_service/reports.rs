@@ -71,6 +71,11 @@ pub(super) fn log_notice(notice: Notice, metrics: Option<&Metrics>) {
             tracing::info!(target: SUBSCRIPTION_TARGET, cursor = &*cursor, "serving a cursor that another peer has served");
             metrics.inspect(|metrics| metrics.count_takeover());
         }
+        Notice::TookOverForGap(cursor) => tracing::info!(
+            target: SUBSCRIPTION_TARGET,
+            cursor = &*cursor,
+            "taking a cursor over from a peer with a new disk, which does not know the cursor's gap"
+        ),
         Notice::Parked(cursor, id, entry) => {
             // A reason may quote the body, and no erasure reaches a log.
             let reason = if entry.private.is_some() {

@@ -193,8 +193,10 @@ impl Node for NodeService {
         Ok(Response::new(batches::extend(&context, &cursor, done, read_lease(lease_ms)?).await?))
     }
 
-    async fn resume_leases(&self, _: Request<v1::ResumeLeasesRequest>) -> GrpcResult<v1::Resumption> {
-        Err(tonic::Status::unimplemented("this peer does not resume leases"))
+    async fn resume_leases(&self, request: Request<v1::ResumeLeasesRequest>) -> GrpcResult<v1::Resumption> {
+        let context = self.context(&request);
+        let v1::ResumeLeasesRequest { take, batches: held } = request.into_inner();
+        Ok(Response::new(batches::resume(&context, take.unwrap_or_default().try_into()?, &held).await?))
     }
 
     async fn move_cursor(&self, request: Request<v1::MoveCursorRequest>) -> GrpcResult<v1::Cursor> {

@@ -159,6 +159,8 @@ pub(super) struct CursorFacts {
     /// A retry of all parked transactions was asked for.
     pub(super) awaits_retry: bool,
     pub(super) is_stuck: bool,
+    /// It is stuck because its consumers process nothing, and not because of certain transactions.
+    pub(super) are_consumers_failing: bool,
     pub(super) backlog: Option<Backlog>,
     /// It may read a private register, which its name or its counts would reveal.
     pub(super) is_private: bool,

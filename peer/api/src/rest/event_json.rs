@@ -26,6 +26,9 @@ pub(super) struct BatchJson {
     pub(super) warning: String,
     /// Treat transactions with the same `idempotencyHash` as duplicates if they were submitted less than this many milliseconds apart.
     pub(super) duplicate_window_ms: u64,
+    /// The peer does not know a batch that the named worker holds. Call `resume` before you ask for more.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) resume: bool,
     /// As in `/v1/subscribe`, each with its name in `event`. A transaction also has `attempt`, from 1.
     events: Vec<NamedEvent>,
 }
@@ -144,9 +147,9 @@ impl JsonSchema for NamedEvent {
 
 /// Converts a batch to JSON; each event has its name in the field `event`.
 pub(super) fn batch(batch: v1::Batch, cursor: String) -> BatchJson {
-    let v1::Batch { batch, events, acknowledged, warning, duplicate_window_ms, .. } = batch;
+    let v1::Batch { batch, events, acknowledged, warning, duplicate_window_ms, resume } = batch;
     let events = events.into_iter().filter_map(|event| NamedEvent::new(event.event?));
-    BatchJson { cursor, batch, acknowledged, warning, duplicate_window_ms, events: events.collect() }
+    BatchJson { cursor, batch, acknowledged, warning, duplicate_window_ms, resume, events: events.collect() }
 }
 
 /// The name and the data of an event.

@@ -251,6 +251,7 @@ mod tests {
                 registers: vec![String::new()],
                 register_patterns: vec![String::new()],
                 all_registers: true,
+                workers: vec![v1::WorkerStatus::default()],
                 ..Default::default()
             }),
         );

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use sorcha_peer_core::types::TxId;
 use sorcha_peer_cursors::{
-    AfterResults, Batch, BatchId, BatchResults, Event, Reply, Request, Take, fails_over,
+    AfterResults, Batch, BatchId, BatchResults, Event, HeldBatch, Reply, Request, Take, fails_over,
 };
 use sorcha_peer_net::transport::printable;
 use sorcha_proto::v1;
@@ -18,30 +19,31 @@ use crate::registers::label_warnings;
 use crate::subscribe::events::{Encoded, encode, gap_at};
 use crate::subscribe::filter::read_subscription;
 use crate::subscribe::subscription::wait_for_shutdown;
-use crate::subscribe::take_request::{BatchResult, TakeRequest};
+use crate::subscribe::take_request::{BATCH_MAX, BatchResult, TakeRequest};
 
 /// Largest body in a batch. Consumers fetch larger ones with a separate request.
 const BODY_BYTES_MAX: u64 = 64 * 1024;
+/// The most batches that a worker can hold: a cursor leases no more events at a time.
+const HELD_BATCHES_MAX: usize = 4_000;
 
 /// Acknowledges an earlier batch, and leases the next one.
 pub(crate) async fn take(
     context: &RequestContext,
     TakeRequest { open, take, done }: TakeRequest,
 ) -> Result<v1::Batch, ApiError> {
-    let name = &context.access.stored_cursor(&open.cursor);
-    if name.is_empty() {
-        return Err(ApiError::invalid(
-            "cursor",
-            "a cursor name is required for consumers that share the work",
-        ));
-    }
+    let name = &read_cursor_name(context, &open)?;
+    let has_done = !done.batch.is_empty();
     let then = if take.max == 0 { AfterResults::Leave } else { AfterResults::Continue };
-    let acknowledged = !done.batch.is_empty()
-        && settle(context, name, parse_batch(&done.batch, "done")?, done, then).await?;
+    let acknowledged =
+        has_done && settle(context, name, parse_batch(&done.batch, "done")?, done, then).await?;
     // Half the lifetime, so that no difference of clocks makes a key that was rightly used again look like a
     // retry.
     let duplicate_window_ms = context.node.store().key_lifetime_ms() / 2;
     let empty = v1::Batch { acknowledged, duplicate_window_ms, ..v1::Batch::default() };
+    // The worker can still get its results counted, but only before another consumer gets the batch.
+    if take.worker.is_some() && has_done && !acknowledged {
+        return Ok(v1::Batch { resume: true, ..empty });
+    }
     if take.max == 0 {
         return Ok(empty);
     }
@@ -57,6 +59,61 @@ pub(crate) async fn take(
         Err(error) if acknowledged && fails_over(name) && error.is_failover() => Ok(empty),
         Err(error) => Err(error),
     }
+}
+
+/// The stored name of the cursor that a consumer asks for.
+fn read_cursor_name(context: &RequestContext, open: &v1::SubscribeOpen) -> Result<String, ApiError> {
+    let name = context.access.stored_cursor(&open.cursor);
+    if name.is_empty() {
+        return Err(ApiError::invalid(
+            "cursor",
+            "a cursor name is required for consumers that share the work",
+        ));
+    }
+    Ok(name)
+}
+
+/// Leases to a named worker the batches that it is running, wherever it has got them.
+pub(crate) async fn resume(
+    context: &RequestContext,
+    TakeRequest { open, take, .. }: TakeRequest,
+    batches: &[v1::HeldBatch],
+) -> Result<v1::Resumption, ApiError> {
+    let name = read_cursor_name(context, &open)?;
+    if take.worker.is_none() {
+        let message = "only a named worker can resume batches: send the same `worker` as with take";
+        return Err(ApiError::invalid("worker", message));
+    }
+    if batches.len() > HELD_BATCHES_MAX {
+        let message = format!("{} batches are too many: send at most {HELD_BATCHES_MAX}", batches.len());
+        return Err(ApiError::invalid("batches", message));
+    }
+    let held = batches.iter().map(read_held_batch).collect::<Result<Vec<HeldBatch>, ApiError>>()?;
+    let subscription = read_subscription(context, &open, BODY_BYTES_MAX).await?;
+    let reply = tokio::select! {
+        reply = context.cursors.ask(&name, Request::ResumeLeases(subscription, take, held)) => reply,
+        error = wait_for_shutdown(context) => Err(error),
+    };
+    let Reply::Resumed { lost } = reply? else { unreachable!("batches were resumed") };
+    Ok(v1::Resumption { lost: lost.into_iter().map(name_batch).collect() })
+}
+
+fn read_held_batch(batch: &v1::HeldBatch) -> Result<HeldBatch, ApiError> {
+    if batch.ids.len() > BATCH_MAX {
+        let message =
+            format!("a batch has {} ids: send one for each event, at most {BATCH_MAX}", batch.ids.len());
+        return Err(ApiError::invalid("ids", message));
+    }
+    let mut begun = Vec::new();
+    for (index, text) in batch.ids.iter().enumerate().filter(|(_, text)| !text.is_empty()) {
+        let id: TxId = text.parse().map_err(|_| {
+            let message =
+                format!("'{}' is not a transaction id: send all 64 digits, or an empty text", excerpt(text));
+            ApiError::invalid("ids", message)
+        })?;
+        begun.push((index, id));
+    }
+    Ok(HeldBatch { id: parse_batch(&batch.batch, "batch")?, begun })
 }
 
 /// Extends the lease of a batch, and takes the results that the consumer has so far.
@@ -122,7 +179,7 @@ async fn take_next(
     let filter = Arc::clone(&subscription.filter);
     let request = context.cursors.send(cursor, Request::Take(subscription, take));
     let mut unsent = UnsentBatch { context, cursor, request, batch: None };
-    let Reply::Batch(Batch { id, events, warning }) = unsent.request.next_answer().await? else {
+    let Reply::Batch(Batch { id, events, warning, must_resume }) = unsent.request.next_answer().await? else {
         unreachable!("a batch was requested");
     };
     unsent.batch = id;
@@ -140,6 +197,7 @@ async fn take_next(
     Ok(v1::Batch {
         batch: unsent.batch.take().map(name_batch).unwrap_or_default(),
         events: messages,
+        resume: must_resume,
         warning: warning.or_else(|| warn_of_filter(context, open)).unwrap_or_default(),
         ..v1::Batch::default()
     })

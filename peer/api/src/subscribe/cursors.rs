@@ -2,7 +2,7 @@
 //! durable place in this peer's log of transactions, stored under a name.
 
 use prost::Message as _;
-use sorcha_peer_cursors::{CursorStatus, LeaseStatus, Reply, Request};
+use sorcha_peer_cursors::{CursorStatus, LeaseStatus, Reply, Request, WorkerStatus};
 use sorcha_peer_store::{CursorFilter, CursorLag};
 use sorcha_proto::v1;
 use sorcha_proto::v1::subscribe_open::Start;
@@ -78,7 +78,7 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
             registers,
             register_patterns: patterns,
             all_registers,
-            workers: Vec::new(),
+            workers: consumers.workers.iter().map(|worker| describe_worker(worker, may_count)).collect(),
         })
     };
     Ok(found.into_iter().filter_map(cursor).collect())
@@ -90,7 +90,19 @@ fn describe_lease(lease: &LeaseStatus) -> v1::Lease {
         events: lease.events as u32,
         age_ms: lease.age.as_millis() as u64,
         expires_in_ms: lease.expires_in.as_millis() as u64,
-        worker: String::new(),
+        worker: lease.worker.as_deref().unwrap_or_default().to_owned(),
+    }
+}
+
+/// `may_read`: the caller may read all registers of the cursor, which a worker's problem may quote.
+fn describe_worker(worker: &WorkerStatus, may_read: bool) -> v1::WorkerStatus {
+    v1::WorkerStatus {
+        name: worker.name.to_string(),
+        slots: worker.slots as u32,
+        events: worker.events as u32,
+        processed: worker.processed,
+        silent_ms: worker.silence.as_millis() as u64,
+        problem: worker.problem.clone().filter(|_| may_read).unwrap_or_default(),
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use sorcha_peer_cursors::{BatchResults, EventResult, LEASE_MAX, RetryPolicy, Take};
+use sorcha_peer_core::failover::REASON_CHARS_MAX;
+use sorcha_peer_cursors::{BatchResults, EventResult, LEASE_MAX, RetryPolicy, Take, WorkerReport};
+use sorcha_peer_net::transport::printable;
 use sorcha_proto::v1;
 
 use crate::error::ApiError;
@@ -18,6 +20,10 @@ pub(crate) const LEASE_MS_DEFAULT: u64 = 60_000;
 pub(crate) const PARK_AFTER_MAX: u64 = 1_000;
 pub(crate) const BACKOFF_MS_DEFAULT: u64 = 1_000;
 pub(crate) const BACKOFF_MS_MAX: u64 = 3_600_000;
+/// Room for a host name and a number that tells its workers apart.
+pub(crate) const WORKER_NAME_CHARS_MAX: usize = 100;
+/// The most transactions that one worker may claim to run at once. Guess: far more than a cursor leases.
+pub(crate) const SLOTS_MAX: u64 = 100_000;
 
 /// What a consumer asks for.
 #[derive(Debug)]
@@ -61,6 +67,28 @@ fn check_limit(field: &'static str, value: u32, max: u64) -> Result<u64, ApiErro
     Ok(value.into())
 }
 
+/// Checks what a consumer says about itself. `None` if it gives no name.
+pub(crate) fn read_worker(worker: &v1::Worker) -> Result<Option<WorkerReport>, ApiError> {
+    if worker.name.is_empty() {
+        return Ok(None);
+    }
+    if worker.name.chars().count() > WORKER_NAME_CHARS_MAX {
+        let message =
+            format!("the worker's name is too long: use at most {WORKER_NAME_CHARS_MAX} characters");
+        return Err(ApiError::invalid("worker", message));
+    }
+    let slots = check_limit("slots", worker.slots, SLOTS_MAX)?.max(1) as usize;
+    let free = check_limit("free", worker.free, SLOTS_MAX)? as usize;
+    let problem: String = printable(&worker.problem).chars().take(REASON_CHARS_MAX).collect();
+    Ok(Some(WorkerReport {
+        name: printable(&worker.name).into(),
+        slots,
+        free: if free == 0 { slots } else { free.min(slots) },
+        held: worker.held as usize,
+        problem: (!problem.is_empty()).then_some(problem),
+    }))
+}
+
 /// Over gRPC, 0 stands for the default.
 fn read_millis(field: &'static str, value: u32, max: u64, default: u64) -> Result<Duration, ApiError> {
     check_limit(field, value, max).map(|ms| Duration::from_millis(if ms == 0 { default } else { ms }))
@@ -80,6 +108,7 @@ impl TryFrom<v1::TakeRequest> for TakeRequest {
             open: from.open.unwrap_or_default(),
             take: Take {
                 is_ordered: from.ordered,
+                worker: read_worker(&from.worker.unwrap_or_default())?,
                 max: check_limit("max", from.max, BATCH_MAX as u64)? as usize,
                 wait: read_millis("wait_ms", from.wait_ms, WAIT_MS_MAX, 0)?,
                 lease: read_lease(from.lease_ms)?,

@@ -302,7 +302,7 @@ fn only_the_listed_routes_are_open_to_callers_without_the_admin_token() {
         ids(Permission::Application),
         "submit submitPrivate submitMany ingest awaitHolders \
          listTransactions getTransaction getTransactionBody getHolders traceTransaction searchTransactions subscribe listCursors \
-         getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked parkFailing dropFailing \
+         getCursor deleteCursor acknowledge take extendLease resumeLeases releaseLeases listParked retryParked dropParked parkFailing dropFailing \
          moveCursor listRegisters listOpenRegisters getRegister listErasures listPeers"
     );
 }

@@ -27,6 +27,7 @@ mod submit_many;
 mod subscribing;
 mod unread_bodies;
 mod work_queue;
+mod workers;
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;

@@ -2,6 +2,7 @@
 //! plays the consumers.
 
 use super::*;
+use crate::lease::{EventResult, LEASE_MAX};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -16,6 +17,7 @@ fn counts(processed: usize, failed: usize) -> BatchResults {
 fn grant(queue: &mut WorkQueue<u32>, items: &[u32], seconds: u64) -> u64 {
     queue.grant(
         items.iter().map(|item| Job::new(*item, JobKind::Transaction)).collect(),
+        None,
         Duration::from_secs(seconds),
         at(0),
     )
@@ -106,7 +108,7 @@ fn consume(count: u32, is_atomic: bool, fails: impl Fn(u32, Time) -> bool) -> (V
             Some(_) if is_atomic => (0, usize::MAX),
             Some(first) => (first, 1),
         };
-        let batch = queue.grant(jobs, MINUTE, now);
+        let batch = queue.grant(jobs, None, MINUTE, now);
         done.extend(queue.finish(batch, &counts(processed, failed), "", now).expect("leased"));
         parked.extend(queue.take_parked().into_iter().map(|job| job.item));
     }
@@ -161,7 +163,7 @@ fn removing_a_leased_delivery_does_not_shift_the_results_of_the_others() {
 #[test]
 fn a_parked_transaction_that_fails_again_does_not_block_a_cursor_that_parks_nothing() {
     let mut queue = WorkQueue::default();
-    let batch = queue.grant(vec![Job::new(7, JobKind::Unparked)], MINUTE, at(0));
+    let batch = queue.grant(vec![Job::new(7, JobKind::Unparked)], None, MINUTE, at(0));
     queue.finish(batch, &counts(0, 1), "still unreadable", at(0));
     assert_eq!((&*queue.take_parked()[0].reason, queue.unfinished()), ("still unreadable", 0));
 }

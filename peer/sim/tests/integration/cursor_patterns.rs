@@ -195,6 +195,7 @@ impl Keepers {
             lease: Duration::from_secs(60),
             policy: RetryPolicy { park_after: 0, backoff: Duration::from_secs(1) },
             is_ordered: false,
+            worker: None,
         };
         match self.ask(keeper, Request::Take(subscription, take))? {
             Reply::Batch(batch) => Ok(batch),

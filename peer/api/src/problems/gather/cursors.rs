@@ -56,8 +56,13 @@ impl CursorSampler {
         }
         let consumed: Vec<String> =
             api.cursors.inspect(|service| service.consumed_cursors().map(str::to_owned).collect());
-        for name in consumed.into_iter().filter(|name| api.cursors.status(name).consumers.stuck.is_some()) {
-            cursors.entry(name).or_default().is_stuck = true;
+        for name in consumed {
+            let consumers = api.cursors.status(&name).consumers;
+            if consumers.stuck.is_some() {
+                let cursor = cursors.entry(name).or_default();
+                cursor.is_stuck = true;
+                cursor.are_consumers_failing = consumers.are_consumers_failing;
+            }
         }
         for (name, cursor) in &mut cursors {
             cursor.is_private = asks_for_private_register(store, name)

@@ -15,7 +15,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     for (name, cursor) in &facts.cursors {
         let found = [
             (cursor.parked > 0).then(|| parked(name, cursor)),
-            cursor.is_stuck.then(|| stuck(facts, name)),
+            cursor.is_stuck.then(|| stuck(facts, name, cursor)),
             cursor.backlog.and_then(|backlog| behind(facts, name, backlog)),
         ];
         problems.extend(found.into_iter().flatten().map(|problem| problem.private_if(cursor.is_private)));
@@ -39,7 +39,14 @@ fn parked(name: &str, cursor: &CursorFacts) -> Problem {
     )
 }
 
-fn stuck(facts: &Facts, name: &str) -> Problem {
+fn stuck(facts: &Facts, name: &str, cursor: &CursorFacts) -> Problem {
+    if cursor.are_consumers_failing {
+        let message = format!("{name} cannot advance, because its consumers process nothing.");
+        let step =
+            format!("Read the application's log. See what its workers report on {}:", facts.status.name);
+        return Problem::new(Code::CursorStuck, name, message)
+            .with_command(step, Command::peer(["cursors", "show"]).with_name(name));
+    }
     let step =
         format!("Fix the application, or set those transactions aside for later on {}:", facts.status.name);
     Problem::new(

@@ -6,6 +6,8 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::Path;
 use http::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
 use sorcha_peer_core::failover::PARKED_MAX;
 use sorcha_peer_cursors::{RetryPolicy, SetAside, Take};
 use sorcha_proto::v1;
@@ -15,6 +17,7 @@ use crate::context::RequestContext;
 use crate::error::{ApiError, JsonResult};
 use crate::publish::ack_level::WAIT_MS_MAX;
 use crate::rest::event_json::{self, BatchJson};
+use crate::rest::extractors::JsonBody;
 use crate::rest::parameters::{NUMBER, Parameter, TEXT, ValueType, millis, number, text};
 use crate::rest::query::Query;
 use crate::rest::route::Route;
@@ -23,7 +26,7 @@ use crate::rest::routes::subscribe::{
 };
 use crate::subscribe::take_request::{
     BACKOFF_MS_DEFAULT, BACKOFF_MS_MAX, BATCH_MAX, BatchResult, LEASE_MS_DEFAULT, LEASE_MS_MAX,
-    PARK_AFTER_MAX, TakeRequest, read_results,
+    PARK_AFTER_MAX, SLOTS_MAX, TakeRequest, WORKER_NAME_CHARS_MAX, read_results, read_worker,
 };
 use crate::subscribe::{batches, cursors, parked};
 use crate::transactions::lookup::IdPrefix;
@@ -67,6 +70,17 @@ const PARK_AFTER: Parameter = Parameter::query("parkAfter", number(0, PARK_AFTER
 );
 const BACKOFF: Parameter = Parameter::query("backoff", millis(BACKOFF_MS_MAX, BACKOFF_MS_DEFAULT))
     .description("With `parkAfter`: the pause after the first failure, which doubles up to a minute");
+const WORKER: Parameter = Parameter::query("worker", text(WORKER_NAME_CHARS_MAX, Some(""))).description(
+    "Names the consumer, differently for each of its starts. The peer then chooses the size of each batch, up to `max`",
+);
+const SLOTS: Parameter = Parameter::query("slots", number(1, SLOTS_MAX, Some(1)))
+    .description("With `worker`: how many transactions it runs at once");
+const FREE: Parameter = Parameter::query("free", number(0, SLOTS_MAX, Some(0)))
+    .description("With `worker`: how many of its slots are idle; 0 means all");
+const HELD: Parameter = Parameter::query("held", number(0, u32::MAX as u64, Some(0)))
+    .description("With `worker`: how many batches it holds and renews, without `done`");
+const PROBLEM: Parameter = Parameter::query("problem", text(usize::MAX, Some("")))
+    .description("With `worker`: why it cannot begin any work, truncated to 200 characters");
 const BATCH: Parameter = Parameter::query("batch", text(BATCH_NAME_CHARS_MAX, None))
     .description("`batch` of an answer to `take`")
     .required();
@@ -109,7 +123,7 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Take the next batch of transactions, as one of several consumers of a cursor")
             .description("Each transaction goes to one consumer. A batch that is not acknowledged within `lease` goes to another one. `events` are those of `/v1/subscribe`, without bodies of more than 64 KiB: read these from `/v1/transactions/{id}/body`.")
             .schema::<BatchJson>()
-            .parameters(&[NAME, MAX, WAIT, LEASE, DONE, PROCESSED, FAILED, RESULTS, REASON, ORDERED, PARK_AFTER, BACKOFF, FROM, REGISTER, REGISTER_PATTERN, ORIGIN, BODIES, ERASURES, TAKE_OVER])
+            .parameters(&[NAME, MAX, WAIT, LEASE, DONE, PROCESSED, FAILED, RESULTS, REASON, ORDERED, PARK_AFTER, BACKOFF, WORKER, SLOTS, FREE, HELD, PROBLEM, FROM, REGISTER, REGISTER_PATTERN, ORIGIN, BODIES, ERASURES, TAKE_OVER])
             .errors(&[409, 421, 429])
             .example("curl --request POST 'http://HOST/v1/cursors/app/take?max=100&wait=10s'"),
         Route::post("/v1/cursors/{name}/extend", "extendLease", Permission::Application, extend_lease)
@@ -119,6 +133,14 @@ pub(super) fn routes() -> Vec<Route> {
             .parameters(&[NAME, BATCH, LEASE, PROCESSED_SO_FAR, RESULTS, REASON])
             .errors(&[409, 421])
             .example("curl --request POST 'http://HOST/v1/cursors/app/extend?batch=1-1&lease=60s'"),
+        Route::post("/v1/cursors/{name}/resume", "resumeLeases", Permission::Application, resume_leases)
+            .summary("Keep the batches that a named worker is running, after a failover, a restart or an expired lease")
+            .description("Send the parameters of your `take` requests, with `worker`. Each batch that is not `lost` is leased again under its name, so that `extend` and `done` work.")
+            .json_body::<ResumeBody>()
+            .schema::<v1::Resumption>()
+            .parameters(&[NAME, LEASE, ORDERED, PARK_AFTER, BACKOFF, WORKER, SLOTS, FREE, HELD, PROBLEM, FROM, REGISTER, REGISTER_PATTERN, ORIGIN, BODIES, ERASURES, TAKE_OVER])
+            .errors(&[409, 421, 429])
+            .example(r#"curl --json '{"batches":[{"batch":"1-1","ids":[]}]}' 'http://HOST/v1/cursors/app/resume?worker=w1'"#),
         Route::post("/v1/cursors/{name}/release", "releaseLeases", Permission::Application, release_leases)
             .summary("End all leases of a cursor, so that their transactions go to the next consumers")
             .schema::<v1::Cursor>()
@@ -200,8 +222,21 @@ async fn take_batch(
     Path(name): Path<String>,
     query: Query,
 ) -> JsonResult<BatchJson> {
-    let request = TakeRequest {
-        open: parse_open(&name, &query)?,
+    let batch = batches::take(&context, parse_take(&name, &query)?).await?;
+    // The same on both ports, because clients record it in their databases.
+    Ok(Json(event_json::batch(batch, context.access.stored_cursor(&name).replacen('/', ":", 1))))
+}
+
+fn parse_take(name: &str, query: &Query) -> Result<TakeRequest, ApiError> {
+    let worker = v1::Worker {
+        name: query.text(&WORKER).to_owned(),
+        slots: query.number(&SLOTS) as u32,
+        free: query.number(&FREE) as u32,
+        held: query.number(&HELD) as u32,
+        problem: query.text(&PROBLEM).to_owned(),
+    };
+    Ok(TakeRequest {
+        open: parse_open(name, query)?,
         take: Take {
             is_ordered: query.flag(&ORDERED),
             max: query.number(&MAX) as usize,
@@ -211,6 +246,7 @@ async fn take_batch(
                 park_after: query.number(&PARK_AFTER) as u32,
                 backoff: Duration::from_millis(query.number(&BACKOFF)),
             },
+            worker: read_worker(&worker)?,
         },
         done: BatchResult {
             batch: query.text(&DONE).to_owned(),
@@ -221,10 +257,37 @@ async fn take_batch(
             )?,
             reason: query.text(&REASON).to_owned(),
         },
-    };
-    let batch = batches::take(&context, request).await?;
-    // The same on both ports, because clients record it in their databases.
-    Ok(Json(event_json::batch(batch, context.access.stored_cursor(&name).replacen('/', ":", 1))))
+    })
+}
+
+/// What a worker is running.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ResumeBody {
+    /// All batches that the worker holds, at most 4,000.
+    batches: Vec<HeldBatchBody>,
+}
+
+/// A batch that a worker has got from this peer or from another one.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct HeldBatchBody {
+    /// `batch` of an answer to `take`.
+    batch: String,
+    /// For each event, the transaction's id if the worker has begun it, and otherwise an empty text.
+    #[serde(default)]
+    ids: Vec<String>,
+}
+
+async fn resume_leases(
+    context: RequestContext,
+    Path(name): Path<String>,
+    query: Query,
+    JsonBody(body): JsonBody<ResumeBody>,
+) -> JsonResult<v1::Resumption> {
+    let held: Vec<v1::HeldBatch> =
+        body.batches.into_iter().map(|HeldBatchBody { batch, ids }| v1::HeldBatch { batch, ids }).collect();
+    Ok(Json(batches::resume(&context, parse_take(&name, &query)?, &held).await?))
 }
 
 async fn extend_lease(

@@ -1,0 +1,166 @@
+//! Consumers that name themselves: they share the work, keep what they are running, and survive a transaction
+//! that kills them.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use http::Method;
+use serde_json::{Value, json};
+use sorcha_proto::v1;
+
+use crate::testing::{TEST_TIMEOUT, TestPeer, get, http};
+
+async fn post(peer: &TestPeer, action: &str) -> Value {
+    http(Method::POST, &peer.api, &format!("/v1/cursors/app/{action}"), &[], "").await.json()
+}
+
+async fn cursor(peer: &TestPeer) -> Value {
+    get(&peer.api, "/v1/cursors/app").await.json()
+}
+
+fn ids(batch: &Value) -> Vec<&str> {
+    let events = batch["events"].as_array().expect("a list");
+    events.iter().map(|event| event["id"].as_str().expect("an id")).collect()
+}
+
+fn name(batch: &Value) -> &str {
+    batch["batch"].as_str().expect("a name")
+}
+
+/// Says that a worker is running all transactions of a batch. Returns whether it may keep them.
+async fn resume(peer: &TestPeer, worker: &str, batch: &Value) -> bool {
+    let body = json!({ "batches": [{ "batch": name(batch), "ids": ids(batch) }] }).to_string();
+    let path = format!("/v1/cursors/app/resume?worker={worker}");
+    let answer = http(Method::POST, &peer.api, &path, &[], body).await.json();
+    answer["lost"].as_array().expect("a list").is_empty()
+}
+
+async fn start_with_orders(count: usize) -> TestPeer {
+    let peer = TestPeer::start().await;
+    join_all((0..count).map(|_| peer.submit("orders", "order"))).await;
+    peer
+}
+
+/// Repeats a step until it returns `true`.
+async fn repeat_until(step: impl AsyncFn() -> bool) {
+    let repeating = async {
+        while !step().await {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, repeating).await.expect("it happens in time");
+}
+
+#[tokio::test]
+async fn a_worker_of_unknown_speed_gets_one_transaction_for_each_free_slot() {
+    let peer = start_with_orders(24).await;
+    assert_eq!(ids(&post(&peer, "take?wait=20s&worker=a").await).len(), 1);
+    assert_eq!(ids(&post(&peer, "take?wait=20s&worker=b&slots=8&free=3").await).len(), 3);
+    let shown = cursor(&peer).await;
+    assert_eq!(shown["workers"][1]["name"], "b");
+    assert_eq!(shown["workers"][1]["slots"], 8);
+    assert_eq!(shown["workers"][1]["events"], 3);
+    assert_eq!(shown["leases"][0]["worker"], "a");
+    assert_eq!(ids(&post(&peer, "take?wait=20s").await).len(), 20, "an anonymous consumer gets all");
+}
+
+#[tokio::test]
+async fn a_late_success_counts_even_if_another_worker_has_the_transaction() {
+    let peer = start_with_orders(1).await;
+    let late = post(&peer, "take?wait=20s&worker=a&lease=50ms").await;
+    let repeated = post(&peer, "take?wait=20s&worker=b").await;
+    assert_eq!(ids(&repeated), ids(&late));
+    let done = format!("take?max=0&worker=a&done={}", name(&late));
+    assert_eq!(post(&peer, &done).await["resume"], true);
+    assert!(resume(&peer, "a", &late).await);
+    assert_eq!(post(&peer, &done).await["acknowledged"], true);
+    assert_eq!(cursor(&peer).await["behind"], 0);
+    let after_failure = post(&peer, &format!("take?worker=b&results=f&done={}", name(&repeated))).await;
+    assert_eq!(after_failure["acknowledged"], true);
+    assert_eq!(name(&after_failure), "");
+}
+
+#[tokio::test]
+async fn a_worker_whose_lease_has_expired_does_not_get_its_own_transaction_again() {
+    let peer = start_with_orders(1).await;
+    let running = post(&peer, "take?wait=20s&worker=a&slots=8&lease=50ms").await;
+    let next = post(&peer, "take?wait=20s&worker=a&slots=8&free=7&held=1").await;
+    assert_eq!(next["resume"], true);
+    assert!(resume(&peer, "a", &running).await);
+    assert_eq!(name(&post(&peer, "take?worker=b").await), "");
+    assert_eq!(post(&peer, &format!("extend?batch={}", name(&running))).await["extended"], true);
+    assert_eq!(cursor(&peer).await["leases"][0]["batch"], name(&running));
+}
+
+#[tokio::test]
+async fn a_batch_cannot_be_resumed_after_an_administrator_has_ended_it() {
+    let peer = start_with_orders(1).await;
+    for action in ["release", "move?to=earliest"] {
+        let batch = post(&peer, "take?wait=20s&worker=a").await;
+        post(&peer, action).await;
+        assert!(!resume(&peer, "a", &batch).await, "{action}");
+    }
+    let batch = post(&peer, "take?wait=20s&worker=a").await;
+    http(Method::DELETE, &peer.api, "/v1/cursors/app", &[], "").await;
+    assert!(!resume(&peer, "a", &batch).await);
+    assert_eq!(get(&peer.api, "/v1/cursors").await.json()["cursors"], json!([]));
+}
+
+#[tokio::test]
+async fn after_a_crash_each_suspect_runs_alone_and_only_the_killer_is_parked() {
+    let peer = start_with_orders(3).await;
+    let take = "take?slots=8&parkAfter=1";
+    let crashed = post(&peer, &format!("{take}&wait=20s&worker=a&lease=50ms")).await;
+    assert_eq!(ids(&crashed).len(), 3);
+    for id in &ids(&crashed)[..2] {
+        let trial = post(&peer, &format!("{take}&wait=20s&worker=b")).await;
+        assert_eq!(ids(&trial), [*id]);
+        assert_eq!(name(&post(&peer, &format!("{take}&worker=b&held=1")).await), "");
+        post(&peer, &format!("take?max=0&worker=b&done={}", name(&trial))).await;
+    }
+    let killer = post(&peer, &format!("{take}&wait=20s&worker=b&lease=50ms")).await;
+    repeat_until(async || {
+        assert_eq!(name(&post(&peer, &format!("{take}&worker=c")).await), "");
+        cursor(&peer).await["parked"] == 1
+    })
+    .await;
+    assert_eq!(get(&peer.api, "/v1/cursors/app/parked").await.json()["parked"][0]["id"], ids(&killer)[0]);
+}
+
+#[tokio::test]
+async fn a_cursor_is_stuck_while_its_workers_cannot_begin_any_work() {
+    let peer = start_with_orders(1).await;
+    repeat_until(async || {
+        let batch = post(&peer, "take?wait=20s&worker=a&problem=no+database").await;
+        post(&peer, &format!("take?max=0&worker=a&results=-&done={}", name(&batch))).await;
+        cursor(&peer).await["stuck"].as_str().is_some_and(|stuck| stuck.ends_with("a reports: no database"))
+    })
+    .await;
+    let batch = post(&peer, "take?wait=20s&worker=a").await;
+    post(&peer, &format!("take?max=0&worker=a&done={}", name(&batch))).await;
+    assert_eq!(cursor(&peer).await["stuck"], Value::Null);
+}
+
+#[tokio::test]
+async fn a_worker_resumes_over_grpc_and_a_wrong_request_is_explained() {
+    let peer = start_with_orders(1).await;
+    let mut client = peer.client().await;
+    let take = v1::TakeRequest {
+        open: Some(v1::SubscribeOpen { cursor: "app".to_owned(), ..v1::SubscribeOpen::default() }),
+        max: 10,
+        wait_ms: 20_000,
+        worker: Some(v1::Worker { name: "a".to_owned(), ..v1::Worker::default() }),
+        ..v1::TakeRequest::default()
+    };
+    let batch = client.take(take.clone()).await.expect("a batch").into_inner().batch;
+    let request = |take: &v1::TakeRequest, id: &str| v1::ResumeLeasesRequest {
+        take: Some(take.clone()),
+        batches: vec![v1::HeldBatch { batch: batch.clone(), ids: vec![id.to_owned()] }],
+    };
+    assert!(client.resume_leases(request(&take, "")).await.expect("resumed").into_inner().lost.is_empty());
+    let refusal = client.resume_leases(request(&take, "9f2c")).await.expect_err("a short id");
+    assert!(refusal.message().contains("send all 64 digits"), "{refusal}");
+    let anonymous = v1::TakeRequest { worker: None, ..take };
+    let refusal = client.resume_leases(request(&anonymous, "")).await.expect_err("no name");
+    assert!(refusal.message().contains("only a named worker"), "{refusal}");
+}
