@@ -77,6 +77,10 @@ pub enum InjectedFault {
     FilterHistoryForgotten,
     /// Responses do not tell workers that a keeper is cut off from the others
     AloneNotTold,
+    /// A keeper's messages do not list its workers, so its successor does not wait for them
+    WorkersNotListed,
+    /// The names of workers do not reach the cursor service
+    WorkerNamesDropped,
     /// A copy at the till next door counts as a delivery (shows in `shops`)
     NeighbourCounts,
     /// A restarted peer has forgotten which peers it must wait for (shows in `shops`)
@@ -130,7 +134,13 @@ impl InjectedFault {
 
     /// Whether the fault shows only where workers fail over.
     pub fn shows_with_failover(self) -> bool {
-        matches!(self, Self::FilterHistoryForgotten | Self::AloneNotTold)
+        matches!(
+            self,
+            Self::FilterHistoryForgotten
+                | Self::AloneNotTold
+                | Self::WorkersNotListed
+                | Self::WorkerNamesDropped
+        )
     }
 
     /// Whether the fault shows only in shops with several tills.
@@ -177,6 +187,8 @@ impl InjectedFault {
             Self::MissedDropped => &[Property::LossesAreReported],
             Self::FilterHistoryForgotten => &[Property::NothingSkipped],
             Self::AloneNotTold => &[Property::WorkersLeaveLoneKeeper],
+            Self::WorkersNotListed => &[Property::RunningIsNotRestarted],
+            Self::WorkerNamesDropped => &[Property::WorkIsShared, Property::BystandersAreNotParked],
             Self::NeighbourCounts | Self::HoldersForgotten => &[Property::SalesAreKept],
             Self::LastValidIgnored => &[Property::OnlyWritersPublish],
             Self::RemovalNotAwaited => &[Property::ConfirmedStaysValid],

@@ -136,6 +136,14 @@ pub enum Property {
     ExchangeGoesQuiet,
     /// workers that ask for ordered batches never have two at once
     OrderedTakesAlternate,
+    /// no named worker stays idle while another gets more transactions than it can begin
+    WorkIsShared,
+    /// what a named worker is running goes to no other worker
+    ///
+    /// Applies while the worker renews its lease and no keeper crashes, also through a hand-over.
+    RunningIsNotRestarted,
+    /// a transaction is not parked because its named worker died while it held others too
+    BystandersAreNotParked,
     /// workers leave a keeper that is cut off, and continue within 10 s
     WorkersLeaveLoneKeeper,
     /// workers continue while every keeper is cut off

@@ -255,6 +255,13 @@ impl WorkerMix {
             && matches!(self.filter_changes, FilterChanges::Never | FilterChanges::Briefly)
     }
 
+    /// Whether the keepers reach each other unless one crashes, the workers reach them, and all workers of a
+    /// cursor ask for the same.
+    pub fn keeps_promises_to_workers(&self) -> bool {
+        matches!(self.faults(), KeeperFaults::Orderly | KeeperFaults::Crashes)
+            && self.filter_changes == FilterChanges::Never
+    }
+
     /// A random set of the registers that the workers of this run may name.
     pub fn draw_registers(&self, rng: &mut ChaCha8Rng) -> RegisterSet {
         let nameable = if self.failover.is_some() { RegisterSet::NAMED } else { RegisterSet::OPEN };

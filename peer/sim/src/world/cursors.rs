@@ -20,6 +20,7 @@ use super::state::State;
 use super::{keeper_messages, storage};
 use crate::cursor_host::{Answer, ClientId, CursorStorage, Duty, Failure};
 use crate::disk::{Write, read_log};
+use crate::injected_fault::InjectedFault;
 use crate::queue::{MS, Micros, SECOND};
 use crate::random::{self, Purpose};
 
@@ -57,8 +58,13 @@ pub(super) fn send(
     peer: usize,
     client: ClientId,
     cursor: &str,
-    request: Request,
+    mut request: Request,
 ) -> RequestId {
+    if let (Some(InjectedFault::WorkerNamesDropped), Request::Take(_, take)) =
+        (state.settings.injected, &mut request)
+    {
+        take.worker = None;
+    }
     state.last_request += 1;
     let id = RequestId(state.last_request);
     state.trace.note(state.now, peer, format_args!("{client:?} asks {id:?} for {cursor}: {request:?}"));
@@ -172,7 +178,12 @@ fn carry_out(state: &mut State, peer: usize, output: Output) {
         Output::EndStream(id, error) => answer(state, peer, id, Err(Failure::Refused(error))),
         Output::Read(operation, read) => begin_read(state, peer, operation, &read),
         Output::Write(operation, name, write) => begin_write(state, peer, operation, name, write),
-        Output::Send(keeper, message) => keeper_messages::send(state, peer, keeper, &message),
+        Output::Send(keeper, mut message) => {
+            if state.settings.injected == Some(InjectedFault::WorkersNotListed) {
+                message.workers.clear();
+            }
+            keeper_messages::send(state, peer, keeper, &message);
+        }
         Output::CheckDisclosure(keepers, registers) => {
             schedule(state, peer, state.settings.latency.read, CursorEvent::Disclosure(keepers, registers));
         }
@@ -184,8 +195,12 @@ fn carry_out(state: &mut State, peer: usize, output: Output) {
         }
         Output::Notice(notice) => {
             state.trace.note(state.now, peer, format_args!("notices {notice:?}"));
+            if let Notice::Parked(cursor, id, _) = &notice {
+                state.check_cursors(|checker, _| checker.workers.check_parking(peer, cursor, *id));
+            }
             state.count(match notice {
                 Notice::TookOver(_) => "takeovers",
+                Notice::TookOverForGap(_) => "takeovers for a gap",
                 Notice::Parked(..) => "parked",
                 Notice::HoldsBack(_) => "subscriptions that held transactions back",
                 Notice::Passes(_) => "subscriptions that stopped holding back",

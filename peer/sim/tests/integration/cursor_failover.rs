@@ -59,6 +59,10 @@ fn cursors_fail_over_without_skipping_a_transaction() {
         "moves to a linked keeper",
         "stays at a lone keeper",
         "waits as a standby",
+        "batches resumed",
+        "batches resumed at another keeper",
+        "workers that a transaction killed",
+        "workers that hung",
     ] {
         let is_fault = report.runs.iter().any(|run| run.faults.contains_key(happened));
         assert!(is_basic() || is_fault || counts.contains_key(happened), "no {happened} in:\n{report}");
@@ -122,6 +126,16 @@ fn a_cursor_that_forgets_its_earlier_filter_is_found_to_skip_transactions() {
 #[test]
 fn workers_that_are_not_told_are_found_to_stay_at_a_lone_keeper() {
     assert_caught(InjectedFault::AloneNotTold);
+}
+
+#[test]
+fn a_successor_that_does_not_wait_for_the_workers_is_found_to_restart_their_transactions() {
+    assert_caught(InjectedFault::WorkersNotListed);
+}
+
+#[test]
+fn a_service_that_does_not_know_its_workers_is_found_to_treat_them_unfairly() {
+    assert_caught(InjectedFault::WorkerNamesDropped);
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod progress;
 mod repeats;
 mod replicas;
 mod tenure;
+mod workers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use self::catalog::Catalog;
 use self::progress::{ProgressCheck, Snapshot};
 pub use self::repeats::RepeatExcuses;
 pub use self::tenure::{DiskId, Source, Tenure};
+pub use self::workers::WorkerChecker;
 use super::registers::Finding;
 use crate::cursor_host::Duty;
 use crate::disk::{Fate, Store};
@@ -66,6 +68,8 @@ pub struct CursorChecker {
     subscriptions: Vec<BTreeMap<String, (u64, Tenure)>>,
     /// What excuses a repeated delivery.
     pub repeats: RepeatExcuses,
+    /// Watches the promises to named workers.
+    pub workers: WorkerChecker,
     /// When a replica last changed, or a message with updates was sent.
     pub last_update: Micros,
     /// How often each thing has happened.
@@ -81,6 +85,7 @@ impl CursorChecker {
             snapshots: vec![BTreeMap::new(); mix.keepers],
             subscriptions: vec![BTreeMap::new(); mix.keepers],
             repeats: RepeatExcuses::default(),
+            workers: WorkerChecker::default(),
             last_update: 0,
             counts: BTreeMap::new(),
             mix,
@@ -115,6 +120,7 @@ impl CursorChecker {
         subscriptions.clear();
         if machine.cursors.as_ref().is_some_and(|host| host.duty == Duty::Serving) {
             self.repeats.crashes.push(at);
+            self.workers.note_crash(at);
         }
     }
 

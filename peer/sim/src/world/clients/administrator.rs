@@ -30,6 +30,10 @@ impl Administrator {
             return;
         }
         let Some((count, request)) = choose_request(state, workload, keeper, &name) else { return };
+        if !matches!(request, Request::SetParked(_)) {
+            let now = state.now;
+            state.observe_cursors(|checker, _| checker.workers.note_intervention(now, &name));
+        }
         let id = cursors::send(state, keeper, ClientId::Administrator, &name, request);
         if workload.request_fails(0.01) {
             cursors::cancel(state, keeper, &name, id);

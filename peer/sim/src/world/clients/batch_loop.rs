@@ -1,27 +1,24 @@
-//! The steps of a worker that takes batches. It reports its results as counts or for each event, and
+//! The steps of an anonymous worker that takes batches. It reports its results as counts or for each event, and
 //! sometimes fails, crashes or outlasts its lease.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use sorcha_peer_cursors::{
-    AfterResults, Batch, BatchId, BatchResults, EventResult, Reply, Request, RetryPolicy, Take,
-};
+use sorcha_peer_cursors::{AfterResults, Batch, BatchId, BatchResults, EventResult, Reply, Request, Take};
 
 use super::worker::{Delivery, Worker};
 use super::workload::{WorkerPhase, Workload};
 use crate::check::cursors::Source;
 use crate::cursor_host::{Answer, Failure};
-use crate::property::Property;
 use crate::queue::{MS, SECOND};
 use crate::register_set::RegisterSet;
 use crate::worker_mix::Style;
 use crate::world::state::State;
 
-const LEASE: Duration = Duration::from_secs(2);
-const BACKOFF: Duration = Duration::from_millis(100);
+/// The lease of every batch.
+pub(super) const LEASE: Duration = Duration::from_secs(2);
 /// How long a request waits for a batch, as in the client libraries.
-const WAIT: Duration = Duration::from_secs(2);
+pub(super) const WAIT: Duration = Duration::from_secs(2);
 
 /// The events of a batch, by index, at which something unusual happens.
 #[derive(Debug)]
@@ -115,13 +112,13 @@ impl BatchRun<'_> {
             Err(failure) => return self.recover(&failure),
         };
         let is_ordered = self.worker.cursor.style == Style::Ordered;
-        let park_after = if is_ordered { 0 } else { self.workload.mix.park_after };
         let take = Take {
             max: 1 + self.workload.pick(if self.workload.mix.is_large() { 400 } else { 8 }),
             wait: WAIT,
             lease: LEASE,
-            policy: RetryPolicy { park_after, backoff: BACKOFF },
+            policy: self.worker.retry_policy(self.workload),
             is_ordered,
+            worker: None,
         };
         let request = Request::Take(self.worker.subscription(&self.state.machines[keeper]), take);
         self.worker.ask(self.state, self.workload, keeper, request);
@@ -140,7 +137,7 @@ impl BatchRun<'_> {
         let Some(id) = batch.id else { return self.finish() };
         let is_ordered = self.worker.cursor.style == Style::Ordered;
         if is_ordered {
-            self.check_single_lease(keeper);
+            self.worker.check_single_lease(self.state, keeper);
         }
         let workload = &mut *self.workload;
         let count = deliveries.len();
@@ -159,19 +156,6 @@ impl BatchRun<'_> {
             is_concurrent,
             mishaps: Mishaps { crash, failure, extension, departure },
         }))
-    }
-
-    fn check_single_lease(&mut self, keeper: usize) {
-        self.state.count("ordered batches");
-        let machine = &self.state.machines[keeper];
-        let Some(host) = &machine.cursors else { return };
-        let name = &self.worker.cursor.name;
-        let storage = machine.cursor_storage(self.state.now);
-        let status = host.service.status(name, storage.now.time, &storage);
-        if status.consumers.leases.iter().filter(|lease| lease.events > 0).count() > 1 {
-            let detail = format!("keeper {keeper} has leased two batches of {name}");
-            self.state.violated(Property::OrderedTakesAlternate, &[keeper], detail);
-        }
     }
 
     /// Handles events until the worker reports results or crashes.

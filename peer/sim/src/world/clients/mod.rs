@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `subscriber` | reads everything at one peer, under a local cursor |
 //! | `workers`, `worker`, `workload` | consume the cursors of applications, which fail over between peers |
-//! | `batch_loop`, `stream_loop` | the steps of the two kinds of workers |
+//! | `named_loop`, `batch_loop`, `stream_loop` | the steps of named workers, of anonymous ones, and of those with a stream |
 //! | `connection` | chooses the peer for a worker's next request |
 //! | `administrator` | retries, drops, moves and deletes |
 //! | `stream` | the peer's side of an open stream |
@@ -12,6 +12,7 @@
 mod administrator;
 mod batch_loop;
 mod connection;
+mod named_loop;
 mod stream;
 mod stream_loop;
 mod subscriber;

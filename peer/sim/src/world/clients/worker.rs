@@ -1,19 +1,21 @@
 //! What every simulated worker has: the subscription that it asks for, one request or pause at a time, and
-//! its handler for events. `batch_loop` and `stream_loop` decide what it does next.
+//! its handler for events. `named_loop`, `batch_loop` and `stream_loop` decide what it does next.
 //!
 //! A *keeper* is a peer that stores the worker's cursor and can serve it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use sorcha_peer_core::register::Role;
-use sorcha_peer_core::types::PeerId;
-use sorcha_peer_cursors::{Event, Members, Request, RequestId, Start, Subscription, fails_over};
+use sorcha_peer_core::types::{PeerId, TxId};
+use sorcha_peer_cursors::{Event, Members, Request, RequestId, RetryPolicy, Start, Subscription, fails_over};
 
 use super::connection::Connection;
 use super::workload::{WorkerPhase, Workload};
 use crate::check::cursors::{Receipt, Source};
 use crate::cursor_host::{ClientId, Failure};
 use crate::peers::Machine;
+use crate::property::Property;
 use crate::queue::{MS, Micros, SECOND};
 use crate::register_set::{PRIVATE_NAME, RegisterSet};
 use crate::worker_mix::{CursorMix, Style};
@@ -22,6 +24,7 @@ use crate::world::state::State;
 
 /// How long a worker waits for an answer.
 const REQUEST_TIMEOUT: Micros = 5 * SECOND;
+const BACKOFF: Duration = Duration::from_millis(100);
 
 /// An event that a worker has got, with what the checker needs to know once it is handled.
 #[derive(Debug)]
@@ -30,9 +33,19 @@ pub(super) struct Delivery {
     receipt: Receipt,
 }
 
+impl Delivery {
+    /// The id of the transaction; `None` for other events.
+    pub(super) fn id(&self) -> Option<TxId> {
+        match &self.event {
+            Event::Transaction { stored, .. } => Some(stored.envelope.id()),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Worker {
-    number: usize,
+    pub(super) number: usize,
     pub(super) cursor: CursorMix,
     /// What it reads at each keeper. The sets differ while only some keepers have loaded new rights.
     pub(super) registers: Vec<RegisterSet>,
@@ -117,6 +130,26 @@ impl Worker {
         }
     }
 
+    /// What happens to a transaction at which the worker fails. Ordered workers park nothing.
+    pub(super) fn retry_policy(&self, workload: &Workload) -> RetryPolicy {
+        let park_after = if self.cursor.style == Style::Ordered { 0 } else { workload.mix.park_after };
+        RetryPolicy { park_after, backoff: BACKOFF }
+    }
+
+    /// Checks that the batch which an ordered worker has just got is the only one of its cursor.
+    pub(super) fn check_single_lease(&self, state: &mut State, keeper: usize) {
+        state.count("ordered batches");
+        let machine = &state.machines[keeper];
+        let Some(host) = &machine.cursors else { return };
+        let name = &self.cursor.name;
+        let storage = machine.cursor_storage(state.now);
+        let status = host.service.status(name, storage.now.time, &storage);
+        if status.consumers.leases.iter().filter(|lease| lease.events > 0).count() > 1 {
+            let detail = format!("keeper {keeper} has leased two batches of {name}");
+            state.violated(Property::OrderedTakesAlternate, &[keeper], detail);
+        }
+    }
+
     /// The subscription that a keeper serves right now. `registers` are those that the worker has asked for.
     pub(super) fn source(&self, state: &State, keeper: usize, registers: RegisterSet) -> Source {
         let checker = state.cursor_checker().expect("workers have a checker");
@@ -138,7 +171,11 @@ impl Worker {
             keeper,
             format_args!("gives worker {} {receipt:?} as {:?}", self.number, event.mark()),
         );
-        Delivery { event, receipt }
+        let delivery = Delivery { event, receipt };
+        if let Some(id) = delivery.id() {
+            state.check_cursors(|checker, _| checker.workers.check_delivery(keeper, &self.cursor.name, id));
+        }
+        delivery
     }
 
     /// Returns whether the handler has succeeded. Only workers that can park a transaction keep failing at
@@ -159,9 +196,14 @@ impl Worker {
         if let Receipt::Transaction { signed_at, .. } = delivery.receipt {
             self.handled_to = Some(signed_at);
         }
+        self.note_handled(state, source, delivery);
+        true
+    }
+
+    /// Tells the checker that an event is done for the cursor of this subscription.
+    pub(super) fn note_handled(&self, state: &mut State, source: &Source, delivery: &Delivery) {
         state
             .observe_cursors(|checker, _| checker.note_handled(&self.cursor.name, source, &delivery.receipt));
-        true
     }
 
     /// A keeper has confirmed the acknowledgement of an event.

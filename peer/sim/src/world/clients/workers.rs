@@ -4,6 +4,7 @@
 use sorcha_peer_cursors::{RequestId, fails_over};
 
 use super::batch_loop::BatchStep;
+use super::named_loop::NamedWorker;
 use super::stream_loop::StreamStep;
 use super::worker::Worker;
 use super::workload::{WorkerPhase, Workload};
@@ -13,9 +14,10 @@ use crate::worker_mix::{Style, WorkerMix};
 use crate::world::cursors;
 use crate::world::state::State;
 
-/// What a worker of either kind is waiting for.
+/// What a worker of each kind is waiting for.
 #[derive(Debug)]
 enum Step {
+    Named(NamedWorker),
     Batch(BatchStep),
     Stream(StreamStep),
 }
@@ -38,11 +40,16 @@ impl Workers {
         for cursor in &mix.cursors {
             state.count(if fails_over(&cursor.name) { "cursors that fail over" } else { "local cursors" });
             let is_stream = cursor.style == Style::Stream;
+            // Most cursors have only named workers, some have only anonymous ones, and some have both.
+            let named_share = [1.0, 1.0, 1.0, 0.5, 0.0][workload.pick(5)];
             for _ in 0..if is_stream { 1 } else { 2 + workload.pick(3) } {
                 let mut worker = Worker::new(all.len(), cursor.clone(), &mut workload);
                 worker.sleep(state, workload.draw(0..2 * SECOND));
                 let step = if is_stream {
                     Step::Stream(StreamStep::Connecting)
+                } else if workload.chance(named_share) {
+                    let slots = if cursor.style == Style::Ordered { 1 } else { 1 + workload.pick(4) };
+                    Step::Named(NamedWorker::new(slots, named_share >= 1.0))
                 } else {
                     Step::Batch(BatchStep::Connecting)
                 };
@@ -132,6 +139,7 @@ impl Workers {
         let (worker, step) = &mut self.all[number];
         let workload = &mut self.workload;
         match step {
+            Step::Named(named) => named.advance(worker, state, workload, answer.map(|(_, answer)| answer)),
             Step::Batch(step) => {
                 *step =
                     std::mem::take(step).advance(worker, state, workload, answer.map(|(_, answer)| answer));

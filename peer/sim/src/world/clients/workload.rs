@@ -1,7 +1,7 @@
 //! What all simulated workers of a run share: their parameters, their random generator, the keepers that they
 //! cannot reach, and the transactions at which they fail. A *keeper* is a peer that stores their cursors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use rand::Rng;
@@ -17,6 +17,12 @@ const POISON_SHARE: f64 = 0.03;
 const POISON_SHARE_IN_LARGE_RUNS: f64 = 0.002;
 /// If more transactions fail at once, the cursor service assumes an outage of the workers, and parks nothing.
 const POISONED_MAX: usize = 8;
+/// One transaction in so many kills the named workers that begin it, in a usual run and in one with
+/// thousands.
+const KILLER_EVERY: u64 = 60;
+const KILLER_EVERY_IN_LARGE_RUNS: u64 = 2_000;
+/// How often one transaction kills a worker: more often than any run allows attempts.
+const KILLS_MAX: u32 = 4;
 
 /// The part of a run that the workers are in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +46,8 @@ pub(super) struct Workload {
     pub(super) poisoned: BTreeSet<TxId>,
     /// The transactions of which it is decided whether they are poisoned.
     seen: BTreeSet<TxId>,
+    /// How often each transaction has killed a worker.
+    kills: BTreeMap<TxId, u32>,
 }
 
 impl Workload {
@@ -51,6 +59,7 @@ impl Workload {
             unreachable: BTreeSet::new(),
             poisoned: BTreeSet::new(),
             seen: BTreeSet::new(),
+            kills: BTreeMap::new(),
         }
     }
 
@@ -79,6 +88,17 @@ impl Workload {
         self.mix.faults() != KeeperFaults::Isolation
             && self.phase != WorkerPhase::Healed
             && self.chance(probability)
+    }
+
+    /// Whether a transaction kills the worker that begins it now.
+    pub(super) fn kills_worker(&mut self, id: TxId) -> bool {
+        let every = if self.mix.is_large() { KILLER_EVERY_IN_LARGE_RUNS } else { KILLER_EVERY };
+        if !id.prefix().is_multiple_of(every) || !self.worker_fails(1.0) {
+            return false;
+        }
+        let kills = self.kills.entry(id).or_default();
+        *kills += 1;
+        *kills <= KILLS_MAX
     }
 
     /// Whether the workers fail at a transaction. That is decided when the first of them gets it.
