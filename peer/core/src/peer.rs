@@ -18,6 +18,8 @@
 //! | `shutdown.rs` | the peer drains, resumes or stops |
 
 mod bans;
+#[cfg(test)]
+mod dial_tests;
 mod holders;
 mod link_events;
 mod messages;

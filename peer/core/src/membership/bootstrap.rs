@@ -254,6 +254,11 @@ impl Bootstrap {
         self.entries.iter().any(|entry| entry.dialling && entry.address == *address)
     }
 
+    /// The number of addresses that are being dialled.
+    pub(super) fn count_dialling(&self) -> usize {
+        self.entries.iter().filter(|entry| entry.dialling).count()
+    }
+
     /// Whether every bootstrap address is this peer's own, so that no other peer is expected.
     pub(crate) fn is_alone(&self, own: &[Address]) -> bool {
         self.is_alone_except(&BTreeSet::new(), own)

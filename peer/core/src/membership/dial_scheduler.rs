@@ -172,7 +172,8 @@ impl DialScheduler {
         let now = ctx.now.time;
         let room = ctx.config.limits.links_max.saturating_sub(links.len() + self.dialling);
         let width = self.window.width.saturating_sub(links.count_dialled_awaiting_hello());
-        let slots = width.saturating_sub(self.dialling).min(room);
+        // The slot that members may get beyond the width, see below, has to stay within `DIALS_MAX`.
+        let slots = width.min(DIALS_MAX - 1).saturating_sub(self.dialling).min(room);
         // A known member needs no bootstrap dial: it is dialled if the grid needs it.
         let is_linked = !links.is_cut_off();
         let banned = &self.banned;
@@ -188,6 +189,11 @@ impl DialScheduler {
         for address in due {
             self.begin(DialPurpose::Bootstrap(address.clone()), address, None, ctx);
         }
+        // Dead bootstrap addresses can occupy all slots for ever, so members always get one further slot.
+        let width = match self.bootstrap.count_dialling() {
+            0 => width,
+            pending => width.max(pending + 1),
+        };
         if self.cached_candidates.is_none() || self.candidates_until.is_some_and(|until| until <= now) {
             let Candidates { due, retry_at, needs_dials } = self.candidates(directory, links, ctx);
             let expires_at = needs_dials.then_some(now + CANDIDATES_TTL);
