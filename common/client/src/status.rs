@@ -257,10 +257,10 @@ fn grid(status: &Status) -> String {
 /// How to make an unreachable peer reachable.
 fn reach_advice(reach: &Reach) -> String {
     let has_asked_router = !reach.mapped.is_empty() || !reach.mapping_fault.is_empty();
-    let mapping = if has_asked_router { "" } else { " or turn on nat.portMapping" };
+    let mapping = if has_asked_router { "" } else { ", or turn on nat.portMapping and restart the peer" };
     format!(
-        "To let others in, forward the peer port (TCP){mapping}, then restart the peer. Without a restart, it notices a forwarded port \
-         only at its next check (every 15 minutes by default)"
+        "To let others in, forward the peer port (TCP){mapping}. Reading the status has the port tested again, so look once more \
+         after a few seconds"
     )
 }
 
@@ -409,12 +409,12 @@ mod tests {
 
     #[test]
     fn port_mapping_is_advised_only_if_the_router_was_not_asked() {
-        assert!(reach_advice(&Reach::default()).contains("nat.portMapping, then restart the peer"));
+        assert!(reach_advice(&Reach::default()).contains("nat.portMapping and restart the peer"));
         for reach in [
             Reach { mapped: "10.0.0.2:7450".to_owned(), ..Reach::default() },
             Reach { mapping_fault: "no answer".to_owned(), ..Reach::default() },
         ] {
-            assert!(reach_advice(&reach).contains("forward the peer port (TCP), then restart the peer"));
+            assert!(!reach_advice(&reach).contains("restart"));
         }
     }
 

@@ -172,6 +172,7 @@ fn ghost(random: &mut rand::rngs::StdRng, known: &Known) -> SignedRecord {
         software: "ghost".to_owned(),
         is_partial: false,
         knows_sites: false,
+        is_partly_reachable: false,
         keeping: None,
         zone: String::new(),
     };

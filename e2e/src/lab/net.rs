@@ -206,6 +206,11 @@ impl Host {
         ))
     }
 
+    /// Ends [`Self::cut_line`].
+    pub fn mend_line(&self) -> anyhow::Result<()> {
+        self.script("nft delete table inet cut")
+    }
+
     /// Removes the host's IPv4 address.
     pub fn only_ipv6(&self) -> anyhow::Result<()> {
         self.script(&format!("ip -4 addr flush dev {UPLINK}"))

@@ -60,7 +60,7 @@ use crate::registers::{self, DeclarationSource, Registers};
 use crate::restore::Restores;
 use crate::submission::Submissions;
 use crate::sync::{self, Reconciliation};
-use crate::traversal::{self, Topology, Traversal};
+use crate::traversal::{self, HintSource, Topology, Traversal};
 use crate::trust::{self, Trust};
 use crate::types::{Now, Time};
 
@@ -113,7 +113,7 @@ impl Peer {
         peer.erasures.start(ctx);
         peer.trust.start(bans, ctx);
         peer.membership.start(&known, peer.trust.bans.peers(), ctx);
-        peer.traversal.start(&start.neighbours, ctx);
+        peer.traversal.start(&start.neighbours, &start.punched_paths, ctx);
         // `1`: one periodic round of reconciliation per sync interval.
         sync::plan_round(1, ctx);
         peer.durability.start(ctx);
@@ -240,12 +240,16 @@ impl Peer {
                 traversal::start_timers(ctx);
             }
             Input::LocalAddresses(addresses) => {
-                traversal.set_local_addresses(addresses, &mut Topology { membership, trust, links, ctx });
+                if traversal.set_local_addresses(addresses, &mut Topology { membership, trust, links, ctx }) {
+                    membership.connector.local_addresses_changed(&membership.directory, ctx);
+                }
                 HolderTracker::of(self).local_addresses_changed();
             }
             Input::BeaconHeard { peer, address } => {
-                traversal.neighbours.add_hint(peer, address, &mut Topology { membership, trust, links, ctx });
+                let net = &mut Topology { membership, trust, links, ctx };
+                traversal.neighbours.add_hint(peer, address, HintSource::Beacon, net);
             }
+            Input::OtherFamilyObserved(source) => traversal.other_family_observed(source, ctx),
             Input::Bootstrap { addresses } => {
                 membership.connector.set_bootstrap(addresses, &membership.directory, ctx);
             }
@@ -272,7 +276,7 @@ impl Peer {
                 {
                     submissions.domain_knowledge().note_untrusted(ctx.now.time);
                 }
-                traversal.dial_failed(op, links, ctx);
+                traversal.dial_failed(op, &error, links, ctx);
                 let Membership { connector, directory, gossip, .. } = membership;
                 connector.dial_failed(op, error, directory, gossip, links, ctx);
             }

@@ -52,6 +52,7 @@ pub(crate) fn record(name: &str, incarnation: u64, sequence: u64) -> Arc<SignedR
             software: String::new(),
             is_partial: false,
             knows_sites: false,
+            is_partly_reachable: false,
             keeping: None,
             zone: String::new(),
         },

@@ -218,6 +218,11 @@ impl Address {
         &self.0
     }
 
+    /// The IP address, unless the host is a name.
+    pub fn ip(&self) -> Option<core::net::IpAddr> {
+        self.as_str().parse::<core::net::SocketAddr>().ok().map(|address| address.ip().to_canonical())
+    }
+
     /// Whether this is a service name (`_sorcha._tcp.example.org`) rather than `host:port`. Each dial picks
     /// one of its peers at random.
     pub fn is_service(&self) -> bool {

@@ -158,9 +158,29 @@ pub(super) async fn show_through_peer(
         next_steps::adapt_to_peer(&mut answers.problems, options, &name);
         answers.print(&network, console)?;
         members::members(options, console).await?;
+        print_isolated(&known, console)?;
     } else {
         list.problems = answers.problems.iter().cloned().map(v1::Problem::from).collect();
         console.value(options.output, &list)?;
     }
     answers.judge(check)
+}
+
+/// Names the members that would reach no other site without the only member that has a public address. That is
+/// no problem yet, so it does not affect the exit code.
+fn print_isolated(known: &[v1::MemberInfo], console: &mut Console<'_>) -> Result<(), Failure> {
+    let isolated: Vec<&v1::MemberInfo> =
+        known.iter().filter(|member| !member.alone_without.is_empty()).collect();
+    let Some(first) = isolated.first() else { return Ok(()) };
+    let hub = escape::text(&first.alone_without);
+    let names: Vec<&str> = isolated.iter().map(|member| member.name.as_str()).collect();
+    writeln!(
+        console.out,
+        "\nWithout {hub}, these would reach no other site: {}.",
+        escape::text(&names.join(", "))
+    )?;
+    Ok(writeln!(
+        console.out,
+        "To see why, run `sorcha-peer peers` there. A second peer with a forwarded port would help."
+    )?)
 }

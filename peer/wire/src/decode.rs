@@ -214,6 +214,7 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
             software: proto.software,
             is_partial: proto.is_partial,
             knows_sites: proto.knows_sites,
+            is_partly_reachable: proto.is_partly_reachable,
             keeping: proto.keeping.map(|keeping| Keeping {
                 age: keeping.age_seconds.map(Duration::from_secs),
                 bytes: keeping.bytes,

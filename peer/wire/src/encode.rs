@@ -88,6 +88,7 @@ pub fn encode_record(record: &Record) -> Bytes {
         software: record.software.clone(),
         is_partial: record.is_partial,
         knows_sites: record.knows_sites,
+        is_partly_reachable: record.is_partly_reachable,
         keeping: record.keeping.map(|keeping| v1::Keeping {
             age_seconds: keeping.age.map(|age| age.as_secs()),
             bytes: keeping.bytes,

@@ -39,6 +39,8 @@ fn write_introduction(peer: &PeerId, address: Option<SocketAddr>, step: PunchSte
     let (kind, mapping, refusal) = match step {
         PunchStep::Request(mapping) => (Kind::Request, write_mapping(mapping), Refusal::Unspecified),
         PunchStep::Accept(mapping) => (Kind::Accept, write_mapping(mapping), Refusal::Unspecified),
+        PunchStep::RequestAt(_) => (Kind::RequestAt, Mapping::Unspecified, Refusal::Unspecified),
+        PunchStep::AcceptAt(_) => (Kind::AcceptAt, Mapping::Unspecified, Refusal::Unspecified),
         PunchStep::Start => (Kind::Start, Mapping::Unspecified, Refusal::Unspecified),
         PunchStep::Refuse(refusal) => (Kind::Refuse, Mapping::Unspecified, write_refusal(refusal)),
     };
@@ -48,6 +50,7 @@ fn write_introduction(peer: &PeerId, address: Option<SocketAddr>, step: PunchSte
         kind: kind.into(),
         mapping: mapping.into(),
         refusal: refusal.into(),
+        own_address: step.own_address().as_ref().map(ToString::to_string).unwrap_or_default(),
     }
 }
 
@@ -67,6 +70,7 @@ fn write_refusal(refusal: PunchRefusal) -> Refusal {
         PunchRefusal::Unsupported => Refusal::Unsupported,
         PunchRefusal::Disabled => Refusal::Disabled,
         PunchRefusal::PortsVary => Refusal::PortsVary,
+        PunchRefusal::OtherFamily => Refusal::OtherFamily,
     }
 }
 
@@ -86,13 +90,13 @@ pub(crate) fn from_proto(proto: v1::Traversal) -> Result<Message, FrameError> {
         }
         Some(Step::Introduce(introduction)) => {
             let to = read_peer(&introduction)?;
-            read_step(&introduction).map(|step| TraversalMessage::Introduce { to, step })
+            read_step(&introduction)?.map(|step| TraversalMessage::Introduce { to, step })
         }
         Some(Step::Introduced(introduction)) => {
             let from = read_peer(&introduction)?;
             let text = &introduction.address;
             let address = if text.is_empty() { None } else { Some(read_address(text)?) };
-            read_step(&introduction).map(|step| TraversalMessage::Introduced { from, address, step })
+            read_step(&introduction)?.map(|step| TraversalMessage::Introduced { from, address, step })
         }
     };
     Ok(message.map_or(Message::Unknown, Message::Traversal))
@@ -110,7 +114,7 @@ fn read_address(text: &str) -> Result<SocketAddr, FrameError> {
 }
 
 /// `None` for a step of a later version.
-fn read_step(introduction: &v1::Introduction) -> Option<PunchStep> {
+fn read_step(introduction: &v1::Introduction) -> Result<Option<PunchStep>, FrameError> {
     let mapping = match introduction.mapping() {
         Mapping::Unspecified => NatMapping::Unknown,
         Mapping::Stable => NatMapping::Stable,
@@ -123,12 +127,15 @@ fn read_step(introduction: &v1::Introduction) -> Option<PunchStep> {
         Refusal::Unsupported => PunchRefusal::Unsupported,
         Refusal::Disabled => PunchRefusal::Disabled,
         Refusal::PortsVary => PunchRefusal::PortsVary,
+        Refusal::OtherFamily => PunchRefusal::OtherFamily,
     };
-    match introduction.kind() {
+    Ok(match introduction.kind() {
         Kind::Unspecified => None,
         Kind::Request => Some(PunchStep::Request(mapping)),
         Kind::Accept => Some(PunchStep::Accept(mapping)),
         Kind::Start => Some(PunchStep::Start),
         Kind::Refuse => Some(PunchStep::Refuse(refusal)),
-    }
+        Kind::RequestAt => Some(PunchStep::RequestAt(read_address(&introduction.own_address)?)),
+        Kind::AcceptAt => Some(PunchStep::AcceptAt(read_address(&introduction.own_address)?)),
+    })
 }

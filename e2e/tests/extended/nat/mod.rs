@@ -5,6 +5,7 @@ mod liars;
 mod listening;
 mod mapping;
 mod names;
+mod pairs;
 mod peers;
 
 use std::time::Duration;

@@ -13,6 +13,7 @@ use sorcha_peer_core::message::SyncBound;
 use sorcha_peer_core::presence::{PresenceRules, name_of};
 use sorcha_peer_core::types::{Address, WallTime};
 use sorcha_peer_core::view::PeerView;
+use sorcha_peer_core::view::isolation::{SparePaths, is_hub, list_isolated};
 use sorcha_peer_node::handle::ProblemBoard;
 use sorcha_peer_node::presence::reports::{Reports, Round};
 use sorcha_peer_store::Store;
@@ -37,6 +38,7 @@ pub(crate) async fn list(
     let mut answer = node.network().members().as_ref().clone();
     let identity = node.identity().clone();
     let is_partial = node.registers().is_partial();
+    let own_addresses = node.status().await?.addresses;
     if answer.members.is_empty() {
         let since_unix_ms = presence.now.as_unix_ms().saturating_sub(context.readiness.uptime_ms());
         let name = identity.name.clone();
@@ -74,9 +76,33 @@ pub(crate) async fn list(
                 member.behind = count(store, member.since_unix_ms, u64::MAX)?;
             }
         }
+        let addresses_of =
+            |uri: &str| by_uri.get(uri).map_or(own_addresses.as_slice(), |peer| peer.addresses.as_slice());
+        mark_isolated(&mut answer.members, &round, |uri| is_hub(addresses_of(uri)));
         Ok(answer)
     })
     .await
+}
+
+/// Sets `alone_without` if exactly one of the running members has a public address. `is_hub` tells that by a
+/// member's URI.
+fn mark_isolated(members: &mut [v1::MemberInfo], round: &Round, is_hub: impl Fn(&str) -> bool) {
+    let running = members.iter().filter(|member| matches!(member.state.as_str(), "connected" | "this peer"));
+    let (hubs, others): (Vec<&v1::MemberInfo>, Vec<&v1::MemberInfo>) =
+        running.partition(|member| is_hub(&member.uri));
+    let [hub] = hubs[..] else { return };
+    let hub = hub.name.clone();
+    let read_paths = |member: &v1::MemberInfo| {
+        let report = if member.state == "this peer" { &round.own } else { round.others.get(&member.uri)? };
+        let v1::SparePaths { has_punched_link, neighbours } = report.spare_paths.clone()?;
+        Some(SparePaths { has_punched_link, neighbours })
+    };
+    let paths: BTreeMap<String, Option<SparePaths>> =
+        others.into_iter().map(|member| (member.uri.clone(), read_paths(member))).collect();
+    let isolated = list_isolated(&paths);
+    for member in members.iter_mut().filter(|member| isolated.contains(member.uri.as_str())) {
+        member.alone_without.clone_from(&hub);
+    }
 }
 
 /// A peer of a network without a roster, as a member.

@@ -37,6 +37,9 @@ pub(crate) async fn quarantine(node: &NodeHandle, retry: bool) -> Result<v1::Qua
 }
 
 pub(crate) async fn status(context: &RequestContext) -> Result<v1::Status, ApiError> {
+    if context.access.is_full() {
+        context.node.network().reach().note_status_read();
+    }
     let status = view::status(&context.node, &context.node.status().await?, &context.readiness);
     let status = match context.access {
         Access::Full => v1::Status { application_warnings: application_warnings(context), ..status },

@@ -17,6 +17,7 @@ pub(crate) mod register_table;
 pub(crate) mod reputation;
 pub(crate) mod timers;
 
+use core::net::IpAddr;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +39,7 @@ use crate::data::erasure::SignedErasure;
 use crate::data::register::RegisterId;
 use crate::event::{Event, EvidenceKind, Output, StoreFault};
 use crate::message::{Hubs, Push};
+use crate::network::address::AddressScope;
 use crate::network::path::LocalAddress;
 use crate::network::site::Sites;
 use crate::retention::{RUN_INTERVAL, RetentionWindow, StoredFloor};
@@ -181,6 +183,8 @@ pub(crate) struct Context {
     pub(crate) sites: Sites,
     /// Where this peer listens on its LANs.
     pub(crate) local_addresses: Vec<LocalAddress>,
+    /// Whether `config.advertise` has come from the configuration, rather than from the detection.
+    has_configured_address: bool,
     pub(crate) refusals: RefusedRegisters,
     pub(crate) copy_checks: CopyChecks,
     pub(crate) reputation: Reputation,
@@ -206,6 +210,7 @@ impl Context {
         Self {
             holders: HolderTable::new(&config, &identity.uri),
             hubs: Hubs::default(),
+            has_configured_address: !config.advertise.is_empty(),
             config,
             me: identity.peer(),
             uri: identity.uri,
@@ -229,6 +234,25 @@ impl Context {
             signals: VecDeque::new(),
             last_op: 0,
         }
+    }
+
+    /// Whether this peer has detected only addresses that some members may be unable to dial: those of a
+    /// private network, and IPv6 addresses.
+    pub(crate) fn is_partly_reachable(&self) -> bool {
+        let addresses = &self.config.advertise;
+        let is_limited = |ip: IpAddr| match AddressScope::of(ip) {
+            Some(AddressScope::Private) => true,
+            Some(AddressScope::Global) => ip.is_ipv6(),
+            None => false,
+        };
+        !self.has_configured_address
+            && !addresses.is_empty()
+            && addresses.iter().all(|address| address.ip().is_some_and(is_limited))
+    }
+
+    /// Whether some or all members need hole punching to link to this peer.
+    pub(crate) fn needs_punches(&self) -> bool {
+        self.config.advertise.is_empty() || self.is_partly_reachable()
     }
 
     /// A token for an effect. Tokens are unique across all subsystems.

@@ -329,6 +329,9 @@ pub struct Record {
     pub is_partial: bool,
     /// The peer can spread transactions by sites.
     pub knows_sites: bool,
+    /// The peer has detected its addresses, and none is a public IPv4 address. Some members may be unable to
+    /// dial a LAN address or an IPv6 address.
+    pub is_partly_reachable: bool,
     /// How long the peer keeps transactions; `None` before version 0.4.0.
     pub keeping: Option<Keeping>,
 }

@@ -30,7 +30,7 @@ use crate::data::tree::Body;
 use crate::failure_domain::FailureDomain;
 use crate::message::{Fingerprint, Frame, SyncBound};
 use crate::network::ban::{Ban, Subject};
-use crate::network::path::LocalAddress;
+use crate::network::path::{LocalAddress, ObservedSource};
 use crate::types::{Address, Hash, LinkId, OpId, PeerId, TxId, WallTime};
 
 /// An external event or the result of an effect.
@@ -290,6 +290,8 @@ pub enum Input {
         /// The beacon's source, with the port at which the peer listens.
         address: SocketAddr,
     },
+    /// The result of [`Output::ObserveOtherFamily`].
+    OtherFamilyObserved(ObservedSource),
     /// The configured bootstrap addresses have changed.
     Bootstrap {
         /// The complete new list.

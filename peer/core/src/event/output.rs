@@ -30,7 +30,7 @@ use crate::data::register::{RegisterId, RegisterUpdate, Selection, SignedDeclara
 use crate::data::tree::Body;
 use crate::message::Frame;
 use crate::network::ban::Ban;
-use crate::network::path::Punch;
+use crate::network::path::{FamilyProbe, Punch, PunchedPath};
 use crate::retention::KnownHolder;
 use crate::retention::RetentionLimits;
 use crate::types::{Address, LinkId, OpId, PeerId, TxId, WallTime};
@@ -78,6 +78,12 @@ pub enum Output {
     },
     /// Open a link through NATs, at the same time as the remote peer.
     Punch(Punch),
+    /// Find out this peer's public address in the address family that its link to a peer does not use.
+    /// [`Input::OtherFamilyObserved`] follows only on success.
+    ObserveOtherFamily(FamilyProbe),
+    /// Replace the stored addresses of links through NATs, for
+    /// [`Start::punched_paths`](crate::Start::punched_paths); not answered.
+    SavePunchedPaths(Vec<PunchedPath>),
     /// Broadcast a beacon, which announces this peer to its neighbours, on this machine's LANs; not answered.
     SendBeacon,
     /// Replace the stored neighbours (the peers on this machine's LANs), for

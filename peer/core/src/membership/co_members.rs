@@ -225,12 +225,14 @@ impl CoMembers {
         self.targets.values_mut().map(|target| &mut target.retry)
     }
 
-    /// Ends a dial. If it has failed, the backoff that was set at its start applies.
-    pub(super) fn dial_ended(&mut self, op: OpId, error: Option<&DialError>) {
-        if let Some(target) = self.operations.end(op).and_then(|peer| self.targets.get_mut(&peer)) {
-            target.is_dialled = false;
-            target.last_error = error.map(ToString::to_string);
-        }
+    /// Ends a dial, and returns its peer. If the dial has failed, the backoff that was set at its start
+    /// applies.
+    pub(super) fn dial_ended(&mut self, op: OpId, error: Option<&DialError>) -> Option<PeerId> {
+        let peer = self.operations.end(op)?;
+        let target = self.targets.get_mut(&peer)?;
+        target.is_dialled = false;
+        target.last_error = error.map(ToString::to_string);
+        Some(peer)
     }
 
     /// Recomputes the wanted links if their inputs have changed. They take at most half of `links_max`: the
@@ -303,6 +305,7 @@ impl CoMembers {
             let member = directory.members.get(peer);
             let record = member.map(|member| &member.record.record);
             let ranked = member
+                .filter(|member| member.is_reachable)
                 .map(|member| ctx.sites.rank_addresses(member.location, &member.record.record.addresses));
             let addresses = ranked.unwrap_or_default();
             let is_provisional = links.active_link_to(peer).is_some_and(|session| !session.is_ordinary());

@@ -21,6 +21,7 @@ use super::failure::{Contacts, RECONNECT_DIVISOR, REPORTED_MISSING_DIVISOR};
 use super::gossip::Gossip;
 use super::known_records::Member;
 use super::near_links::NearLinks;
+use super::out_of_reach;
 use super::window::DialWindow;
 use crate::context::reputation::points;
 use crate::context::timers::Timer;
@@ -130,6 +131,28 @@ impl Connector {
         self.dial_scheduler.invalidate_candidates(ctx);
     }
 
+    /// Repeats the failed dials at once, because this machine has new addresses and so perhaps a new route.
+    pub(crate) fn local_addresses_changed(&mut self, directory: &Directory, ctx: &mut Context) {
+        let now = ctx.now.time;
+        self.retries_mut().for_each(|retry| retry.end_backoff(now));
+        for contact in self.dial_scheduler.contacts.all.values_mut() {
+            contact.was_in_reach = false;
+        }
+        for (_, member) in directory.members.iter() {
+            out_of_reach::probe(member, &mut self.dial_scheduler, ctx);
+        }
+        self.dial_scheduler.invalidate_candidates(ctx);
+    }
+
+    /// Handles a newer record of a member. For a member that cannot be dialled, that is the sign of life.
+    pub(super) fn record_renewed(&mut self, peer: &PeerId, directory: &Directory, ctx: &mut Context) {
+        self.dial_scheduler.contacts.renewed(peer, Time::ZERO);
+        if let Some(member) = directory.members.get(peer).filter(|member| !member.is_dialable(&ctx.sites)) {
+            self.dial_scheduler.contacts.note_alive(peer);
+            out_of_reach::probe(member, &mut self.dial_scheduler, ctx);
+        }
+    }
+
     fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
         let DialScheduler { bootstrap, contacts, .. } = &mut self.dial_scheduler;
         bootstrap.retries_mut().chain(contacts.retries_mut()).chain(self.co_members.retries_mut())
@@ -229,18 +252,28 @@ impl Connector {
         &mut self,
         op: OpId,
         error: DialError,
-        directory: &Directory,
+        directory: &mut Directory,
         gossip: &mut Gossip,
-        links: &Links,
+        links: &mut Links,
         ctx: &mut Context,
     ) {
-        self.co_members.dial_ended(op, Some(&error));
+        let purpose = self.dial_scheduler.end(op);
+        let member = match &purpose {
+            Some(DialPurpose::Member { peer, .. }) => Some(*peer),
+            // While a relayed link stands, `CoMembers` dials only the member's addresses.
+            _ => self.co_members.dial_ended(op, Some(&error)).filter(|peer| links.is_linked(peer)),
+        };
+        if let Some(peer) = member
+            && out_of_reach::explains_failure(&peer, &error, &self.dial_scheduler.contacts, directory, links)
+        {
+            return out_of_reach::note_failure(&peer, &mut self.dial_scheduler, directory, links, ctx);
+        }
         let now = ctx.now.time;
         let is_unfinished = matches!(error, DialError::Unfinished(_));
         // While this peer is cut off, no linked peer can report that the remote peer is back, and the remote
         // peer may be unable to dial this one. So the backoff is kept short.
         let is_urgent = matches!(error, DialError::Unreachable(_)) && links.is_cut_off();
-        let (address, peer, failures) = match self.dial_scheduler.end(op) {
+        let (address, peer, failures) = match purpose {
             Some(DialPurpose::Bootstrap(address)) => {
                 let bootstrap = &mut self.dial_scheduler.bootstrap;
                 let failures = bootstrap.failed(&address, error.to_failure(), now, &mut ctx.rng);

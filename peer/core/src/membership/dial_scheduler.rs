@@ -55,7 +55,7 @@ pub(crate) enum DialPurpose {
         address: Address,
         visit: bool,
     },
-    /// A visit to a peer that was forgotten here.
+    /// A visit to a peer that was forgotten here, or to a member whose addresses have not worked from here.
     Forgotten,
 }
 
@@ -108,7 +108,7 @@ impl DialScheduler {
     }
 
     /// Dials a forgotten peer once, when the other dials leave room. If it answers, its hello makes it a
-    /// member again.
+    /// member again. Also serves for a member that is out of reach (see `out_of_reach.rs`).
     pub(crate) fn recheck(&mut self, peer: PeerId, address: Address, ctx: &mut Context) {
         if self.forgotten.len() < TOMBSTONES_MAX {
             self.forgotten.insert(peer, address);
@@ -224,7 +224,7 @@ impl DialScheduler {
     fn dial_forgotten(&mut self, width: usize, directory: &Directory, links: &Links, ctx: &mut Context) {
         while self.dialling < width && links.len() + self.dialling < ctx.config.limits.links_max {
             let Some((peer, address)) = self.forgotten.pop_first() else { break };
-            if directory.members.get(&peer).is_none()
+            if directory.members.get(&peer).is_none_or(Member::is_out_of_reach)
                 && !links.is_reached(&peer)
                 && !self.banned.contains(&peer)
             {

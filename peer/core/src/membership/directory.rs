@@ -118,9 +118,15 @@ impl Directory {
         self.members.iter().map(|(peer, _)| peer)
     }
 
-    /// The other peers that have no address, by id.
+    /// The members that have no address, or only addresses that some peers may be unable to dial, by id.
     pub(crate) fn list_hidden(&self) -> Vec<PeerId> {
-        self.members.iter().filter(|(_, member)| !member.is_reachable).map(|(peer, _)| *peer).collect()
+        let is_hidden = |member: &Member| !member.is_reachable || member.record.record.is_partly_reachable;
+        self.members.iter().filter(|(_, member)| is_hidden(member)).map(|(peer, _)| *peer).collect()
+    }
+
+    /// Whether a member has an address that is not known to fail from here.
+    pub(crate) fn is_reachable(&self, peer: &PeerId) -> bool {
+        self.members.get(peer).is_some_and(|member| member.is_reachable)
     }
 
     /// Checksum of the known peer ids, which pings carry for comparison.

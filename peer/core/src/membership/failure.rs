@@ -45,6 +45,9 @@ pub(crate) struct Contact {
     /// The member once had a link for [`ANCHORED_AFTER`]. It is never evicted from a full member table, so
     /// that a flood of newcomers cannot displace all long-known members.
     pub(crate) is_anchor: bool,
+    /// A dial has reached the member, or it has connected from a private address, since this machine's
+    /// addresses last changed.
+    pub(super) was_in_reach: bool,
     /// The index of the next address to dial, modulo the number of addresses in the member's record.
     address: usize,
     /// Since when the member has been suspected; `None` if it is not.
@@ -154,6 +157,18 @@ impl Contacts {
         if let Some(contact) = self.all.get_mut(peer) {
             contact.address = contact.address.wrapping_add(1);
             contact.retry.failed(now, rng);
+        }
+    }
+
+    /// Records that the member cannot be dialled from here. It stays suspected only if another peer has
+    /// reported it missing at `since` or later.
+    pub(super) fn note_out_of_reach(&mut self, peer: &PeerId, since: Time) {
+        let Some(contact) = self.all.get_mut(peer) else { return };
+        contact.last_error = None;
+        if contact.is_suspected() && contact.missed.is_some_and(|at| at >= since) {
+            contact.is_gone = true;
+        } else {
+            self.note_alive(peer);
         }
     }
 

@@ -23,7 +23,8 @@ pub(crate) struct Member {
     pub(crate) record: Arc<SignedRecord>,
     /// When this record arrived; zero if it was loaded at startup.
     pub(super) received_at: Time,
-    /// Whether the record has an address. Cached, so that a scan of thousands of members reads no record.
+    /// Whether the record has an address, and the member is not out of reach from here. Cached, so that a scan
+    /// of thousands of members reads no record.
     pub(crate) is_reachable: bool,
     /// The member's site, and whether other sites can dial it. Cached for the same reason.
     pub(crate) location: Location,
@@ -44,6 +45,18 @@ impl Member {
         let mark = short_id(&record);
         let location = record.record.location();
         Self { record, received_at, is_reachable, location, introducer, certificate_since_s, mark }
+    }
+
+    /// Whether the member has addresses, but none that works from here (see `out_of_reach.rs`).
+    pub(crate) fn is_out_of_reach(&self) -> bool {
+        !self.is_reachable && !self.record.record.addresses.is_empty()
+    }
+
+    /// Treats the member as one without an address, or ends that.
+    pub(super) fn set_out_of_reach(&mut self, is_out_of_reach: bool) {
+        let record = &self.record.record;
+        self.is_reachable = !is_out_of_reach && !record.addresses.is_empty();
+        self.location.is_exposed = !is_out_of_reach && record.location().is_exposed;
     }
 
     /// Whether this peer can expect to dial the member: it has an address, and one for other sites if it is

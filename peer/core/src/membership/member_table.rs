@@ -150,11 +150,26 @@ impl MemberTable {
             return Change::Joined;
         };
         member.introducer = old.introducer;
+        let record = &member.record.record;
+        if old.is_out_of_reach()
+            && record.is_partly_reachable
+            && record.addresses == old.record.record.addresses
+        {
+            member.set_out_of_reach(true);
+        }
         if old.record.certificate == member.record.certificate {
             member.certificate_since_s = old.certificate_since_s;
         }
         self.known.insert(member);
         Change::Renewed
+    }
+
+    /// Treats a member as one without an address, or ends that.
+    pub(super) fn set_out_of_reach(&mut self, peer: &PeerId, is_out_of_reach: bool) {
+        if let Some(mut member) = self.known.remove(peer) {
+            member.set_out_of_reach(is_out_of_reach);
+            self.known.insert(member);
+        }
     }
 
     /// Forgets a member and leaves a tombstone.

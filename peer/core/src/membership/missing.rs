@@ -102,7 +102,7 @@ pub(super) fn unrefuted_report(
         None => directory.members.tombstones.forgotten(peer),
     }?;
     let can_all_dial = ctx.sites.can_all_dial(signed.record.location(), !signed.record.addresses.is_empty());
-    (!can_all_dial).then(|| Missing::from(&**signed))
+    (!can_all_dial || signed.record.is_partly_reachable).then(|| Missing::from(&**signed))
 }
 
 /// Dials a member that is reported missing, or forwards the report if the member cannot be dialled.
@@ -133,7 +133,7 @@ fn suspect_member(
     // This peer has a link to the member. If some peers cannot dial the member, pass the report to the
     // member, so that it refutes it.
     if let Some(link) = links.active_link_to(&missing.peer).map(|session| session.link) {
-        if !ctx.sites.can_all_dial(member.location, member.is_reachable) {
+        if known.is_partly_reachable || !ctx.sites.can_all_dial(member.location, member.is_reachable) {
             links.send(link, SendPriority::Control, Message::Missed { peers: vec![*missing] }, ctx);
         }
         return;

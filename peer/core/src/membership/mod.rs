@@ -36,6 +36,7 @@ mod marks;
 mod member_table;
 mod missing;
 mod near_links;
+mod out_of_reach;
 mod own_record;
 mod renewals;
 mod search;
@@ -69,7 +70,7 @@ use crate::failure_domain::FailureDomains;
 use crate::links::{Links, Session, handshake};
 use crate::message::{Hello, Message, Missing};
 use crate::types::bounds::RECORD_ADDRESSES_MAX;
-use crate::types::{Address, LinkId, OpId, PeerId, Time, WallTime};
+use crate::types::{Address, LinkId, OpId, PeerId, WallTime};
 use crate::view::Size;
 
 pub(crate) use self::directory::Directory;
@@ -289,16 +290,13 @@ impl Membership {
             }
             Change::Renewed => {
                 ctx.output(Output::SaveRecord { record: record.clone() });
-                self.connector.dial_scheduler.contacts.renewed(&peer, Time::ZERO);
-                if !self.directory.is_dialable(&peer, &ctx.sites) {
-                    self.connector.dial_scheduler.contacts.note_alive(&peer);
-                }
+                self.connector.record_renewed(&peer, &self.directory, ctx);
             }
             // `false`: the member has not fallen silent.
             Change::Left => self.drop_member(record, "it said that it leaves", false, ctx),
         }
         if let Some(session) = links.active_link_to_mut(&peer) {
-            session.reachable = !record.record.addresses.is_empty();
+            session.reachable = self.directory.is_reachable(&peer);
             session.location = record.record.location();
             session.apart = FailureDomains::between(&ctx.config, &record.record);
             // The link may still use the member's old certificate. If so, the driver opens a new link.
@@ -485,6 +483,7 @@ impl Membership {
         let peer = session.peer.clone();
         let dialled = session.dialled;
         let is_ordinary = session.is_ordinary();
+        out_of_reach::link_ready(session, &mut self.connector.dial_scheduler, &mut self.directory, ctx);
         let contacts = &mut self.connector.dial_scheduler.contacts;
         let report = missing::unrefuted_report(&peer.id, &self.directory, contacts, ctx);
         contacts.linked(peer.id, now);

@@ -78,6 +78,7 @@ impl OwnRecord {
             software: ctx.config.software.clone(),
             is_partial: ctx.config.holds.is_partial(),
             knows_sites: ctx.config.knows_sites,
+            is_partly_reachable: ctx.is_partly_reachable(),
             keeping: ctx.config.announces_keeping.then_some(keeping),
         };
         self.members_forgotten = 0;
@@ -138,7 +139,8 @@ impl OwnRecord {
         ctx: &mut Context,
     ) {
         let is_answered = |own: &Arc<SignedRecord>| own.record.sequence > missing.sequence;
-        if !ctx.sites.can_all_dial(ctx.sites.location, !ctx.config.advertise.is_empty())
+        let can_all_dial = ctx.sites.can_all_dial(ctx.sites.location, !ctx.config.advertise.is_empty());
+        if (!can_all_dial || ctx.is_partly_reachable())
             && missing.incarnation == duplicates.advertised_incarnation(ctx.incarnation)
             && missing.sequence <= sequence_max(ctx.now)
             && !directory.own().is_some_and(is_answered)

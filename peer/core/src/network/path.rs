@@ -7,7 +7,7 @@
 use core::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::types::{OpId, PeerId};
+use crate::types::{Address, OpId, PeerId, WallTime};
 
 /// Neighbours that a peer keeps track of, and that one message names. A further one replaces a neighbour that
 /// does not answer.
@@ -81,6 +81,40 @@ pub struct Punch {
     pub is_client: bool,
 }
 
+/// The addresses and roles of the last punched link to a peer. With them, the two peers can punch again without
+/// an introducer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PunchedPath {
+    pub peer: PeerId,
+    pub ends: LinkEnds,
+    /// This side was the client in TLS.
+    pub is_client: bool,
+    /// How far this peer's wall clock was ahead of the remote peer's.
+    pub clock_ahead_ms: i64,
+    /// When the link opened, or once it has ended, when its last frame arrived.
+    pub last_seen: WallTime,
+}
+
+/// A short connection to a linked peer, to learn from which address that peer sees it come.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FamilyProbe {
+    /// The peer that has to answer.
+    pub peer: PeerId,
+    /// Where it may be dialled, best first.
+    pub addresses: Vec<Address>,
+    /// Whether to connect over IPv4, or else over IPv6.
+    pub is_ipv4: bool,
+}
+
+/// The source of a connection of this peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ObservedSource {
+    /// As its socket reports it.
+    pub local: SocketAddr,
+    /// As the remote peer sees it.
+    pub public: SocketAddr,
+}
+
 /// How a NAT maps the port of outgoing TCP connections, judging by where other peers see them come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum NatMapping {
@@ -133,10 +167,37 @@ pub enum PunchStep {
     Request(NatMapping),
     /// The sender, whose NAT has this mapping, waits for `Start`.
     Accept(NatMapping),
+    /// As `Request`, but the sender connects from this address, and not from where the introducer sees it.
+    RequestAt(SocketAddr),
+    /// As `Accept`, but the sender connects from this address.
+    AcceptAt(SocketAddr),
     /// The receiver connects now. The sender connects half a round trip after it has sent this.
     Start,
     /// The negative response to `Request`.
     Refuse(PunchRefusal),
+}
+
+impl PunchStep {
+    /// Whether the sender asks for a link, and waits for an answer.
+    pub(crate) fn is_request(self) -> bool {
+        matches!(self, Self::Request(_) | Self::RequestAt(_))
+    }
+
+    /// The address that the sender has named for itself, if any.
+    pub fn own_address(self) -> Option<SocketAddr> {
+        match self {
+            Self::RequestAt(address) | Self::AcceptAt(address) => Some(address),
+            _ => None,
+        }
+    }
+
+    /// What the sender says about its NAT.
+    pub(crate) fn mapping(self) -> NatMapping {
+        match self {
+            Self::Request(mapping) | Self::Accept(mapping) => mapping,
+            _ => NatMapping::Unknown,
+        }
+    }
 }
 
 /// Why a request for a punch is refused.
@@ -152,6 +213,8 @@ pub enum PunchRefusal {
     Disabled,
     /// Both mappings are [`NatMapping::Varying`].
     PortsVary,
+    /// The peer has no public address of the family (IPv4 or IPv6) that the request names.
+    OtherFamily,
 }
 
 /// How a peer is reached if neither it nor the local peer can be dialled, and the two have no shortcut.
@@ -181,6 +244,10 @@ pub enum Obstacle {
     RemoteNatChangesPorts,
     /// A punch has failed although neither NAT is known to change ports.
     Blocked,
+    /// One peer has only IPv4, and the other only IPv6.
+    NoCommonFamily,
+    /// The remote peer seems to be on this peer's LAN, but does not answer at its local address.
+    BlockedOnLan,
 }
 
 impl Obstacle {
@@ -199,6 +266,12 @@ impl Obstacle {
             Self::OwnNatChangesPorts => with_fix("this peer's NAT changes its ports"),
             Self::RemoteNatChangesPorts => with_fix("that peer's NAT changes its ports"),
             Self::Blocked => with_fix("the two NATs let no connection through"),
+            Self::NoCommonFamily => {
+                "one peer has only IPv4 and the other only IPv6; give one of them both".to_owned()
+            }
+            Self::BlockedOnLan => format!(
+                "it does not answer at its LAN address; allow TCP {port} and UDP 7449 in both machines' firewalls"
+            ),
         }
     }
 }
@@ -211,6 +284,7 @@ impl From<PunchRefusal> for Obstacle {
             PunchRefusal::Unsupported => Self::Unsupported,
             PunchRefusal::Disabled => Self::DisabledThere,
             PunchRefusal::PortsVary => Self::BothChangePorts,
+            PunchRefusal::OtherFamily => Self::NoCommonFamily,
         }
     }
 }

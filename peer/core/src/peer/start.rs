@@ -7,6 +7,7 @@ use crate::data::erasure::StoredErasures;
 use crate::data::register::StoredRegister;
 use crate::membership::KnownRecords;
 use crate::network::ban::Ban;
+use crate::network::path::PunchedPath;
 use crate::retention::KnownHolder;
 use crate::types::{PeerId, WallTime};
 
@@ -21,6 +22,8 @@ pub struct Start {
     pub known: KnownRecords,
     /// The last [`Output::SaveNeighbours`](crate::Output::SaveNeighbours) of an earlier run.
     pub neighbours: Vec<(PeerId, SocketAddr)>,
+    /// The last [`Output::SavePunchedPaths`](crate::Output::SavePunchedPaths) of an earlier run.
+    pub punched_paths: Vec<PunchedPath>,
     /// The last [`Output::SaveHolders`](crate::Output::SaveHolders) of an earlier run.
     pub holders: Vec<KnownHolder>,
     /// Number of transactions in the store.

@@ -8,7 +8,7 @@ use crate::types::{PeerId, Time};
 use crate::view::Size;
 
 /// How long an attempt counts towards the limits.
-const WINDOW: Duration = Duration::from_secs(10 * 60);
+pub(super) const WINDOW: Duration = Duration::from_secs(10 * 60);
 /// Maximum number of attempts within `WINDOW`.
 const ATTEMPTS_MAX: usize = 512;
 /// Maximum number of attempts within `WINDOW` at addresses that one peer has named, so that it can neither
@@ -47,10 +47,11 @@ impl AttemptLog {
         self.0.push((now, attempt));
     }
 
-    /// Takes back the latest attempt at an address, because a link to that address has opened.
+    /// Takes back the latest attempt at an address, because a link to that address has opened. That attempt may
+    /// have been charged to two sources.
     pub(super) fn refund(&mut self, target: IpAddr) {
-        if let Some(latest) = self.0.iter().rposition(|(_, attempt)| attempt.target == target) {
-            self.0.remove(latest);
+        if let Some(&(latest, _)) = self.0.iter().rfind(|(_, attempt)| attempt.target == target) {
+            self.0.retain(|(at, attempt)| *at != latest || attempt.target != target);
         }
     }
 }

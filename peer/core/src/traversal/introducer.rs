@@ -1,11 +1,21 @@
 //! The role of the *introducer*: a peer that helps two other peers behind NATs to link. It tells each peer
 //! the public address at which it sees the other, and forwards the *steps* (messages) by which the two agree
 //! on a hole punch. It keeps no state about a pair, and opens no connection.
+//!
+//! A peer on the introducer's own LAN is seen at a private address. It shares the introducer's NAT, so a peer
+//! on the internet is told the introducer's public IP address in its place.
+
+use core::net::SocketAddr;
+use std::time::Duration;
 
 use super::topology::Topology;
 use crate::links::Session;
+use crate::network::address::AddressScope;
 use crate::network::path::{LinkPath, NEIGHBOURS_MAX, PunchRefusal, PunchStep, TraversalMessage};
 use crate::types::{LinkId, PeerId};
+
+/// The least pause between two requests for this peer's own public address on one link. Guess.
+const OBSERVE_PAUSE: Duration = Duration::from_secs(10);
 
 /// Answers an `Observe` request with the address at which this peer sees the sender.
 ///
@@ -35,21 +45,78 @@ pub(super) fn report_address(link: LinkId, finds_neighbours: bool, net: &mut Top
     }
 }
 
-/// Forwards a step to the peer `to`, with the address at which this peer sees the sender. The sender thus
-/// cannot choose where `to` connects. If a request cannot be forwarded, the sender gets a refusal.
+/// Forwards a step to the peer `to`, with the address at which this peer sees the sender. If a request cannot
+/// be forwarded, the sender gets a refusal.
 pub(super) fn forward_step(link: LinkId, to: PeerId, step: PunchStep, net: &mut Topology<'_>) {
     let Some(sender) = net.links.get(link) else { return };
     let from = sender.peer.id;
     let address = sender.public_address();
     // A step without a known sender address, or to the sender itself, fails like one to an unlinked peer.
-    match check_destination(net.links.active_link_to(&to).filter(|_| address.is_some() && to != from)) {
-        Ok(onward) => net.send(onward, TraversalMessage::Introduced { from, address, step }),
-        Err(refusal) if matches!(step, PunchStep::Request(_)) => {
+    let onward = check_destination(net.links.active_link_to(&to).filter(|_| address.is_some() && to != from))
+        .and_then(|onward| {
+            // The answer will take the opposite way.
+            require_own_address(link, onward, net)?;
+            require_own_address(onward, link, net)?;
+            Ok(onward)
+        });
+    match onward {
+        Ok(onward) => {
+            let Some(destination) = net.links.get(onward) else { return };
+            let step = match step {
+                PunchStep::RequestAt(own) => PunchStep::RequestAt(translate(own, destination)),
+                PunchStep::AcceptAt(own) => PunchStep::AcceptAt(translate(own, destination)),
+                other => other,
+            };
+            let address = address.map(|seen| translate(seen, destination));
+            net.send(onward, TraversalMessage::Introduced { from, address, step });
+        }
+        Err(refusal) if step.is_request() => {
             let step = PunchStep::Refuse(refusal);
             net.send(link, TraversalMessage::Introduced { from: to, address: None, step });
         }
         Err(_) => {}
     }
+}
+
+/// Whether `address` is a private IPv4 address, which the remote peer of `destination` cannot reach from the
+/// internet.
+fn needs_translation(address: SocketAddr, destination: &Session) -> bool {
+    let is_ipv4_in =
+        |at: SocketAddr, scope: AddressScope| at.is_ipv4() && AddressScope::of(at.ip()) == Some(scope);
+    is_ipv4_in(address, AddressScope::Private)
+        && destination.public_address().is_some_and(|remote| is_ipv4_in(remote, AddressScope::Global))
+}
+
+/// The address at which the remote peer of `destination` reaches `address`, if this peer's NAT preserves
+/// ports. The IP address is the one at which that same peer sees this one, so its lie would mislead only
+/// itself.
+fn translate(address: SocketAddr, destination: &Session) -> SocketAddr {
+    match destination.traversal.observed {
+        Some(own) if needs_translation(address, destination) => SocketAddr::new(own.ip(), address.port()),
+        _ => address,
+    }
+}
+
+/// Fails if the address of the link `source` has to be translated for the link `destination`, and this peer
+/// does not know its own public address there. It then asks for that address.
+fn require_own_address(
+    source: LinkId,
+    destination: LinkId,
+    net: &mut Topology<'_>,
+) -> Result<(), PunchRefusal> {
+    let now = net.ctx.now.time;
+    let address = net.links.get(source).and_then(Session::public_address);
+    let Some(session) = net.links.get_mut(destination) else { return Ok(()) };
+    if session.traversal.observed.is_some()
+        || !address.is_some_and(|address| needs_translation(address, session))
+    {
+        return Ok(());
+    }
+    if session.traversal.asked_at.is_none_or(|at| now.since(at) >= OBSERVE_PAUSE) {
+        session.traversal.asked_at = Some(now);
+        net.send(destination, TraversalMessage::Observe { finds_neighbours: false });
+    }
+    Err(PunchRefusal::Busy)
 }
 
 /// Returns the link on which to forward a step to its destination, or the reason why the step cannot be

@@ -9,33 +9,42 @@
 //! |---|---|---|
 //! | `Neighbours` | finds the peers on this peer's LAN, and dials their local addresses | `Neighbours` |
 //! | `Punches` | links to a few peers through NATs | `Punches` |
+//! | `KnownPaths` | remembers the addresses of punched links, and retries lost ones without an introducer | `Punches` |
 //! | `observation.rs` | learns where other peers see this one, and what that says about its NAT | `Observe` |
 //! | `introducer.rs` | serves other peers: reports their addresses, and forwards the messages of their punches | |
 //!
-//! A peer that can be dialled sets none of these timers, unless it has a neighbour that cannot.
+//! A peer that all members can dial sets none of these timers, unless it has a neighbour that cannot be
+//! dialled.
 
 mod attempt_log;
 mod beacons;
 mod introducer;
+mod known_paths;
 mod neighbour;
 mod neighbours;
 mod observation;
+mod other_family;
 mod pair;
 mod punches;
 mod ring;
+mod route;
 mod topology;
 
 use core::net::SocketAddr;
 
+pub(crate) use self::neighbour::HintSource;
 use self::neighbours::Neighbours;
 pub(crate) use self::observation::request_observations;
 use self::punches::Punches;
 pub(crate) use self::topology::Topology;
 use crate::context::Context;
 use crate::context::timers::Timer;
+use crate::event::DialError;
 use crate::links::{Links, Session};
 use crate::membership::Membership;
-use crate::network::path::{Detour, LinkPath, LocalAddress, TraversalMessage};
+use crate::network::path::{
+    Detour, LinkPath, LocalAddress, ObservedSource, Obstacle, PunchedPath, TraversalMessage,
+};
 use crate::types::{LinkId, OpId, PeerId, TransportKind};
 use crate::view::presence::name_of;
 use crate::view::{PeerView, Size};
@@ -52,8 +61,14 @@ pub(crate) struct Traversal {
 
 impl Traversal {
     /// Starts the subsystem. `remembered` lists the neighbours that earlier runs have stored, with their LAN
-    /// addresses.
-    pub(crate) fn start(&mut self, remembered: &[(PeerId, SocketAddr)], ctx: &mut Context) {
+    /// addresses, and `punched` their links through NATs.
+    pub(crate) fn start(
+        &mut self,
+        remembered: &[(PeerId, SocketAddr)],
+        punched: &[PunchedPath],
+        ctx: &mut Context,
+    ) {
+        self.punches.known_paths.load(punched);
         self.neighbours.load(remembered, ctx);
         start_timers(ctx);
     }
@@ -62,13 +77,21 @@ impl Traversal {
         self.neighbours.sizes().into_iter().chain(self.punches.sizes())
     }
 
-    /// Replaces this machine's LAN addresses. If they have changed, the search for neighbours starts again.
-    pub(crate) fn set_local_addresses(&mut self, mut addresses: Vec<LocalAddress>, net: &mut Topology<'_>) {
+    /// Replaces this machine's LAN addresses, and returns whether they have changed. If so, the search for
+    /// neighbours starts again, and lost links are retried soon.
+    pub(crate) fn set_local_addresses(
+        &mut self,
+        mut addresses: Vec<LocalAddress>,
+        net: &mut Topology<'_>,
+    ) -> bool {
         addresses.truncate(OWN_ADDRESSES_MAX);
-        if addresses != net.ctx.local_addresses {
+        let has_changed = addresses != net.ctx.local_addresses;
+        if has_changed {
             net.ctx.local_addresses = addresses;
             self.neighbours.restart_search(net);
+            self.punches.local_addresses_changed();
         }
+        has_changed
     }
 
     /// Runs on `Timer::Punches`. No punch is made to a *promising* neighbour, which is one that a link over
@@ -134,13 +157,18 @@ impl Traversal {
         }
     }
 
-    pub(crate) fn dial_failed(&mut self, op: OpId, links: &Links, ctx: &mut Context) {
-        self.neighbours.dial_failed(op);
+    /// Handles this peer's public address in the address family that its links do not use.
+    pub(crate) fn other_family_observed(&mut self, source: ObservedSource, ctx: &Context) {
+        self.punches.other_family.observed(source, ctx.now.time);
+    }
+
+    pub(crate) fn dial_failed(&mut self, op: OpId, error: &DialError, links: &Links, ctx: &mut Context) {
+        self.neighbours.dial_failed(op, error);
         self.punches.dial_failed(op, links, ctx);
     }
 
-    /// Sets [`PeerView::detour`] for the peers to which this peer has no direct link because neither has an
-    /// address: the peer that traffic goes through, and why there is no shortcut.
+    /// Sets [`PeerView::detour`] for the peers to which this peer has no direct link because neither can
+    /// dial the other: the peer that traffic goes through, and why there is no shortcut.
     pub(crate) fn add_detours(
         &self,
         peers: &mut [PeerView],
@@ -148,14 +176,14 @@ impl Traversal {
         links: &Links,
         ctx: &Context,
     ) {
-        if ctx.config.traversal.is_none() || !ctx.config.advertise.is_empty() {
+        if ctx.config.traversal.is_none() || !ctx.needs_punches() {
             return;
         }
         // Without a link to a peer, the view names the remote peer of any ordinary link as the way to it.
         let hub =
             links.active().find(|session| session.is_ordinary()).map(|session| name_of(&session.peer.uri));
         let untried = punches::obstacle_of_untried(links, ctx);
-        for peer in peers.iter_mut().filter(|peer| peer.addresses.is_empty()) {
+        for peer in peers.iter_mut().filter(|peer| !membership.directory.is_reachable(&peer.id)) {
             let via = match &peer.link {
                 Some(link) if link.transport == TransportKind::Relayed => {
                     link.address.as_str().strip_prefix("via ")
@@ -166,16 +194,20 @@ impl Traversal {
                 None if links.linked() == 0 || membership.connector.is_shut_out(&peer.id) => continue,
                 None => hub,
             };
-            let obstacle = self.punches.obstacle(&peer.id).unwrap_or(untried);
+            let obstacle = if self.neighbours.is_blocked(&peer.id) {
+                Obstacle::BlockedOnLan
+            } else {
+                self.punches.obstacle(&peer.id).unwrap_or(untried)
+            };
             peer.detour = Some(Detour { via: via.map(str::to_owned), obstacle });
         }
     }
 }
 
-/// Starts the timers of the parts if this peer has no address. Each part then sets its own timer for as long
-/// as it has work.
+/// Starts the timers of the parts if some members cannot dial this peer. Each part then sets its own timer for
+/// as long as it has work.
 pub(crate) fn start_timers(ctx: &mut Context) {
-    let Some(config) = ctx.config.traversal.filter(|_| ctx.config.advertise.is_empty()) else { return };
+    let Some(config) = ctx.config.traversal.filter(|_| ctx.needs_punches()) else { return };
     let now = ctx.now.time;
     ctx.wake_at(Timer::Observe, (ctx.config.discovery.lan || config.punches).then_some(now));
     ctx.wake_at(Timer::Neighbours, ctx.config.discovery.lan.then_some(now));

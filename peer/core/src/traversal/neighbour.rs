@@ -12,11 +12,11 @@ use core::net::SocketAddr;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::attempt_log::{Attempt, AttemptLog};
+use super::attempt_log::{Attempt, AttemptLog, WINDOW};
 use super::beacons::pause_after;
 use super::topology::Topology;
 use crate::context::Context;
-use crate::event::Output;
+use crate::event::{DialError, Output};
 use crate::network::path::LOCAL_ADDRESSES_MAX;
 use crate::types::{LinkId, OpId, PeerId, Time};
 
@@ -25,16 +25,38 @@ use crate::types::{LinkId, OpId, PeerId, Time};
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of failed dials to one hint in ten minutes.
 const HINT_DIALS_MAX: usize = 3;
+/// A beacon after this long a pause is news: the neighbour has started, or a firewall has opened. Guess: longer
+/// than the pauses of a peer that looks for a neighbour.
+const BEACON_SILENCE_MIN: Duration = Duration::from_secs(60);
 /// Attempts to exchange addresses through an observer that has named the neighbour. The number is a guess.
 const EXCHANGES_MAX: u8 = 3;
+
+/// Where a hint comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HintSource {
+    Beacon,
+    Exchange,
+}
+
+/// An unproven address.
+#[derive(Debug, Clone, Copy)]
+struct Hint {
+    address: SocketAddr,
+    next_dial: Time,
+    /// The last dial to the address, while it is under way.
+    pending: Option<OpId>,
+    has_failed: bool,
+}
 
 /// What this peer knows about one neighbour, and the state of its attempts to link to it.
 #[derive(Debug, Default)]
 pub(super) struct Neighbour {
     /// Where the neighbour listened during the last local link.
     pub(super) proven: Option<SocketAddr>,
-    /// Unproven addresses, in the order in which they are dialled.
-    hints: VecDeque<SocketAddr>,
+    /// The newest first.
+    hints: VecDeque<Hint>,
+    /// When the neighbour's last beacon arrived.
+    heard_at: Option<Time>,
     /// The peer that has seen the neighbour at this peer's public address, and can relay an exchange of local
     /// addresses.
     pub(super) observer: Option<PeerId>,
@@ -74,19 +96,33 @@ impl Neighbour {
         self.failures == 0
     }
 
-    /// Allows an attempt as soon as none is under way.
-    pub(super) fn end_backoff(&mut self) {
-        self.failures = 0;
+    /// Whether the neighbour has a local address at which it does not answer.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.hints.iter().any(|hint| hint.has_failed)
     }
 
-    /// Adds an address. A new one is dialled at once, even while a dial to an older one is timing out.
-    pub(super) fn add_hint(&mut self, hint: SocketAddr) {
-        self.end_backoff();
-        if !self.hints.contains(&hint) {
-            self.hints.push_front(hint);
+    /// Allows an attempt at every address as soon as none is under way.
+    pub(super) fn end_backoff(&mut self) {
+        self.failures = 0;
+        for hint in &mut self.hints {
+            hint.next_dial = Time::ZERO;
+        }
+    }
+
+    /// Adds an address. A new one is dialled at once, even while a dial to an older one is timing out. A known
+    /// one is dialled at once only if its beacon ends a silence.
+    pub(super) fn add_hint(&mut self, address: SocketAddr, source: HintSource, now: Time) {
+        if source == HintSource::Beacon
+            && self.heard_at.replace(now).is_none_or(|at| now.since(at) >= BEACON_SILENCE_MIN)
+        {
+            self.end_backoff();
+        }
+        if self.hints.iter().all(|hint| hint.address != address) {
+            self.failures = 0;
+            self.hints.push_front(Hint { address, next_dial: now, pending: None, has_failed: false });
             self.hints.truncate(LOCAL_ADDRESSES_MAX);
             // Forget the attempt under way, so that the new address need not wait for it.
-            if self.proven != Some(hint) {
+            if self.proven != Some(address) {
                 self.pending = None;
                 self.last_attempt = None;
             }
@@ -96,7 +132,7 @@ impl Neighbour {
     pub(super) fn set_observer(&mut self, observer: PeerId) {
         self.observer = Some(observer);
         self.exchanges = 0;
-        self.end_backoff();
+        self.failures = 0;
     }
 
     /// Stops further exchanges, because the neighbour's addresses have arrived.
@@ -106,14 +142,26 @@ impl Neighbour {
 
     pub(super) fn link_ready(&mut self) {
         self.hints.clear();
+        self.heard_at = None;
         self.pending = None;
         self.failures = 0;
         self.exchanges = 0;
     }
 
-    pub(super) fn dial_failed(&mut self, op: OpId) {
+    /// Handles a failed dial. A hint at which another machine has answered is dropped.
+    pub(super) fn dial_failed(&mut self, op: OpId, error: &DialError) {
+        if matches!(error, DialError::OtherPeer { .. }) {
+            self.hints.retain(|hint| hint.pending != Some(op));
+        }
+        self.note_failure(op);
+    }
+
+    fn note_failure(&mut self, op: OpId) {
         if self.pending.take_if(|pending| *pending == op).is_some() {
             self.failures = self.failures.saturating_add(1);
+        }
+        for hint in &mut self.hints {
+            hint.has_failed |= hint.pending.take_if(|pending| *pending == op).is_some();
         }
     }
 
@@ -124,22 +172,20 @@ impl Neighbour {
         let is_cut_off = net.links.is_cut_off();
         let waited = self.last_attempt.map_or(Duration::MAX, |at| now.since(at));
         if let Some(op) = self.pending.filter(|_| waited >= ATTEMPT_TIMEOUT) {
-            self.dial_failed(op);
+            self.note_failure(op);
         }
-        if self.pending.is_some() || waited < pause_after(self.failures, is_cut_off) {
+        let is_expected = is_cut_off || net.is_member(&peer);
+        self.hints.retain(|hint| may_dial(peer, hint.address, net) && (is_expected || !hint.has_failed));
+        if self.pending.is_some()
+            || self.dial_hint(peer, log, net)
+            || waited < pause_after(self.failures, is_cut_off)
+        {
             return;
         }
-        self.hints.retain(|hint| is_usable_hint(peer, *hint, log, net));
         // A neighbour that is no longer a member is not dialled, unless this peer is cut off from the wider
         // network. That neighbour dials this peer when it returns.
-        let proven = self
-            .proven
-            .filter(|address| (is_cut_off || net.is_member(&peer)) && may_dial(peer, *address, net));
-        if let Some(address) = self.hints.pop_front() {
-            self.hints.push_back(address);
-            log.add(attempt_at(peer, address, net), now);
-            self.dial(peer, address, net.ctx);
-        } else if let Some(relay) =
+        let proven = self.proven.filter(|address| is_expected && may_dial(peer, *address, net));
+        if let Some(relay) =
             self.observer.and_then(|observer| net.links.active_link_to(&observer)).map(|session| session.link)
             && self.exchanges < EXCHANGES_MAX
             && (proven.is_none() || self.failures > 0)
@@ -152,6 +198,27 @@ impl Neighbour {
             // There is nothing to try, so the neighbour no longer counts as promising.
             self.failures = self.failures.max(1);
         }
+    }
+
+    /// Dials a hint if one is due, and returns whether it has.
+    ///
+    /// The allowed dials are spread evenly, so that the link opens soon after a firewall was corrected. While no
+    /// beacons arrive, one dial is saved for the first beacon.
+    fn dial_hint(&mut self, peer: PeerId, log: &mut AttemptLog, net: &mut Topology<'_>) -> bool {
+        let now = net.ctx.now.time;
+        let hears_beacons = self.heard_at.is_some_and(|at| now.since(at) < WINDOW);
+        let dials_max = HINT_DIALS_MAX - usize::from(!hears_beacons);
+        let is_due = |hint: &Hint| {
+            hint.next_dial <= now && log.allows(attempt_at(peer, hint.address, net), dials_max, now)
+        };
+        let Some(index) = self.hints.iter().position(is_due) else { return false };
+        let Hint { address, has_failed, .. } = self.hints[index];
+        log.add(attempt_at(peer, address, net), now);
+        self.dial(peer, address, net.ctx);
+        // The peer with the higher id halves its first pause, so that the two peers take turns.
+        let pause = WINDOW / dials_max as u32 / if !has_failed && net.ctx.me > peer { 2 } else { 1 };
+        self.hints[index] = Hint { address, next_dial: now + pause, pending: self.pending, has_failed };
+        true
     }
 
     fn dial(&mut self, peer: PeerId, address: SocketAddr, ctx: &mut Context) {

@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 
 use super::attempt_log::AttemptLog;
 use super::beacons::BeaconSchedule;
-use super::neighbour::{ATTEMPT_TIMEOUT, Neighbour, is_on_lan, is_usable_hint};
+use super::neighbour::{ATTEMPT_TIMEOUT, HintSource, Neighbour, is_on_lan, is_usable_hint};
 use super::topology::Topology;
 use crate::context::Context;
 use crate::context::timers::Timer;
-use crate::event::Output;
+use crate::event::{DialError, Output};
 use crate::links::Session;
 use crate::network::path::{LOCAL_ADDRESSES_MAX, LinkPath, NEIGHBOURS_MAX, TraversalMessage};
 use crate::types::{LinkId, OpId, PeerId, TransportKind};
@@ -44,6 +44,11 @@ impl Neighbours {
     /// Whether the peer is a neighbour that a local link may yet reach.
     pub(super) fn is_promising(&self, peer: &PeerId) -> bool {
         self.all.get(peer).is_some_and(Neighbour::is_promising)
+    }
+
+    /// Whether the peer has a local address at which it does not answer.
+    pub(super) fn is_blocked(&self, peer: &PeerId) -> bool {
+        self.all.get(peer).is_some_and(Neighbour::is_blocked)
     }
 
     pub(super) fn load(&mut self, remembered: &[(PeerId, SocketAddr)], ctx: &mut Context) {
@@ -88,12 +93,18 @@ impl Neighbours {
     }
 
     /// Handles a possible LAN address of `peer`, from a beacon or from that peer itself.
-    pub(crate) fn add_hint(&mut self, peer: PeerId, hint: SocketAddr, net: &mut Topology<'_>) {
+    pub(crate) fn add_hint(
+        &mut self,
+        peer: PeerId,
+        hint: SocketAddr,
+        source: HintSource,
+        net: &mut Topology<'_>,
+    ) {
         if is_usable_hint(peer, hint, &self.log, net)
             && let Some(neighbour) = self.admit(peer, net.ctx)
             && (neighbour.proven != Some(hint) || !net.is_linked_directly(&peer))
         {
-            neighbour.add_hint(hint);
+            neighbour.add_hint(hint, source, net.ctx.now.time);
         }
     }
 
@@ -127,7 +138,7 @@ impl Neighbours {
         } else if neighbour.observer.is_some() {
             neighbour.end_exchange();
             for address in addresses.iter().rev() {
-                self.add_hint(peer, *address, net);
+                self.add_hint(peer, *address, HintSource::Exchange, net);
             }
         }
     }
@@ -147,9 +158,9 @@ impl Neighbours {
         }
     }
 
-    pub(super) fn dial_failed(&mut self, op: OpId) {
+    pub(super) fn dial_failed(&mut self, op: OpId, error: &DialError) {
         for neighbour in self.all.values_mut() {
-            neighbour.dial_failed(op);
+            neighbour.dial_failed(op, error);
         }
     }
 
@@ -167,7 +178,8 @@ impl Neighbours {
         }
         let sends_beacons =
             is_hidden && !net.ctx.local_addresses.is_empty() && (net.is_settled() || !self.all.is_empty());
-        if sends_beacons && self.beacons.take_due(net.links.is_cut_off(), net.ctx.now.time) {
+        let is_urgent = net.links.is_cut_off() || self.all.values().any(Neighbour::is_blocked);
+        if sends_beacons && self.beacons.take_due(is_urgent, net.ctx.now.time) {
             net.ctx.output(Output::SendBeacon);
         }
         self.keep_links(net);

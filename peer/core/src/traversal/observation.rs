@@ -18,7 +18,7 @@ const COMPARED_MAX: usize = 8;
 /// Sends `Observe` on each link that leaves through this peer's NAT, until it is answered. Runs on
 /// `Timer::Observe`.
 pub(crate) fn request_observations(net: &mut Topology<'_>) {
-    if net.ctx.config.traversal.is_none() || !net.ctx.config.advertise.is_empty() {
+    if net.ctx.config.traversal.is_none() || !net.ctx.needs_punches() {
         return;
     }
     net.schedule_check(Timer::Observe);
@@ -27,9 +27,11 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
         return;
     }
     let now = net.ctx.now.time;
+    let is_hidden = net.ctx.config.advertise.is_empty();
     let mut requests = Vec::new();
     for session in net.links.iter_mut() {
-        let is_outgoing = session.dialled || session.path == LinkPath::Punched;
+        // If this peer has a LAN address, its only introducer may be a peer that has dialled that address.
+        let is_useful = session.dialled || session.path == LinkPath::Punched || !is_hidden;
         let can_answer = session.phase == LinkPhase::Ready
             && session.capabilities.traverses
             && session.public_address().is_some();
@@ -37,9 +39,9 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
             .traversal
             .asked_at
             .is_none_or(|at| now.since(at) >= REPEAT_AFTER_MIN.max(at.since(session.since.time)));
-        if is_outgoing && can_answer && is_due && session.traversal.observed.is_none() {
+        if is_useful && can_answer && is_due && session.traversal.observed.is_none() {
             session.traversal.asked_at = Some(now);
-            requests.push((session.link, net.ctx.config.discovery.lan && session.is_ordinary()));
+            requests.push((session.link, is_hidden && net.ctx.config.discovery.lan && session.is_ordinary()));
         }
     }
     for (link, finds_neighbours) in requests {

@@ -4,9 +4,10 @@
 //! The two peers agree on the punch in *steps* (request, accept, start), which an *introducer* forwards: a
 //! third peer that is linked to both.
 
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use super::route::Route;
 use crate::network::path::{NatMapping, Obstacle};
 use crate::types::{LinkId, OpId, Time};
 
@@ -35,14 +36,12 @@ pub(super) enum Stage {
     #[default]
     Idle,
     /// This peer has sent a request. `turn` is the index of the introducer in the list of those that are
-    /// asked in turn.
-    Requested { introducer: LinkId, turn: usize },
+    /// asked in turn. `from` is the local address that this peer will connect from.
+    Requested { introducer: LinkId, turn: usize, from: SocketAddr },
     /// This peer has accepted a request, and waits for the start.
-    Accepted { introducer: LinkId, address: SocketAddr },
+    Accepted { introducer: LinkId, route: Route },
     /// The driver is connecting to the remote peer.
     Connecting(OpId),
-    /// The two peers connect again at the addresses of a link that has just ended.
-    Reconnecting(OpId),
 }
 
 /// The state of the punches with one remote peer.
@@ -53,6 +52,12 @@ pub(super) struct Pair {
     pub(super) since: Time,
     /// What the remote peer has said about its NAT.
     pub(super) mapping: NatMapping,
+    /// The public IP address of this peer in the last attempt. A backoff holds only while it stays the same.
+    pub(super) own_ip: Option<IpAddr>,
+    /// The same for the remote peer.
+    pub(super) remote_ip: Option<IpAddr>,
+    /// The remote peer lacks the address family of this peer's link to the introducer.
+    pub(super) needs_other_family: bool,
     /// Why the last attempt has ended without a link.
     obstacle: Option<Obstacle>,
     refusals: u32,
@@ -77,7 +82,7 @@ impl Pair {
     /// The id of the connection attempt that the driver (the code that does the I/O) is making, if any.
     pub(super) fn op(&self) -> Option<OpId> {
         match self.stage {
-            Stage::Connecting(op) | Stage::Reconnecting(op) => Some(op),
+            Stage::Connecting(op) => Some(op),
             _ => None,
         }
     }

@@ -5,27 +5,31 @@
 //! time until `Accept`. It then sends `Start`, and connects after half that time. The other peer connects
 //! when `Start` arrives, so that the two SYNs cross between the NATs.
 //!
-//! The peers without an address form a ring by id (`ring.rs`). This peer punches to a *successor*, one of the
+//! The peers that some members cannot dial form a ring by id (`ring.rs`). This peer punches to a *successor*, one of the
 //! next peers on the ring, and possibly along a *chord*, a link across the ring.
 
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
+use core::ops::Range;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::attempt_log::{Attempt, AttemptLog};
+use rand::Rng;
+
+use super::attempt_log::AttemptLog;
+use super::known_paths::KnownPaths;
 use super::observation::own_mapping;
+use super::other_family::{OtherFamily, ProbeState};
 use super::pair::{Pair, Stage};
 use super::ring::Ring;
+use super::route::Route;
 use super::topology::Topology;
+use crate::context::Context;
 use crate::context::timers::Timer;
-use crate::context::{Context, Phase};
 use crate::event::{Event, Output};
-use crate::links::session::LinkPhase;
 use crate::links::{Links, Session};
-use crate::network::address::AddressScope;
 use crate::network::grid;
 use crate::network::path::{
-    LinkEnds, LinkPath, LocalAddress, NatMapping, Obstacle, Punch, PunchRefusal, PunchStep, TraversalMessage,
+    LinkEnds, LinkPath, NatMapping, Obstacle, Punch, PunchRefusal, PunchStep, TraversalMessage,
 };
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
@@ -47,16 +51,24 @@ const PUNCHES_PER_ADDRESS_MAX: usize = 2;
 const FAILED_SUCCESSORS_MAX: usize = 8;
 /// The limit that applies instead of `FAILED_SUCCESSORS_MAX` if this peer's NAT changes ports. Guess.
 const FAILED_SUCCESSORS_MAX_CHANGING: usize = 3;
-/// The wait before both ends of a link that has ended connect again. Guess: both old sockets have closed by
-/// then.
-const RECONNECT_DELAY: Duration = Duration::from_millis(200);
-/// A younger link is not connected again, so that links that break at once do not make a busy loop.
-const RECONNECT_AGE_MIN: Duration = Duration::from_secs(2);
+/// The ports among which a peer chooses if it cannot connect from the port of its link to the introducer: the
+/// dynamic ports (RFC 6335) that Linux does not assign by itself.
+const SPARE_PORTS: Range<u16> = 61_000..u16::MAX;
+
+/// Where this peer connects from.
+#[derive(Debug, Clone, Copy)]
+struct Source {
+    local: SocketAddr,
+    /// The address to tell the remote peer; `None` if that is where the introducer sees this peer.
+    reported: Option<SocketAddr>,
+}
 
 /// The punches under way, and the results of earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct Punches {
     pairs: BTreeMap<PeerId, Pair>,
+    pub(super) known_paths: KnownPaths,
+    pub(super) other_family: OtherFamily,
     log: AttemptLog,
     ring: Ring,
     /// The digest of the list of members when `ring` was computed. The ring is computed again when the digest
@@ -65,15 +77,22 @@ pub(super) struct Punches {
 }
 
 impl Punches {
-    pub(super) fn sizes(&self) -> [Size; 2] {
+    pub(super) fn sizes(&self) -> [Size; 3] {
         [
             Size { name: "peers to punch", len: self.pairs.len(), max: PAIRS_MAX },
             self.log.size("failed punches"),
+            self.known_paths.size(),
         ]
     }
 
     pub(super) fn obstacle(&self, peer: &PeerId) -> Option<Obstacle> {
         self.pairs.get(peer)?.obstacle()
+    }
+
+    /// Handles a change of this machine's addresses.
+    pub(super) fn local_addresses_changed(&mut self) {
+        self.known_paths.reset_backoff();
+        self.other_family = OtherFamily::default();
     }
 
     /// The entry of `peer`, which is created if necessary.
@@ -95,7 +114,7 @@ impl Punches {
     /// Ends overdue attempts, asks for the missing links, and closes surplus ones. `is_neighbour`: whether a
     /// local link may reach a peer.
     pub(super) fn check(&mut self, is_neighbour: impl Fn(&PeerId) -> bool, net: &mut Topology<'_>) {
-        if !net.ctx.config.advertise.is_empty() {
+        if !net.ctx.needs_punches() {
             return self.pairs.clear();
         }
         net.schedule_check(Timer::Punches);
@@ -103,16 +122,23 @@ impl Punches {
         // Forget a former member only once no attempt or backoff is in progress for it.
         self.pairs.retain(|peer, pair| net.is_member(peer) || !pair.may_ask(now));
         self.end_overdue(net);
+        self.known_paths
+            .check(|peer| self.pairs.get(peer).is_some_and(|pair| pair.stage != Stage::Idle), net);
         // No linked peer has reported this peer's public address yet, so none can be an introducer.
         if own_mapping(net.links) == NatMapping::Unknown {
             return;
         }
+        // What has failed from another public address says nothing about the present NAT.
+        let own_ips: Vec<IpAddr> = net.links.active().filter_map(own_public_ip).collect();
+        self.pairs.retain(|_, pair| {
+            pair.stage != Stage::Idle || pair.own_ip.is_none_or(|ip| own_ips.contains(&ip))
+        });
         self.update_ring(net);
         let wanted = self.choose_wanted(net);
         // Surplus links are closed only once no promising link is waited for.
         let mut is_complete = true;
         for peer in &wanted {
-            if net.is_linked_directly(peer) || is_neighbour(peer) || !net.may_connect_to(peer) {
+            if !needs_punch(peer, net) || is_neighbour(peer) || !net.may_connect_to(peer) {
                 continue;
             }
             is_complete &= !self.is_promising(peer, net);
@@ -122,7 +148,7 @@ impl Punches {
                 self.request(*peer, 0, net);
             }
         }
-        if is_complete {
+        if is_complete && net.has_hub() {
             net.close_surplus(LinkPath::Punched, &wanted);
         }
     }
@@ -133,7 +159,7 @@ impl Punches {
         for (peer, stage) in overdue.map(|(peer, pair)| (*peer, pair.stage)).collect::<Vec<_>>() {
             match stage {
                 Stage::Requested { turn, .. } => self.request(peer, turn + 1, net),
-                Stage::Connecting(op) | Stage::Reconnecting(op) => self.dial_failed(op, net.links, net.ctx),
+                Stage::Connecting(op) => self.dial_failed(op, net.links, net.ctx),
                 Stage::Accepted { .. } | Stage::Idle => self.pair(peer).stage = Stage::Idle,
             }
         }
@@ -166,11 +192,11 @@ impl Punches {
         wanted
     }
 
-    /// The successors up to the first that is linked or promising. A peer that is cut off from the wider
-    /// network goes on to the second such successor, because once the first has failed, no peer could
-    /// introduce it to another.
+    /// The successors up to the first that is linked, can be dialled or is promising. A peer without a hub (a
+    /// peer that all members can dial) goes on to the second such successor, because once the first has
+    /// failed, no peer could introduce it to another.
     fn choose_successors(&self, net: &Topology<'_>) -> Vec<PeerId> {
-        let links_wanted = if net.links.is_cut_off() { 2 } else { 1 };
+        let links_wanted = if net.has_hub() { 1 } else { 2 };
         let failed_max = if own_mapping(net.links).changes_ports() {
             FAILED_SUCCESSORS_MAX_CHANGING
         } else {
@@ -180,7 +206,7 @@ impl Punches {
         let mut working = 0;
         let mut failed = 0;
         for peer in &self.ring.successors {
-            if net.is_linked_directly(peer) || failed < failed_max && self.is_promising(peer, net) {
+            if !needs_punch(peer, net) || failed < failed_max && self.is_promising(peer, net) {
                 working += 1;
             } else if failed >= failed_max {
                 continue;
@@ -201,9 +227,47 @@ impl Punches {
         let Some(introducer) = list_introducers(&peer, net).get(turn).copied() else {
             return self.pair(peer).note_refusal(Obstacle::NoIntroducer, now);
         };
-        self.pair(peer).enter(Stage::Requested { introducer, turn }, now);
-        let step = PunchStep::Request(own_mapping(net.links));
-        net.send(introducer, TraversalMessage::Introduce { to: peer, step });
+        let needs_other_family = self.pair(peer).needs_other_family;
+        let source = self.choose_source(introducer, needs_other_family, net);
+        let pair = self.pair(peer);
+        pair.own_ip = net.links.get(introducer).and_then(own_public_ip);
+        match source {
+            Ok(Source { local: from, reported }) => {
+                pair.enter(Stage::Requested { introducer, turn, from }, now);
+                let step = reported.map_or(PunchStep::Request(own_mapping(net.links)), PunchStep::RequestAt);
+                net.send(introducer, TraversalMessage::Introduce { to: peer, step });
+            }
+            Err(refusal) => {
+                // The remote peer may have both families by the time that the backoff ends.
+                pair.needs_other_family &= refusal == PunchRefusal::Busy;
+                pair.note_refusal(refusal.into(), now);
+            }
+        }
+    }
+
+    /// Chooses where to connect from. That is usually the port of the link to the introducer, because the
+    /// introducer sees what the NAT makes of that port.
+    fn choose_source(
+        &mut self,
+        introducer: LinkId,
+        needs_other_family: bool,
+        net: &mut Topology<'_>,
+    ) -> Result<Source, PunchRefusal> {
+        let session = net.links.get(introducer).ok_or(PunchRefusal::Busy)?;
+        let LinkEnds { mut local, .. } = session.ends.ok_or(PunchRefusal::Busy)?;
+        if needs_other_family {
+            return match self.other_family.find_source(session, &net.membership.directory, net.ctx) {
+                Ok(source) => Ok(Source { local: source.local, reported: Some(source.public) }),
+                Err(ProbeState::Pending) => Err(PunchRefusal::Busy),
+                Err(ProbeState::Impossible) => Err(PunchRefusal::OtherFamily),
+            };
+        }
+        if session.dialled || session.is_shortcut() {
+            return Ok(Source { local, reported: None });
+        }
+        // The introducer has dialled the peer port, from which no connection can leave.
+        local.set_port(net.ctx.rng.random_range(SPARE_PORTS));
+        Ok(Source { local, reported: Some(local) })
     }
 
     /// Handles a step of `peer` that the remote peer of `link` has forwarded. A step that this peer does not
@@ -218,108 +282,136 @@ impl Punches {
     ) {
         let now = net.ctx.now.time;
         let stage = self.pairs.get(&peer).map(|pair| pair.stage).unwrap_or_default();
-        match (step, stage, address) {
+        match (step, stage, step.own_address().or(address)) {
             // Of two requests that have crossed, the one from the lower id goes on.
-            (PunchStep::Request(_), Stage::Requested { .. }, _) if net.ctx.me < peer => {}
-            (PunchStep::Request(mapping), _, Some(address)) => {
-                let step = self.answer_request(link, peer, address, mapping, net);
+            (_, Stage::Requested { .. }, _) if step.is_request() && net.ctx.me < peer => {}
+            (_, _, Some(to)) if step.is_request() => {
+                let step = self.answer_request(link, peer, to, step, net).unwrap_or_else(PunchStep::Refuse);
                 net.send(link, TraversalMessage::Introduce { to: peer, step });
             }
-            (PunchStep::Accept(mapping), Stage::Requested { introducer, .. }, Some(address))
+            (
+                PunchStep::Accept(_) | PunchStep::AcceptAt(_),
+                Stage::Requested { introducer, from, .. },
+                Some(to),
+            ) if introducer == link => {
+                self.pair(peer).mapping = step.mapping();
+                self.connect(
+                    link,
+                    peer,
+                    Route { from, to, is_self_reported: step.own_address().is_some() },
+                    net,
+                );
+            }
+            (PunchStep::Start, Stage::Accepted { introducer, route }, _) if introducer == link => {
+                self.connect(link, peer, route, net);
+            }
+            (PunchStep::Refuse(refusal), Stage::Requested { introducer, turn, .. }, _)
                 if introducer == link =>
             {
-                self.pair(peer).mapping = mapping;
-                self.connect(link, peer, address, net);
-            }
-            (PunchStep::Start, Stage::Accepted { introducer, address }, _) if introducer == link => {
-                self.connect(link, peer, address, net);
-            }
-            (PunchStep::Refuse(refusal), Stage::Requested { introducer, turn }, _) if introducer == link => {
-                if refusal == PunchRefusal::NotLinked {
-                    self.request(peer, turn + 1, net);
-                } else {
-                    self.pair(peer).note_refusal(refusal.into(), now);
+                let pair = self.pair(peer);
+                match refusal {
+                    PunchRefusal::NotLinked => self.request(peer, turn + 1, net),
+                    PunchRefusal::OtherFamily if !pair.needs_other_family => {
+                        pair.needs_other_family = true;
+                        self.request(peer, turn, net);
+                    }
+                    _ => {
+                        pair.needs_other_family &= refusal != PunchRefusal::OtherFamily;
+                        pair.note_refusal(refusal.into(), now);
+                    }
                 }
             }
             _ => {}
         }
     }
 
-    /// Decides whether to accept a request of `peer`, and returns the answer. `mapping` describes the NAT of
-    /// `peer`.
+    /// Decides whether to accept the `request` of `peer` for a punch to the address `to`, and returns the
+    /// answer.
     fn answer_request(
         &mut self,
         introducer: LinkId,
         peer: PeerId,
-        address: SocketAddr,
-        mapping: NatMapping,
+        to: SocketAddr,
+        request: PunchStep,
         net: &mut Topology<'_>,
-    ) -> PunchStep {
+    ) -> Result<PunchStep, PunchRefusal> {
         let now = net.ctx.now.time;
-        let own = own_mapping(net.links);
         if !is_enabled(net.ctx) {
-            return PunchStep::Refuse(PunchRefusal::Disabled);
+            return Err(PunchRefusal::Disabled);
         }
         // The remote peer seems to have lost a link whose addresses are still in use here. A ping finds out
         // whether that link is dead.
         if let Some(stale) = net
             .links
             .active_link_to(&peer)
-            .filter(|session| session.public_address() == Some(address))
+            .filter(|session| session.public_address() == Some(to))
             .map(|session| session.link)
         {
             net.links.ping(stale, net.ctx);
-            return PunchStep::Refuse(PunchRefusal::Busy);
+            return Err(PunchRefusal::Busy);
         }
-        let is_ready = net.ctx.config.advertise.is_empty()
+        // The remote peer has moved, so its earlier failures say nothing about its present NAT.
+        let has_moved =
+            |pair: &Pair| pair.stage == Stage::Idle && pair.remote_ip.is_some_and(|ip| ip != to.ip());
+        if self.pairs.get(&peer).is_some_and(has_moved) {
+            self.pairs.remove(&peer);
+        }
+        let is_ready = net.ctx.needs_punches()
             && net.is_member(&peer)
             && count_links(LinkPath::Punched, net.links) < PUNCHED_MAX
-            && self.pairs.get(&peer).is_none_or(|pair| pair.may_accept(now))
-            && self.check_target(introducer, &peer, address, net).is_some();
-        if !is_ready {
-            return PunchStep::Refuse(PunchRefusal::Busy);
+            && self.pairs.get(&peer).is_none_or(|pair| pair.may_accept(now));
+        let own_ip = net
+            .links
+            .get(introducer)
+            .and_then(own_public_ip)
+            .filter(|_| is_ready)
+            .ok_or(PunchRefusal::Busy)?;
+        let source = self.choose_source(introducer, own_ip.is_ipv4() != to.is_ipv4(), net)?;
+        let route = Route { from: source.local, to, is_self_reported: request.own_address().is_some() };
+        if !self.allows_route(introducer, peer, route, net) {
+            return Err(PunchRefusal::Busy);
         }
+        let own = own_mapping(net.links);
         let pair = self.pair(peer);
-        if own == NatMapping::Varying && mapping == NatMapping::Varying {
+        pair.own_ip = Some(own_ip);
+        pair.remote_ip = Some(to.ip());
+        pair.mapping = request.mapping();
+        if own == NatMapping::Varying && pair.mapping == NatMapping::Varying {
             pair.note_refusal(Obstacle::BothChangePorts, now);
-            return PunchStep::Refuse(PunchRefusal::PortsVary);
+            return Err(PunchRefusal::PortsVary);
         }
-        pair.mapping = mapping;
-        pair.enter(Stage::Accepted { introducer, address }, now);
-        PunchStep::Accept(own)
+        pair.enter(Stage::Accepted { introducer, route }, now);
+        Ok(source.reported.map_or(PunchStep::Accept(own), PunchStep::AcceptAt))
     }
 
-    /// Checks whether this peer may connect to `to`, an address that an introducer has named. If so, returns
-    /// the local address to connect from, and the entry for the log of attempts.
-    fn check_target(
-        &self,
-        introducer: LinkId,
-        peer: &PeerId,
-        to: SocketAddr,
-        net: &Topology<'_>,
-    ) -> Option<(SocketAddr, Attempt)> {
-        let session = net.links.get(introducer).filter(|session| session.traversal.observed.is_some())?;
-        let ends = session.ends?;
-        let attempt = Attempt { source: Some(session.peer.id), target: to.ip() };
-        let is_allowed = may_be_nat(to, ends, net.ctx)
-            && net.may_connect_to(peer)
-            && !net.is_banned(peer, to)
-            && self.log.allows(attempt, PUNCHES_PER_ADDRESS_MAX, net.ctx.now.time);
-        is_allowed.then_some((ends.local, attempt))
+    /// Whether this peer may connect on a route that `introducer` has arranged.
+    fn allows_route(&self, introducer: LinkId, peer: PeerId, route: Route, net: &Topology<'_>) -> bool {
+        let now = net.ctx.now.time;
+        let Some(session) = net.links.get(introducer) else { return false };
+        let mut attempts = route.list_attempts(session.peer.id, peer);
+        route.is_plausible(session, net.ctx)
+            && net.may_connect_to(&peer)
+            && !net.is_banned(&peer, route.to)
+            && attempts.all(|attempt| self.log.allows(attempt, PUNCHES_PER_ADDRESS_MAX, now))
+            // Two attempts between the same ports would disagree about which side is the TLS client.
+            && self.known_paths.pending_ends(&peer, now) != Some(LinkEnds { local: route.from, remote: route.to })
     }
 
     /// Asks the driver to connect. The peer that sent the request is the client: it also sends `Start`, and
     /// waits for half the measured round trip.
-    fn connect(&mut self, introducer: LinkId, peer: PeerId, to: SocketAddr, net: &mut Topology<'_>) {
+    fn connect(&mut self, introducer: LinkId, peer: PeerId, route: Route, net: &mut Topology<'_>) {
         let now = net.ctx.now.time;
-        let Some((from, attempt)) = self.check_target(introducer, &peer, to, net) else {
-            return self.pair(peer).note_refusal(Obstacle::Postponed, now);
-        };
-        self.log.add(attempt, now);
+        let allowed = net.links.get(introducer).filter(|_| self.allows_route(introducer, peer, route, net));
+        let Some(session) = allowed else { return self.pair(peer).note_refusal(Obstacle::Postponed, now) };
+        for attempt in route.list_attempts(session.peer.id, peer) {
+            self.log.add(attempt, now);
+        }
+        let Route { from, to, .. } = route;
         let pair = self.pair(peer);
         let op = net.ctx.next_op();
         let is_client = matches!(pair.stage, Stage::Requested { .. });
         let after = if is_client { now.since(pair.since) / 2 } else { Duration::ZERO };
+        pair.remote_ip = Some(to.ip());
         pair.enter(Stage::Connecting(op), now);
         if is_client {
             net.send(introducer, TraversalMessage::Introduce { to: peer, step: PunchStep::Start });
@@ -331,23 +423,17 @@ impl Punches {
         let Some((peer, pair)) = self.pairs.iter_mut().find(|(_, pair)| pair.op() == Some(op)) else {
             return;
         };
-        if pair.stage == Stage::Reconnecting(op) {
-            // The remote peer has probably stopped, which says nothing about the NATs.
-            pair.stage = Stage::Idle;
-        } else {
-            pair.note_failure(own_mapping(links), ctx.now.time);
-        }
+        pair.note_failure(own_mapping(links), ctx.now.time);
         ctx.event(Event::PunchEnded { peer: *peer, is_linked: false });
     }
 
     pub(super) fn link_ready(&mut self, session: &Session, ctx: &mut Context) {
         let (peer, Some(address)) = (session.peer.id, session.public_address()) else { return };
-        if session.path == LinkPath::Punched
-            && let Some(pair) = self.pairs.remove(&peer)
-            && pair.op().is_some()
-        {
+        if session.path == LinkPath::Punched {
             // The punch has succeeded, so it does not count towards the limit on failed punches.
-            self.log.refund(address.ip());
+            if self.pairs.remove(&peer).is_some_and(|pair| pair.op().is_some()) {
+                self.log.refund(address.ip());
+            }
             ctx.event(Event::PunchEnded { peer, is_linked: true });
         }
         for pair in self.pairs.values_mut() {
@@ -355,35 +441,25 @@ impl Punches {
         }
     }
 
-    /// Handles the end of a punched link. If the transport has ended it, as it does for a new certificate,
-    /// both peers learn of that at almost the same time, and their NATs still have the mappings. They then
-    /// connect again without an introducer.
+    /// Handles the end of a punched link.
     pub(super) fn link_ended(&mut self, session: &Session, ctx: &mut Context) {
-        let peer = session.peer.id;
-        let now = ctx.now.time;
-        let pair = self.pair(peer);
-        if pair.stage != Stage::Idle {
-            return;
+        let pair = self.pair(session.peer.id);
+        let is_arranging = pair.stage != Stage::Idle;
+        if !is_arranging {
+            *pair = Pair::after_link(ctx.now.time);
         }
-        *pair = Pair::after_link(now);
-        if let Some(LinkEnds { local: from, remote: to }) = session.ends
-            && session.phase == LinkPhase::Ready
-            && !session.closure.superseded
-            && now.since(session.since.time) >= RECONNECT_AGE_MIN
-            && ctx.lifecycle.phase == Phase::Running
-        {
-            let op = ctx.next_op();
-            pair.enter(Stage::Reconnecting(op), now);
-            ctx.output(Output::Punch(Punch {
-                op,
-                peer,
-                from,
-                to,
-                after: RECONNECT_DELAY,
-                is_client: session.dialled,
-            }));
-        }
+        self.known_paths.link_ended(session, is_arranging, ctx);
     }
+}
+
+/// Whether only a punch can give this peer a link to `peer` that is not relayed.
+fn needs_punch(peer: &PeerId, net: &Topology<'_>) -> bool {
+    !net.is_linked_directly(peer) && !net.membership.directory.is_reachable(peer)
+}
+
+/// The IP address at which the remote peer of a link sees this peer.
+fn own_public_ip(session: &Session) -> Option<IpAddr> {
+    session.traversal.observed.map(|address| address.ip())
 }
 
 /// Why this peer has no shortcut to a peer with which it has made no attempt.
@@ -423,18 +499,4 @@ fn list_introducers(peer: &PeerId, net: &Topology<'_>) -> Vec<LinkId> {
         (session.path, directory.link_row(introducer, &ctx.sites) != row, grid::preference(peer, introducer))
     });
     introducers.iter().map(|session| session.link).take(INTRODUCERS_MAX).collect()
-}
-
-/// Whether `target` is plausible as the address of another NAT, as seen by the introducer at the other end of
-/// `ends`. The introducer sees private addresses only if it has one itself, and an address on this peer's own
-/// LAN is ruled out.
-fn may_be_nat(target: SocketAddr, ends: LinkEnds, ctx: &Context) -> bool {
-    let is_visible = AddressScope::of(target.ip()).is_some_and(|scope| {
-        scope == AddressScope::Global || AddressScope::of(ends.remote.ip()) == Some(scope)
-    });
-    // This peer may not listen on the subnet that the link leaves from. The size of that subnet is then
-    // unknown, so the usual size is assumed.
-    let source = LocalAddress { address: ends.local, prefix: if ends.local.is_ipv4() { 24 } else { 64 } };
-    let is_own_lan = ctx.local_addresses.iter().chain([&source]).any(|own| own.is_on_link(target.ip()));
-    is_visible && !is_own_lan && target.port() != 0 && target.is_ipv4() == ends.local.is_ipv4()
 }

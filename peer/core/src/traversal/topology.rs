@@ -18,7 +18,7 @@ use crate::trust::Trust;
 use crate::types::{Address, LinkId, PeerId, TransportKind};
 
 /// How often each part looks for work. Timeouts and backoffs end at the next check.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after its start a peer may still learn that it can be dialled. That takes about two seconds.
 const ADDRESS_WAIT: Duration = Duration::from_secs(3);
 /// A shortcut is not closed as unneeded before it has this age, so that a starting network does not open it
@@ -50,6 +50,19 @@ impl Topology<'_> {
 
     pub(super) fn is_member(&self, peer: &PeerId) -> bool {
         self.membership.directory.uri_of(peer).is_some()
+    }
+
+    /// Whether this peer has an ordinary link to a *hub*: a peer that all members can dial, and that can
+    /// therefore introduce them.
+    pub(super) fn has_hub(&self) -> bool {
+        let directory = &self.membership.directory;
+        self.links.active().any(|session| {
+            session.is_ordinary()
+                && session.reachable
+                && directory
+                    .record_of(&session.peer.id)
+                    .is_none_or(|signed| !signed.record.is_partly_reachable)
+        })
     }
 
     /// Whether there is a link to the peer that needs no relay.

@@ -7,6 +7,7 @@
 //! register. A *drain* hands all transactions over to other peers before this peer leaves. The *grid* divides
 //! the peers into rows, through which transactions spread.
 
+pub mod isolation;
 pub mod presence;
 mod sync_state;
 
@@ -398,6 +399,13 @@ pub struct PeerView {
     /// (docs/operating/remove-access.md).
     pub points: u32,
     pub is_banned: bool,
+}
+
+impl PeerView {
+    /// Whether the peer has an address that is not known to be out of this peer's reach.
+    pub fn is_dialable(&self) -> bool {
+        !self.addresses.is_empty() && self.detour.is_none()
+    }
 }
 
 /// A known peer to which there is a link.

@@ -86,7 +86,7 @@ impl PresenceRules {
         if paths.is_empty() || paths.contains(&LinkPath::Direct) {
             return BTreeSet::new();
         }
-        let hidden = peers.iter().filter(|peer| peer.link.is_none() && peer.addresses.is_empty());
+        let hidden = peers.iter().filter(|peer| peer.link.is_none() && !peer.is_dialable());
         hidden.map(|peer| peer.uri.as_str()).collect()
     }
 

@@ -141,6 +141,7 @@ fn sync() -> Value {
                 software,
                 is_partial: false,
                 knows_sites: false,
+                is_partly_reachable: false,
                 keeping: None,
                 zone: String::new(),
             }

@@ -99,6 +99,7 @@ fn record(uri: &str) -> Record {
         software: String::new(),
         is_partial: false,
         knows_sites: false,
+        is_partly_reachable: false,
         keeping: None,
         zone: String::new(),
     }

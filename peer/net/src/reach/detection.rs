@@ -164,6 +164,12 @@ impl<P: Fn(Vec<Address>) + Sync> Detector<P> {
             tokio::select! {
                 () = sleep_until(next.into()) => {}
                 () = self.changed.notified() => continue,
+                () = handle.wait_for_recheck() => continue,
+                // Links break when the router gets a new public address, which no interface here shows.
+                () = self.transport.wait_for_dialled_link() => {
+                    handle.recheck();
+                    continue;
+                }
             }
             let port = handle.mapped_port().unwrap_or(settings.listen.port());
             let Some(result) = self.transport.request_dial_back(port).await else {
@@ -177,7 +183,7 @@ impl<P: Fn(Vec<Address>) + Sync> Detector<P> {
                     "others cannot dial this peer; it takes part through the links that it dials: {error}"
                 );
             }
-            handle.add_result(result);
+            handle.add_answer(result);
             handle.note_request(settings.refresh);
             self.publish_changes();
         }

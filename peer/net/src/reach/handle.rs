@@ -6,11 +6,16 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use sorcha_peer_core::address::{AddressView, DialBackResult, DialBackResults, Reachability};
-use sorcha_peer_core::types::Address;
+use sorcha_peer_core::types::{Address, Time};
 use sorcha_peer_system::clock::Clock;
+use tokio::sync::Notify;
 
 use crate::nat::mapping::PortMapping;
 use crate::nat::stun::NatInfo;
+
+/// Requests for the status that follow each other more quickly come from a program, and cause no dial-back.
+/// Guess.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 /// The handle to what the peer knows about its addresses. Clones share one state.
 #[derive(Debug, Clone)]
@@ -21,6 +26,8 @@ struct Inner {
     is_configured: bool,
     clock: Clock,
     state: Mutex<State>,
+    /// Notified when the next dial-back may be due earlier.
+    rescheduled: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -29,6 +36,8 @@ struct State {
     nat: Vec<NatInfo>,
     mapping: PortMapping,
     published: Vec<Address>,
+    /// When an administrator last read the status.
+    status_read_at: Option<Time>,
 }
 
 /// The current state, for people.
@@ -49,7 +58,12 @@ pub struct ReachView {
 impl ReachHandle {
     /// `is_configured`: the configuration gives the published address.
     pub fn new(is_configured: bool) -> Self {
-        Self(Arc::new(Inner { is_configured, clock: Clock::start(), state: Mutex::default() }))
+        Self(Arc::new(Inner {
+            is_configured,
+            clock: Clock::start(),
+            state: Mutex::default(),
+            rescheduled: Notify::new(),
+        }))
     }
 
     /// A copy of the current state.
@@ -63,6 +77,30 @@ impl ReachHandle {
             nat: state.nat.clone(),
             mapping: state.mapping.clone(),
         }
+    }
+
+    /// Notes that an administrator reads the status. An unreachable peer then has its port tested again,
+    /// because the administrator may just have forwarded it.
+    pub fn note_status_read(&self) {
+        let now = self.0.clock.now().time;
+        let before = self.0.state.lock().status_read_at.replace(now);
+        if before.is_none_or(|at| now.since(at) >= POLL_INTERVAL_MAX)
+            && self.reachability() == Reachability::Unreachable
+        {
+            self.recheck();
+        }
+    }
+
+    /// Has a remote peer asked soon to dial back.
+    pub(super) fn recheck(&self) {
+        let now = self.0.clock.now().time;
+        self.0.state.lock().dial_backs.recheck(now);
+        self.0.rescheduled.notify_one();
+    }
+
+    /// Waits until [`Self::next_request`] may have changed because of [`Self::recheck`].
+    pub(super) async fn wait_for_recheck(&self) {
+        self.0.rescheduled.notified().await;
     }
 
     pub(super) fn is_configured(&self) -> bool {
@@ -111,6 +149,12 @@ impl ReachHandle {
     pub(super) fn add_result(&self, result: DialBackResult) {
         let now = self.0.clock.now().time;
         self.0.state.lock().dial_backs.add(result, now);
+    }
+
+    /// Records the answer to a request of this peer.
+    pub(super) fn add_answer(&self, result: DialBackResult) {
+        let now = self.0.clock.now().time;
+        self.0.state.lock().dial_backs.add_answer(result, now);
     }
 
     /// The addresses to publish, if they have changed.

@@ -55,7 +55,7 @@ use sorcha_peer_core::address::{AddressScope, DialBackResult};
 use sorcha_peer_core::ban::{Ban, Subject};
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::Frame;
-use sorcha_peer_core::path::{LinkPath, Punch};
+use sorcha_peer_core::path::{FamilyProbe, LinkPath, Punch};
 use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_proto::v1;
@@ -120,6 +120,17 @@ impl Transport {
     /// server gets `DialFailed` if no connection opens, and otherwise accepts the link like any other.
     pub fn punch(&self, punch: Punch) {
         tokio::spawn(dial::punch_through_nats(Arc::clone(&self.dialer), punch, self.to_listener.clone()));
+    }
+
+    /// Finds out this peer's public address in one address family, in the background. `OtherFamilyObserved`
+    /// follows on success.
+    pub fn observe_other_family(&self, probe: FamilyProbe) {
+        tokio::spawn(dial::observe_other_family(Arc::clone(&self.dialer), probe));
+    }
+
+    /// Waits until [`Transport::dial`] has opened a link since the last call. Only one task may wait.
+    pub async fn wait_for_dialled_link(&self) {
+        self.dialer.link_opened.notified().await;
     }
 
     /// Opens a link to `peer` in the background, through the peer at the other end of the link `relay`.

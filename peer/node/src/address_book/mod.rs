@@ -3,16 +3,18 @@
 //! - The store has the *records*, in which the peers advertise their addresses. With them, this peer finds
 //!   its network while its bootstrap peers are away.
 //! - `neighbours.json` has the local addresses of the peers on this LAN.
+//! - `punched-paths.json` has the addresses of the last links through NATs.
 //! - `holders.json` says where some peers are, and how long they keep transactions.
 //! - `members/fallback-addresses` has a few addresses that this peer has dialled. They are outside the store,
 //!   so that they survive its loss.
 //!
 //! The core decides which addresses to dial. It starts from `SavedAddresses`, and reports each change of
-//! the records, the neighbours and the holders to the book.
+//! the records, the neighbours, the paths and the holders to the book.
 
 mod fallback;
 mod holders;
 mod neighbours;
+mod punched_paths;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -27,12 +29,14 @@ use tokio::sync::watch;
 use self::fallback::{FallbackAddresses, KnownMember};
 use self::holders::{Holders, SavedHolder};
 use self::neighbours::{Neighbours, SavedNeighbour};
+use self::punched_paths::{PunchedPaths, SavedPath};
 
 /// The addresses from earlier runs with which the core starts.
 #[derive(Debug)]
 pub(crate) struct SavedAddresses {
     pub(crate) records: Vec<Arc<SignedRecord>>,
     pub(crate) neighbours: Neighbours,
+    pub(crate) punched_paths: PunchedPaths,
     pub(crate) holders: Holders,
 }
 
@@ -43,6 +47,8 @@ pub struct AddressBook {
     store: Store,
     neighbours: watch::Sender<Neighbours>,
     neighbours_file: StateFile<Vec<SavedNeighbour>>,
+    punched_paths: watch::Sender<PunchedPaths>,
+    punched_paths_file: StateFile<Vec<SavedPath>>,
     holders: watch::Sender<Holders>,
     holders_file: StateFile<Vec<SavedHolder>>,
     fallback: watch::Sender<FallbackAddresses>,
@@ -59,6 +65,8 @@ impl AddressBook {
     ) -> (Self, SavedAddresses) {
         let neighbours_file = neighbours::open_file(state_directory);
         let neighbours = neighbours::load(&neighbours_file);
+        let punched_paths_file = punched_paths::open_file(state_directory);
+        let punched_paths = punched_paths::load(&punched_paths_file);
         let holders_file = holders::open_file(state_directory);
         let holders = holders::load(&holders_file);
         let fallback_file = fallback::open_file(members_directory);
@@ -66,12 +74,14 @@ impl AddressBook {
             store,
             neighbours: watch::Sender::new(neighbours.clone()),
             neighbours_file,
+            punched_paths: watch::Sender::new(punched_paths.clone()),
+            punched_paths_file,
             holders: watch::Sender::new(holders.clone()),
             holders_file,
             fallback: watch::Sender::new(fallback_file.load().unwrap_or_default()),
             fallback_file,
         };
-        (book, SavedAddresses { records, neighbours, holders })
+        (book, SavedAddresses { records, neighbours, punched_paths, holders })
     }
 
     /// Returns a task that writes the book's files after each later change. It ends when all clones of the
@@ -79,11 +89,15 @@ impl AddressBook {
     pub(crate) fn save_changes(&self) -> impl Future<Output = ()> + use<> {
         let neighbours =
             self.neighbours_file.clone().save_changes(self.neighbours.subscribe(), neighbours::to_saved);
+        let punched_paths = self
+            .punched_paths_file
+            .clone()
+            .save_changes(self.punched_paths.subscribe(), punched_paths::to_saved);
         let holders = self.holders_file.clone().save_changes(self.holders.subscribe(), holders::to_saved);
         let fallback =
             self.fallback_file.clone().save_changes(self.fallback.subscribe(), FallbackAddresses::clone);
         async move {
-            tokio::join!(neighbours, holders, fallback);
+            tokio::join!(neighbours, punched_paths, holders, fallback);
         }
     }
 
@@ -100,6 +114,11 @@ impl AddressBook {
     /// Replaces the addresses of the peers on this LAN.
     pub(crate) fn set_neighbours(&self, neighbours: Neighbours) {
         self.neighbours.send_replace(neighbours);
+    }
+
+    /// Replaces the addresses of the links through NATs.
+    pub(crate) fn set_punched_paths(&self, paths: PunchedPaths) {
+        self.punched_paths.send_replace(paths);
     }
 
     /// Replaces the peers that this peer's transactions may have to wait for.

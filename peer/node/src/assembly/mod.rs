@@ -269,6 +269,7 @@ impl Parts {
                 floor: recovered.floor,
                 bans,
                 neighbours: addresses.neighbours,
+                punched_paths: addresses.punched_paths,
                 holders: addresses.holders,
                 registers: recovered.registers,
                 erasures: recovered.erasures,

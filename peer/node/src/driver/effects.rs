@@ -88,6 +88,8 @@ impl Effects {
             Output::DialThrough { op, relay, peer } => self.transport.dial_through(op, relay, peer),
             Output::DialLocal { op, address, peer } => self.transport.dial_local(op, address, peer),
             Output::Punch(punch) => self.transport.punch(punch),
+            Output::ObserveOtherFamily(probe) => self.transport.observe_other_family(probe),
+            Output::SavePunchedPaths(paths) => self.address_book.set_punched_paths(paths),
             Output::SetPacking { link, is_on } => self.transport.set_packing(link, is_on),
             Output::SendBeacon => self.lan.send_beacon(),
             Output::SaveHolders(holders) => self.address_book.set_holders(holders),

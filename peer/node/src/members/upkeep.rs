@@ -226,7 +226,7 @@ async fn call_unlinked_peers(
         let peers = context.node.network().peers().await.unwrap_or_default();
         let is_linked = peers.iter().any(|known| known.peer.link.is_some());
         let is_cut_off = !is_linked || !is_certified();
-        let unlinked = peers.iter().filter(|known| known.peer.link.is_none());
+        let unlinked = peers.iter().filter(|known| known.peer.link.is_none() && known.peer.is_dialable());
         let unlinked = unlinked.filter_map(|known| known.peer.addresses.first());
         let mut addresses: BTreeSet<String> = unlinked.map(ToString::to_string).collect();
         if is_cut_off {

@@ -51,6 +51,7 @@ pub(super) fn restrict_to_partner(mut report: v1::Report) -> v1::Report {
         report.problem =
             report.problems.iter().find(is_shown).map(|it| it.message.clone()).unwrap_or_default();
     }
+    report.spare_paths = None;
     remove_list(report)
 }
 

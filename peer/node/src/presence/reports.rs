@@ -13,6 +13,8 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use prost::Message as _;
 use sorcha_peer_core::presence::{PresenceRules, name_of};
+use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::view::isolation::SparePaths;
 use sorcha_peer_core::view::{PeerView, State, StatusView};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{ReportRequest, Transport};
@@ -98,8 +100,8 @@ impl Reports {
         if let Some(round) = last.as_ref().filter(|round| round.ended.elapsed() < REUSE_TIME) {
             return Ok(Arc::clone(round));
         }
-        let own = self.own_report(&self.node.status().await?);
         let (peers, rules) = self.peers().await?;
+        let own = self.own_report(&self.node.status().await?, &peers);
         let of_linked_peers = indirect && rules.is_full_mesh && peers.iter().any(|peer| peer.link.is_none());
         let asked = peers.iter().filter(|peer| rules.is_responsive(peer));
         let answers = join_all(asked.map(|peer| ask_peer(&self.transport, peer, of_linked_peers))).await;
@@ -132,7 +134,9 @@ impl Reports {
         trust_domain_of(uri) != trust_domain_of(&self.node.identity().uri)
     }
 
-    fn own_report(&self, status: &StatusView) -> v1::Report {
+    fn own_report(&self, status: &StatusView, peers: &[PeerView]) -> v1::Report {
+        let SparePaths { has_punched_link, neighbours } =
+            SparePaths::of(PeerId::of_uri(&self.node.identity().uri), peers);
         let store = self.node.store().stats();
         let problems = self.node.problems().latest();
         let credentials = self.tls.as_ref().map(|tls| tls.current());
@@ -146,6 +150,7 @@ impl Reports {
                 .certificate()
                 .map_or(0, |it| it.not_after.as_unix_ms()),
             draining: status.state == State::Draining,
+            spare_paths: Some(v1::SparePaths { has_punched_link, neighbours }),
             mutes: self.node.problems().shared_mutes(),
             admin_address: self.admin_address.clone(),
             root_digests: roots.map(|root| root.sha256().to_vec().into()).collect(),
@@ -169,10 +174,11 @@ impl Reports {
 
     async fn answer(&self, (link, request): ReportRequest) -> Result<(), Stopped> {
         // The core lists only links whose Hello it has accepted.
-        let peers = self.node.network().peers().await?;
-        let asker = peers.iter().find(|known| known.peer.link.as_ref().is_some_and(|it| it.link == link));
+        let peers: Vec<PeerView> =
+            self.node.network().peers().await?.into_iter().map(|known| known.peer).collect();
+        let asker = peers.iter().find(|peer| peer.link.as_ref().is_some_and(|it| it.link == link));
         let Some(asker) = asker else { return Ok(()) };
-        let is_partner = self.is_partner(&asker.peer.uri);
+        let is_partner = self.is_partner(&asker.uri);
         if !is_partner {
             self.node.problems().refresh(CHECK_WAIT).await;
         }
@@ -184,9 +190,9 @@ impl Reports {
         }
         let disclose = |report: v1::Report| if is_partner { restrict_to_partner(report) } else { report };
         let mut answer =
-            v1::Reports { own: Some(disclose(self.own_report(&status))), ..v1::Reports::default() };
+            v1::Reports { own: Some(disclose(self.own_report(&status, &peers))), ..v1::Reports::default() };
         if request.of_linked_peers {
-            let revealed = peers.iter().map(|known| &known.peer).filter(|peer| rules.may_reveal_link(peer));
+            let revealed = peers.iter().filter(|peer| rules.may_reveal_link(peer));
             let revealed: BTreeSet<&String> = revealed.map(|peer| &peer.uri).collect();
             let round = self.collect(false).await?;
             let linked = round.others.iter().filter(|(uri, _)| revealed.contains(uri));

@@ -18,6 +18,7 @@ use sorcha_peer_core::event::{
 use sorcha_peer_core::failover::{self, Numbered};
 use sorcha_peer_core::message::SyncBound;
 use sorcha_peer_core::participation::Participation;
+use sorcha_peer_core::path::PunchedPath;
 use sorcha_peer_core::register::{
     RegisterId, RegisterUpdate, Selection, StoredAs, StoredRegister, TransactionNumber,
 };
@@ -81,6 +82,8 @@ pub struct Store {
     pub records: BTreeMap<PeerId, Arc<SignedRecord>>,
     /// The neighbours in the LAN, which a real peer keeps in a file beside its store.
     pub neighbours: Vec<(PeerId, SocketAddr)>,
+    /// The addresses of its links through NATs, which are in such a file too.
+    pub punched_paths: Vec<PunchedPath>,
     /// The peers that its transactions may have to wait for, which are in such a file too.
     pub holders: Vec<KnownHolder>,
     /// Since when the peer expects the transactions of each register, which is in such a file too.

@@ -33,6 +33,9 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             shortcuts::dial_local(state, peer, op, address, expect);
         }
         Output::Punch(request) => shortcuts::punch(state, peer, request),
+        // The simulated network has only IPv4, so such a probe fails.
+        Output::ObserveOtherFamily(_) => {}
+        Output::SavePunchedPaths(all) => state.machines[peer].disk.store.punched_paths = all,
         Output::SendBeacon => shortcuts::send_beacon(state, peer),
         Output::SaveHolders(all) => state.machines[peer].disk.store.holders = all,
         Output::SaveNeighbours(all) => state.machines[peer].disk.store.neighbours = all,

@@ -61,6 +61,7 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
         seed,
         known,
         neighbours: store.neighbours.clone(),
+        punched_paths: store.punched_paths.clone(),
         holders: store.holders.clone(),
         held: store.transactions.len() as u64,
         outbox: machine.disk.outbox(0).len,

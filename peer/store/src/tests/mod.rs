@@ -410,6 +410,7 @@ fn record(name: &str, sequence: u64) -> Arc<SignedRecord> {
         software: String::new(),
         is_partial: false,
         knows_sites: false,
+        is_partly_reachable: false,
         keeping: None,
         zone: String::new(),
     };

@@ -135,7 +135,6 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
         bytes(600),
     )
         .prop_map(|(uri, incarnation, sequence, addresses, site, leaving, signature, certificate)| {
-            let addresses = addresses.into_iter().map(Address::new).collect();
             let is_partial = sequence.is_multiple_of(2);
             let knows_sites = incarnation.is_multiple_of(2);
             let keeping = (!sequence.is_multiple_of(3)).then(|| Keeping {
@@ -145,18 +144,18 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
                 is_volatile: leaving,
                 is_draining: is_partial,
             });
-            let zone = site.chars().rev().collect();
             let record = Record {
                 uri,
                 incarnation,
                 sequence,
-                addresses,
+                addresses: addresses.into_iter().map(Address::new).collect(),
+                zone: site.chars().rev().collect(),
                 site,
-                zone,
                 leaving,
                 software: "sorcha-peer/0.1".to_owned(),
                 is_partial,
                 knows_sites,
+                is_partly_reachable: leaving,
                 keeping,
             };
             let signed = encode_record(&record);
@@ -459,6 +458,7 @@ fn record_at(address: &str) -> SignedRecord {
         software: String::new(),
         is_partial: false,
         knows_sites: false,
+        is_partly_reachable: false,
         keeping: None,
         zone: String::new(),
     };

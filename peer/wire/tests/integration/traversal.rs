@@ -30,13 +30,21 @@ fn decode(step: Option<Step>) -> Result<Message, FrameError> {
 fn decode_introduced(id_bytes: usize, address: &str, kind: i32) -> Result<Message, FrameError> {
     let peer_id = vec![7_u8; id_bytes].into();
     let address = address.to_owned();
-    decode(Some(Step::Introduced(v1::Introduction { peer_id, address, kind, mapping: 99, refusal: 99 })))
+    let own_address = String::new();
+    decode(Some(Step::Introduced(v1::Introduction {
+        peer_id,
+        address,
+        kind,
+        mapping: 99,
+        refusal: 99,
+        own_address,
+    })))
 }
 
 #[test]
 fn every_message_survives_a_round_trip() {
     let address = at("198.51.100.4:7450");
-    let mut steps = vec![PunchStep::Start];
+    let mut steps = vec![PunchStep::Start, PunchStep::RequestAt(address), PunchStep::AcceptAt(address)];
     for mapping in [NatMapping::Unknown, NatMapping::Stable, NatMapping::Translated, NatMapping::Varying] {
         steps.extend([PunchStep::Request(mapping), PunchStep::Accept(mapping)]);
     }
@@ -46,6 +54,7 @@ fn every_message_survives_a_round_trip() {
         PunchRefusal::Unsupported,
         PunchRefusal::Disabled,
         PunchRefusal::PortsVary,
+        PunchRefusal::OtherFamily,
     ];
     steps.extend(refusals.map(PunchStep::Refuse));
     let mut messages = vec![

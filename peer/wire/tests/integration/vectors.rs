@@ -98,6 +98,7 @@ fn record_as_signed() -> Record {
         software: "sorcha-peer/0.1.0".into(),
         is_partial: false,
         knows_sites: false,
+        is_partly_reachable: false,
         keeping: None,
         zone: String::new(),
     }

@@ -1,12 +1,15 @@
 //! Finds the peers and partners that this peer misses, and the peers that refuse it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
+use sorcha_peer_core::address::AddressScope;
 use sorcha_peer_core::ban::{BAN_NOTICE, Ban, BannedBy, Subject};
 use sorcha_peer_core::presence::PresenceRules;
-use sorcha_peer_core::types::{PeerId, WallTime};
-use sorcha_peer_core::view::{PeerView, StatusView};
+use sorcha_peer_core::types::{PeerId, TransportKind, WallTime};
+use sorcha_peer_core::view::isolation::{is_hub, is_within_lan};
+use sorcha_peer_core::view::{BootstrapView, PeerView, StatusView};
 use sorcha_peer_net::transport::ConnectionError;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::partners::Partners;
@@ -35,6 +38,8 @@ const LOST_REPORTED_MS: u64 = 7 * 86_400_000;
 pub(super) struct NetworkSampler {
     sampled_at: Option<Instant>,
     facts: NetworkFacts,
+    /// The public IP address of the last link to each peer that is known or away, by URI.
+    last_ips: BTreeMap<String, IpAddr>,
 }
 
 impl NetworkSampler {
@@ -48,10 +53,43 @@ impl NetworkSampler {
             let survey = Survey::take(&api.node, &api.partners, status).await?;
             let mut facts = survey.summarize(&self.facts.away);
             facts.away = count_lacking(api, facts.away).await?;
-            *self = Self { sampled_at: Some(Instant::now()), facts };
+            self.update_last_ips(&survey.peers, &facts.away);
+            facts.silent_sites = list_silent_sites(&self.last_ips, &facts.away);
+            self.sampled_at = Some(Instant::now());
+            self.facts = facts;
         }
         Ok(self.facts.clone())
     }
+
+    fn update_last_ips(&mut self, peers: &[PeerView], away: &[AwayPeer]) {
+        let mut earlier = std::mem::take(&mut self.last_ips);
+        let uris = peers.iter().map(|peer| &peer.uri).chain(away.iter().map(|peer| &peer.uri));
+        self.last_ips = uris.filter_map(|uri| earlier.remove_entry(uri)).collect();
+        for peer in peers {
+            if let Some(ip) = peer.link.as_ref().and_then(|link| link.address.ip())
+                && AddressScope::of(ip) == Some(AddressScope::Global)
+            {
+                self.last_ips.insert(peer.uri.clone(), ip);
+            }
+        }
+    }
+}
+
+/// The peers of each IP address whose peers are all away, if it has several.
+fn list_silent_sites(last_ips: &BTreeMap<String, IpAddr>, away: &[AwayPeer]) -> Vec<Vec<String>> {
+    let mut sites: BTreeMap<IpAddr, Vec<String>> = BTreeMap::new();
+    for (uri, ip) in last_ips {
+        sites.entry(*ip).or_default().push(uri.clone());
+    }
+    let is_away = |uri: &String| away.iter().any(|peer| peer.uri == *uri);
+    sites.into_values().filter(|uris| uris.len() > 1 && uris.iter().all(is_away)).collect()
+}
+
+/// The failed bootstrap address that says most about this peer's line. An invitation also lists the LAN
+/// addresses of the inviting machine, which fail from every other site.
+fn choose_failed_address(bootstrap: &[BootstrapView]) -> Option<&BootstrapView> {
+    let failed = bootstrap.iter().filter(|view| !view.last_error.is_empty());
+    failed.min_by_key(|view| view.address.ip().and_then(AddressScope::of) == Some(AddressScope::Private))
 }
 
 /// The peers of this peer's trust domain, by whether it can reach them.
@@ -140,10 +178,11 @@ impl<'a> Survey<'a> {
     }
 
     fn summarize(&self, away_before: &[AwayPeer]) -> NetworkFacts {
-        let bootstrap_errors = self.status.bootstrap.iter().map(|address| &address.last_error);
-        let mut errors =
-            bootstrap_errors.chain(self.peers.iter().filter_map(|peer| peer.last_error.as_ref()));
+        let failed = choose_failed_address(&self.status.bootstrap);
+        let peer_errors = self.peers.iter().filter_map(|peer| peer.last_error.as_ref());
+        let mut errors = failed.map(|view| &view.last_error).into_iter().chain(peer_errors);
         let dial_error = errors.find(|error| !error.is_empty()).cloned();
+        let intercepted = failed.filter(|view| ConnectionError::describes_web_server(&view.first_error));
         let has_other_time = |peer: &&PeerView| {
             self.rules.may_reveal_link(peer)
                 && peer.link.as_ref().is_some_and(|link| link.clock_fault.is_some())
@@ -163,8 +202,23 @@ impl<'a> Survey<'a> {
                 .as_deref()
                 .is_some_and(ConnectionError::describes_refusal_by_remote),
             dial_error,
+            intercepted_address: intercepted.map(|view| view.address.to_string()),
+            reaches_only_lan: self.reaches_only_lan(),
+            silent_sites: Vec::new(),
             other_spellings: self.list_other_spellings(),
         }
+    }
+
+    /// Whether this peer relies on its internet line, and has links only to the peers of its LAN. In a network
+    /// that is private as a whole, no bootstrap address is a name or a public address.
+    fn reaches_only_lan(&self) -> bool {
+        let links = self.peers.iter().filter_map(|peer| Some((peer, peer.link.as_ref()?)));
+        let mut direct = links.filter(|(_, link)| link.transport != TransportKind::Relayed).peekable();
+        let is_public = |view: &BootstrapView| is_hub(std::slice::from_ref(&view.address));
+        !is_hub(&self.status.addresses)
+            && self.status.bootstrap.iter().any(|view| is_public(view) && view.failures > 0)
+            && direct.peek().is_some()
+            && direct.all(|(peer, link)| is_within_lan(link) && !is_hub(&peer.addresses))
     }
 
     fn list_other_spellings(&self) -> Vec<OtherSpelling> {
@@ -180,7 +234,7 @@ impl<'a> Survey<'a> {
     /// between two peers behind NATs, a missing link means nothing. Such a peer counts as away once the core
     /// has forgotten it.
     fn is_missing(&self, peer: &PeerView) -> bool {
-        let expects_link = self.rules.is_full_mesh && (peer.link.is_some() || !peer.addresses.is_empty());
+        let expects_link = self.rules.is_full_mesh && (peer.link.is_some() || peer.is_dialable());
         self.status.peers_linked == 0 || (expects_link && !self.rules.is_reachable(peer))
     }
 
@@ -258,6 +312,28 @@ impl<'a> Survey<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_public_address_of_the_office_is_quoted_before_its_lan_address() {
+        let bootstrap = ["192.168.1.10:7450", "203.0.113.2:7450"].map(|address| BootstrapView {
+            address: sorcha_peer_core::types::Address::new(address),
+            peer: None,
+            failures: 1,
+            last_error: "timed out".to_owned(),
+            first_error: "timed out".to_owned(),
+            untrusted_uri: None,
+        });
+        assert_eq!(choose_failed_address(&bootstrap).unwrap().address.as_str(), "203.0.113.2:7450");
+    }
+
+    #[test]
+    fn a_site_is_silent_only_if_all_its_peers_are_away() {
+        let last_ips = [("berlin-1", 1), ("berlin-2", 1), ("paris-1", 2), ("paris-2", 2), ("rome", 3)]
+            .map(|(uri, host)| (uri.to_owned(), IpAddr::from([203, 0, 113, host])));
+        let away = ["berlin-1", "berlin-2", "paris-1", "rome"]
+            .map(|uri| AwayPeer { uri: uri.to_owned(), ..AwayPeer::default() });
+        assert_eq!(list_silent_sites(&last_ips.into(), &away), [["berlin-1", "berlin-2"]]);
+    }
 
     #[test]
     fn only_case_spaces_and_punctuation_make_another_spelling() {

@@ -39,7 +39,29 @@ fn peer_away(facts: &Facts, peer: &AwayPeer) -> Problem {
         (_, 0) => format!("{name} has been away for {time}."),
         (_, lacks) => format!("{name} has been away for {time}, and lacks {}.", count(lacks, "transaction")),
     };
-    Problem::peer_away(name, message).since(peer.since_unix_ms)
+    let own = &facts.status.name;
+    let site = facts.network.silent_sites.iter().find(|site| site.contains(&peer.uri));
+    let beside = site.into_iter().flatten().filter(|uri| **uri != peer.uri).map(|uri| facts.peer_name(uri));
+    let (hint, step) = if facts.network.reaches_only_lan {
+        (
+            format!("{own} reaches only the peers on its own LAN, so its internet line may be down."),
+            format!(
+                "Check the router and the line of {own}. If they work, check that {name} is on, and run there:"
+            ),
+        )
+    } else if let Some(others) = summarize_names(beside) {
+        (
+            format!(
+                "It shares its public address with {others}, also away, so their line or power may be down."
+            ),
+            "Check the router and the line of that site, and run there:".to_owned(),
+        )
+    } else {
+        return Problem::peer_away(name, message).since(peer.since_unix_ms);
+    };
+    Problem::new(Code::PeerAway, name, format!("{message} {hint}"))
+        .with_command(step, Command::peer(["status"]))
+        .since(peer.since_unix_ms)
 }
 
 fn partner_not_linked(facts: &Facts, partner: &str) -> Problem {
@@ -55,6 +77,17 @@ fn no_links(facts: &Facts) -> Problem {
         0 => String::new(),
         waiting => format!(", and has the only copy of {}", count(waiting, "transaction")),
     };
+    if let Some(address) =
+        facts.network.intercepted_address.as_ref().filter(|_| !facts.network.is_certificate_refused)
+    {
+        let message = format!(
+            "{name} is not connected to any other peer{waiting}: a web server answers at {address}, not a peer."
+        );
+        let step = format!(
+            "If the network of {name} has a login page (a captive portal), open it in a browser. Otherwise, see there what the proxy answers:"
+        );
+        return Problem::new(Code::NoLinks, name, message).with_command(step, Command::peer(["status"]));
+    }
     let error = facts.network.dial_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
     let message = sentence(&format!("{name} is not connected to any other peer{waiting}{error}"));
     let problem = Problem::new(Code::NoLinks, name, message);

@@ -256,6 +256,37 @@ fn a_peer_that_is_away_is_named_with_what_it_lacks() {
 }
 
 #[test]
+fn a_dead_line_is_suspected_on_both_of_its_sides() {
+    let mut till = healthy();
+    lose(&mut till, "office");
+    till.network.reaches_only_lan = true;
+    let problem = find_problems(&till).remove(0);
+    assert!(problem.message.ends_with("its internet line may be down."), "{problem:#?}");
+    assert!(problem.next_step.starts_with("Check the router and the line of berlin."), "{problem:#?}");
+
+    let mut office = healthy();
+    office.status.peers_linked = 3;
+    lose(&mut office, "rome-1");
+    lose(&mut office, "rome-2");
+    office.network.silent_sites = vec![vec![uri("rome-1"), uri("rome-2")]];
+    let problem = find_problems(&office).remove(0);
+    assert!(problem.message.contains("shares its public address with rome-2"), "{problem:#?}");
+}
+
+#[test]
+fn a_captive_portal_is_named_instead_of_its_certificate() {
+    let mut facts = healthy();
+    cut_off(&mut facts);
+    facts.network.dial_error = Some("the certificate has no SPIFFE URI".to_owned());
+    facts.network.intercepted_address = Some("office.example:7450".to_owned());
+    let problem = find_problems(&facts).remove(0);
+    assert!(
+        !problem.message.contains("SPIFFE") && problem.next_step.contains("captive portal"),
+        "{problem:#?}"
+    );
+}
+
+#[test]
 fn a_stuck_backlog_is_not_blamed_on_a_peer_that_is_off_while_that_peer_is_linked() {
     let mut facts = healthy();
     wait_in_outbox(&mut facts, Some(SECRET), 90);

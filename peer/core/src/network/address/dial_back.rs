@@ -22,6 +22,8 @@ const RESULTS_MAX: usize = 64;
 const QUICK_REQUESTS: usize = 3;
 /// Pause between the first `QUICK_REQUESTS` requests.
 const QUICK_INTERVAL: Duration = Duration::from_secs(2);
+/// The least pause between a request and one that an event has caused. Guess.
+const RECHECK_PAUSE: Duration = Duration::from_secs(15);
 /// Addresses advertised at most: a record has room for eight, and a remote peer tries one after the other.
 const ADVERTISED_MAX: usize = 4;
 
@@ -102,6 +104,7 @@ pub struct DialBackResults {
     interfaces: Vec<IpAddr>,
     /// Peers asked since the last change.
     requests: usize,
+    last_request: Time,
     next_request: Time,
 }
 
@@ -126,6 +129,11 @@ impl DialBackResults {
         self.next_request = now;
     }
 
+    /// Has the next peer asked soon, because the public address or the router's settings may have changed.
+    pub fn recheck(&mut self, now: Time) {
+        self.next_request = self.next_request.min(now.max(self.last_request + RECHECK_PAUSE));
+    }
+
     /// When to ask the next peer.
     pub fn next_request(&self) -> Time {
         self.next_request
@@ -134,7 +142,28 @@ impl DialBackResults {
     /// Records that a peer was asked. `interval` is the pause once enough have answered.
     pub fn note_request(&mut self, now: Time, interval: Duration) {
         self.requests += 1;
+        self.last_request = now;
         self.next_request = now + if self.requests < QUICK_REQUESTS { QUICK_INTERVAL } else { interval };
+    }
+
+    /// Records the answer to a request. If the peer's last result was different, further peers are asked soon.
+    /// If it sees another public IP address than before, all results for the earlier one are dropped.
+    pub fn add_answer(&mut self, result: DialBackResult, now: Time) {
+        if let Some(earlier) = self.results.get(&result.peer).map(|received| received.result.clone()) {
+            let addresses = [earlier.address, result.address];
+            let has_moved = earlier.address.ip() != result.address.ip()
+                && earlier.address.is_ipv4() == result.address.is_ipv4()
+                && addresses
+                    .iter()
+                    .all(|address| AddressScope::of(address.ip()) == Some(AddressScope::Global));
+            if has_moved {
+                self.results.retain(|_, received| received.result.address.ip() != earlier.address.ip());
+            }
+            if has_moved || earlier.outcome.is_ok() != result.outcome.is_ok() {
+                self.requests = 0;
+            }
+        }
+        self.add(result, now);
     }
 
     /// Records the result of one peer.
@@ -224,11 +253,11 @@ impl DialBackResults {
         counts
     }
 
-    /// Most peers see this one at addresses that its machine does not have.
+    /// At least half of the peers see this one at addresses that its machine does not have.
     fn is_behind_nat(&self) -> bool {
         let is_own = |ip: IpAddr| ip.is_loopback() || self.interfaces.contains(&ip.to_canonical());
         let foreign = self.results.values().filter(|received| !is_own(received.result.address.ip())).count();
-        foreign * 2 > self.results.len()
+        foreign * 2 >= self.results.len()
     }
 }
 
@@ -258,7 +287,7 @@ mod tests {
 
     #[test]
     fn an_address_is_advertised_once_a_peer_has_connected_to_it() {
-        let table: [(&[_], &[&str], Reachability); 11] = [
+        let table: [(&[_], &[&str], Reachability); 12] = [
             (&[], &[], Reachability::Unknown),
             (&[("a", ROUTER, false)], &[], Reachability::Unreachable),
             (&[("a", ROUTER, true)], &[ROUTER], Reachability::Reachable),
@@ -272,6 +301,8 @@ mod tests {
             (&[("a", OWN, true), ("b", OWN, true)], &[OWN], Reachability::Reachable),
             // A neighbour connects; all others see the router, which forwards nothing.
             (&[("a", OWN, true), ("b", ROUTER, false), ("c", ROUTER, false)], &[], Reachability::Unreachable),
+            // The till next door has taken this address for the office's.
+            (&[("till", OWN, true), ("office", ROUTER, false)], &[], Reachability::Unreachable),
             // One peer lies.
             (
                 &[("a", ROUTER, false), ("b", ROUTER, false), ("c", "1.1.1.1:1", true)],
@@ -314,6 +345,22 @@ mod tests {
         assert_eq!(dial_backs.reachability(), Reachability::Reachable);
         assert!(dial_backs.set_interfaces(vec!["10.0.0.7".parse().expect("an address")], at(7)));
         assert_eq!((dial_backs.reachability(), dial_backs.next_request()), (Reachability::Unknown, at(7)));
+    }
+
+    #[test]
+    fn a_new_public_address_replaces_the_old_one_with_the_first_answer() {
+        let mut dial_backs = behind(&[("a", ROUTER, true), ("b", ROUTER, true), ("c", ROUTER, true)]);
+        for second in [1, 3, 5] {
+            dial_backs.note_request(at(second), Duration::from_secs(900));
+        }
+        dial_backs.recheck(at(6));
+        assert_eq!(dial_backs.next_request(), at(5) + RECHECK_PAUSE);
+        let address = "203.0.113.77:7450".parse().expect("an address");
+        let answer =
+            DialBackResult { peer: PeerId::of_uri("a"), uri: "a".to_owned(), address, outcome: Ok(()) };
+        dial_backs.add_answer(answer, at(20));
+        dial_backs.note_request(at(20), Duration::from_secs(900));
+        assert_eq!((dial_backs.advertised(), dial_backs.next_request()), (vec![address], at(22)));
     }
 
     #[test]

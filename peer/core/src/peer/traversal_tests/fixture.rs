@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::config::{Identity, ProtocolConfig};
 use crate::context::{Context, StoreStatus};
+use crate::data::envelope::SignedRecord;
 use crate::event::{Input, LinkOrigin, LinkUp, Output};
 use crate::links::handshake;
 use crate::message::{Frame, Hello, LinkPeer, Message};
@@ -83,7 +84,15 @@ impl TestPeer {
             signed.record.addresses.clear();
             Arc::new(signed)
         };
-        let known = members.iter().map(hidden).collect::<Vec<_>>().into();
+        Self::start_with_records(config, members.iter().map(hidden).collect(), neighbours)
+    }
+
+    pub(super) fn start_with_records(
+        config: ProtocolConfig,
+        records: Vec<Arc<SignedRecord>>,
+        neighbours: Vec<(PeerId, SocketAddr)>,
+    ) -> Self {
+        let known = records.into();
         let now = Now { wall: WallTime::CLOCK_SET_MIN, ..Now::default() };
         let remote =
             Context::new(config.clone(), Identity::default(), 1, 1, StoreStatus::new(0, now.wall), now);

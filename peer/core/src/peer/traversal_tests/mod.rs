@@ -4,4 +4,5 @@
 mod fixture;
 mod introducer;
 mod neighbours;
+mod pairs;
 mod punches;

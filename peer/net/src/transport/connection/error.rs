@@ -43,6 +43,12 @@ impl ConnectionError {
         text.contains(REFUSAL_BY_REMOTE)
     }
 
+    /// Whether the text of such an error says that the remote side has shown a certificate that belongs to no
+    /// peer, as a web server does.
+    pub fn describes_web_server(text: &str) -> bool {
+        text.contains("has no SPIFFE URI")
+    }
+
     /// Classifies an error of TLS or of the socket.
     pub fn of(error: &io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<RustlsError>()) {

@@ -11,7 +11,7 @@ use sorcha_config::proxy::Proxy;
 use sorcha_peer_core::event::DialError;
 use sorcha_peer_core::types::Address;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsConnector;
 
 use super::adaptive_timeout::AdaptiveTimeout;
@@ -37,6 +37,8 @@ pub(crate) struct Dialer {
     pub(super) permits: Semaphore,
     shared_port: Option<SharedPort>,
     pub(super) opener: SimultaneousOpener,
+    /// Notified when a dial to an advertised or configured address has opened a link.
+    pub(crate) link_opened: Notify,
 }
 
 impl Dialer {
@@ -49,6 +51,7 @@ impl Dialer {
             timeout: AdaptiveTimeout::default(),
             permits: Semaphore::new(DIALS_MAX),
             opener: SimultaneousOpener::default(),
+            link_opened: Notify::new(),
         }
     }
 

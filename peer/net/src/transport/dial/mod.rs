@@ -9,12 +9,14 @@
 //! | [`replace`] | runs a direct link, and dials its replacement |
 //! | [`relayed`] | opens and runs a link through a third peer |
 //! | [`punched`] | opens and runs a link through two NATs |
+//! | [`other_family`] | finds out this peer's public address in the address family that a link does not use |
 //! | [`mod@probe`] | finds out which peer answers at an address, without a link |
 
 mod adaptive_timeout;
 mod attempt;
 mod dialer;
 mod handshake;
+mod other_family;
 mod probe;
 mod punched;
 mod relayed;
@@ -34,6 +36,7 @@ pub(super) use dialer::Dialer;
 use handshake::ExpectedPeer;
 pub(super) use handshake::check_peer_at;
 pub use handshake::server_name;
+pub(super) use other_family::observe_other_family;
 pub use probe::{ProbedPeer, probe};
 pub(super) use punched::PunchedConnection;
 
@@ -54,7 +57,12 @@ pub(super) async fn dial_address(
         () = dialer.context.stopping.cancelled() => Err(shutting_down()),
     };
     match dialled {
-        Ok(link) => replace::run_link(&dialer, link),
+        Ok(link) => {
+            replace::run_link(&dialer, link);
+            if path == LinkPath::Direct {
+                dialer.link_opened.notify_one();
+            }
+        }
         Err(error) => drop(dialer.context.inputs.send(Input::DialFailed { op, error }).await),
     }
 }

@@ -12,5 +12,5 @@ mod simultaneous_open;
 pub(super) use connect::connect_from;
 pub use connect::{connect, connect_directly};
 pub(super) use read_ahead::ReadAhead;
-pub(super) use shared_port::SharedPort;
+pub(super) use shared_port::{SharedPort, bind_reusable};
 pub(super) use simultaneous_open::SimultaneousOpener;

@@ -52,7 +52,7 @@ impl SharedPort {
 }
 
 /// Binds a socket to an address that further connections and a listener may bind too.
-pub(super) fn bind_reusable(local: SocketAddr) -> io::Result<TcpSocket> {
+pub(crate) fn bind_reusable(local: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if local.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // `SO_REUSEPORT` alone compares the owners of the sockets, and Linux may count a closing connection as
     // root's.

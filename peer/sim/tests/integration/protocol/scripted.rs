@@ -97,6 +97,7 @@ impl Script {
             software: String::new(),
             is_partial: false,
             knows_sites: false,
+            is_partly_reachable: false,
             keeping: None,
             zone: String::new(),
         };

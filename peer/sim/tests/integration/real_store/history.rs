@@ -351,6 +351,7 @@ impl History {
             software: String::new(),
             is_partial: false,
             knows_sites: true,
+            is_partly_reachable: false,
             keeping: None,
         };
         self.pair.write(Write::Remember(seal::record(record, &self.certificate)));

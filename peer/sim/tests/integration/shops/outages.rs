@@ -2,6 +2,7 @@
 
 use sorcha_peer_core::event::Event;
 use sorcha_peer_sim::network::lans::{Ports, Router};
+use sorcha_peer_sim::network::partition::Partition;
 use sorcha_peer_sim::queue::Micros;
 
 use super::chain::{Chain, MINUTE, OFFICE, OPEN, PRIVATE, Route, SECOND};
@@ -135,5 +136,53 @@ fn a_private_register_of_all_shops_goes_on() {
     for origin in chain.tills() {
         chain.expect_delivery(2 * SECOND, PRIVATE, origin, &tills);
         chain.run_for(5 * SECOND);
+    }
+}
+
+#[test]
+fn a_shop_returns_after_its_line_has_dropped_whatever_its_clock_says() {
+    for (outage, ahead_ms, limit) in
+        [(15 * SECOND, 0, 20 * SECOND), (15 * SECOND, 123_456, 20 * SECOND), (120 * MINUTE, 0, 80 * SECOND)]
+    {
+        let mut chain = Chain::settled(&[Router::default(); 3], 1);
+        chain.world.set_wall_ahead(3, ahead_ms);
+        chain.world.crash(OFFICE, true);
+        chain.run_for(2 * MINUTE);
+        chain.world.cut_line(3);
+        chain.run_for(outage);
+        chain.expect_within(2 * MINUTE, "the shop is alone", |chain| {
+            [1, 2].iter().all(|other| chain.view(3, *other).is_none_or(|view| view.link.is_none()))
+        });
+        chain.world.set_partition(Partition::none());
+        chain.expect_within(limit, "the shop is back", |chain| {
+            !chain.linked_tills(3, Route::Internet).is_empty()
+        });
+    }
+}
+
+#[test]
+fn the_only_till_of_a_shop_returns_after_a_restart_even_if_its_clock_was_set() {
+    for (till, ahead_ms, limit) in [(1, 0, 70 * SECOND), (2, 0, 70 * SECOND), (1, 13_000, 12 * MINUTE)] {
+        let mut chain = Chain::settled(&[Router::default(); 2], 1);
+        chain.world.crash(OFFICE, true);
+        chain.world.crash(till, true);
+        chain.run_for(10 * MINUTE);
+        chain.world.renumber(till);
+        chain.world.set_wall_ahead(till, ahead_ms);
+        chain.start(till);
+        chain.expect_route(limit, [1, 2], Route::Internet);
+    }
+}
+
+#[test]
+fn a_closed_shop_is_tried_twice_a_minute_without_the_office_and_not_at_all_with_it() {
+    let mut chain = Chain::settled(&[Router::default(); 2], 1);
+    chain.world.crash(2, true);
+    for allowed in [0..=0, 15..=19] {
+        chain.run_for(10 * MINUTE);
+        chain.world.state.ledger.punches.clear();
+        chain.run_for(10 * MINUTE);
+        assert!(allowed.contains(&chain.punch_times(1).len()), "{chain}");
+        chain.world.crash(OFFICE, true);
     }
 }
