@@ -10,3 +10,4 @@ mod group;
 mod keys;
 mod patterns;
 mod released;
+mod workers;

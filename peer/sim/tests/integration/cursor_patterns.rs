@@ -1,5 +1,6 @@
 //! Tests the failover of a cursor with a pattern, between two real cursor services on simulated disks. Only
-//! the first keeper is a member of all registers that the pattern matches.
+//! the first keeper is a member of all registers that the pattern matches. The last test gives a keeper a
+//! new disk.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::event::RetentionLimits;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree::Body;
@@ -267,4 +269,23 @@ fn a_pattern_neither_skips_nor_reveals_a_register_that_the_serving_keeper_lacks(
     let was_sent = |part: &[u8]| keepers.sent_to_outsider.windows(part.len()).any(|window| window == part);
     assert!(was_sent(BERLIN.1.0.as_slice()));
     assert!(!was_sent(PARIS.1.0.as_slice()) && !was_sent(PARIS.0.as_bytes()));
+}
+
+#[test]
+fn a_gap_is_reported_although_the_serving_keeper_has_got_a_new_disk() {
+    let mut keepers = Keepers::serving();
+    assert_eq!(keepers.process(OUTSIDER, true), BTreeSet::new());
+    keepers.services[OUTSIDER] = None;
+    keepers.publish(BERLIN, 1);
+    keepers.run(1);
+    let expiry = [(BERLIN.1, keepers.now.wall)];
+    let (_, removed) = keepers.disks[MEMBER].expire(&RetentionLimits::sparing_open(), &expiry);
+    assert_eq!(removed.len(), 1);
+
+    keepers.disks[OUTSIDER] = Disk::default();
+    keepers.start(OUTSIDER);
+    keepers.run(5);
+    assert!(keepers.is_redirected(OUTSIDER), "the keeper that remembers the removal has claimed the cursor");
+    let batch = keepers.take(MEMBER, false).expect("the keeper serves");
+    assert!(matches!(batch.events[..], [Event::Gap(..)]), "{batch:?}");
 }
