@@ -205,6 +205,11 @@ impl Client {
     }
 }
 
+/// Whether a peer that reports this version is older than 0.3.0.
+pub(crate) fn is_before_0_3_0(version: &str) -> bool {
+    version.starts_with("0.1.") || version.starts_with("0.2.")
+}
+
 /// The token for a peer on another machine; empty for one on this machine.
 #[derive(Clone, Default)]
 pub struct Token(Option<AsciiMetadataValue>);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use sorcha_cli::{Failure, escape};
 use sorcha_proto::v1::{GetStatusRequest, Transaction};
 
-use crate::client::Client;
+use crate::client::{Client, is_before_0_3_0};
 
 /// Parses `NAME:VALUE`, without the spaces after the colon. The peer checks characters and lengths.
 pub(crate) fn parse(arguments: &[String]) -> Result<BTreeMap<String, String>, Failure> {
@@ -25,7 +25,7 @@ pub(crate) fn parse(arguments: &[String]) -> Result<BTreeMap<String, String>, Fa
 /// Fails for a peer that would ignore submitted headers, and would not show stored ones.
 pub(crate) async fn check_support(client: &Client) -> Result<(), Failure> {
     let version = client.answer(client.node().get_status(GetStatusRequest::default())).await?.version;
-    if version.starts_with("0.1.") || version.starts_with("0.2.") {
+    if is_before_0_3_0(&version) {
         let version = escape::text(&version);
         return Err(Failure::Refused(format!(
             "the peer runs version {version}, which does not support headers: upgrade the peer"

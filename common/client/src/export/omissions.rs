@@ -5,7 +5,7 @@ use sorcha_proto::v1::status::State;
 use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, SubscribeOpen};
 use sorcha_registers::wildcard::matches_pattern;
 
-use crate::client::Client;
+use crate::client::{Client, is_before_0_3_0};
 use crate::register_list::LIST_BYTES_MAX;
 
 /// Reasons to think that other peers hold more of the requested registers than this one.
@@ -37,7 +37,7 @@ fn describe_doubts(status: &Status, private: &[RegisterInfo], request: &Subscrib
             register.name
         ));
     }
-    if status.version.starts_with("0.1.") || status.version.starts_with("0.2.") {
+    if is_before_0_3_0(&status.version) {
         doubts.push(format!(
             "the export has no headers, because the peer runs version {}: upgrade the peer",
             status.version

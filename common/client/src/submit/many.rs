@@ -20,7 +20,7 @@ use super::input::Input;
 use super::readers::{confirm_readers, doubt_bare_label};
 use super::records::{Record, RecordReader};
 use super::upload::{Upload, UploadPlan};
-use crate::client::{Client, PeerConnector};
+use crate::client::{Client, PeerConnector, is_before_0_3_0};
 use crate::headers;
 use crate::meter::Meter;
 use crate::reconnect::reword;
@@ -89,6 +89,7 @@ pub(super) async fn submit_lines(
         // A file with open and private lines needs the ordinary stream. The check has found its private
         // registers, and a peer never treats the name of one as open.
         is_private: survey.private > 0 && survey.private == survey.transactions,
+        keeps_order: !is_before_0_3_0(&status.version),
         peer_uri: status.uri,
     };
     let meter = Meter::start(console.progress, "lines submitted", Some(survey.transactions));

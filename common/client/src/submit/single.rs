@@ -172,8 +172,8 @@ async fn feed(
 async fn send(client: &Client, parts: &mpsc::Sender<SubmitPart>, part: Part) -> Result<(), Failure> {
     match client.while_progressing(client.timeout(), parts.send(SubmitPart { part: Some(part) })).await? {
         Ok(()) => Ok(()),
-        // The peer has already responded. Wait here, so that the `select!` in `submit_one` returns that response
-        // from `answer`.
+        // The peer has already responded. Wait here, so that the `select!` in `submit_one` returns that
+        // response from `answer`.
         Err(_) => std::future::pending().await,
     }
 }

@@ -42,6 +42,9 @@ pub(super) struct UploadPlan<'a> {
     pub(super) erased_lines: HashSet<u64>,
     /// Whether the peer must refuse every record whose register is not private.
     pub(super) is_private: bool,
+    /// Whether the peer keeps the order of records in flight. Earlier versions number each record when they
+    /// have looked up its key, so they get one record at a time.
+    pub(super) keeps_order: bool,
     /// The peer that knows the idempotency keys. Other peers do not.
     pub(super) peer_uri: String,
 }
@@ -183,7 +186,7 @@ impl<'a> Upload<'a> {
                 Some(Ok(Some(answer))) if in_flight > 0 => {
                     self.accept_answer(&answer, console)?;
                     in_flight -= 1;
-                    window = self.window;
+                    window = if self.plan.keeps_order { self.window } else { 1 };
                 }
                 Some(Ok(_)) => {
                     return Err(StreamError::Broken(Failure::failed(

@@ -6,6 +6,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use sorcha_e2e::client::{SOON, text};
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::worker::Worker;
 
@@ -43,6 +44,27 @@ pub(super) fn export(peer: &Solo, options: &str) -> anyhow::Result<Vec<Value>> {
 /// The bodies that `export` writes with these options.
 pub(super) fn export_texts(peer: &Solo, options: &str) -> anyhow::Result<Vec<String>> {
     Ok(export(peer, options)?.iter().map(|line| text(&line["text"]).to_owned()).collect())
+}
+
+/// Starts a peer with the files `admin.token` and `shop.token`. The application `shop` may submit so many
+/// transactions a second to `prices` and `wages`, and may read only `prices`.
+pub(super) fn start_with_shop(peer: &Solo, rate: u32) -> anyhow::Result<Process> {
+    let rights = format!("write: [prices, wages], read: [prices], submissionsPerSecond: {rate}");
+    let applications = format!("applications:\n- {{name: shop, tokenFile: shop.token, {rights}}}\n");
+    std::fs::write(peer.path().join("applications.yaml"), applications)?;
+    std::fs::write(peer.path().join("admin.token"), "token-of-the-administrator")?;
+    std::fs::write(peer.path().join("shop.token"), "token-of-the-application-shop")?;
+    peer.configure("")?;
+    peer.require_tokens()?;
+    let running = peer.spawn()?;
+    running.await_ready("the peer answers", SOON, || count_held(peer).ok())?;
+    Ok(running)
+}
+
+/// The number of transactions at a peer of [`start_with_shop`].
+pub(super) fn count_held(peer: &Solo) -> anyhow::Result<u64> {
+    let status = run_script(peer, "sorcha-peer status --token-file admin.token -o json")?.ok()?.json()?;
+    Ok(status["transactions"].as_u64().unwrap_or_default())
 }
 
 /// Writes the file `lines.txt` with numbered lines of this length, and returns them.

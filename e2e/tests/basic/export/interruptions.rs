@@ -2,21 +2,24 @@
 
 use anyhow::ensure;
 use rustix::process::Signal;
-use sorcha_e2e::client::{SOON, await_answer, run_register_command, submit};
+use sorcha_e2e::client::{SOON, await_answer, await_empty_outbox, run_register_command, submit};
+use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::{certify, configure, network, start_linked};
 use sorcha_e2e::process::kill;
 use sorcha_e2e::wait;
 use sorcha_e2e::worker::Worker;
 
-use super::harness::{ensure_ends, export_texts, run_script, start_script, write_numbered_lines};
+use super::harness::{
+    count_held, ensure_ends, export_texts, run_script, start_script, start_with_shop, write_numbered_lines,
+};
 
 const SUBMIT: &str = "exec sorcha-peer submit --register prices --each-line lines.txt";
 const WAGES: &str = "solo.test/wages";
 
 /// Returns how many transactions the peer holds, once they are more than `count`.
 fn await_more_than(peer: &Solo, count: u64) -> anyhow::Result<u64> {
-    let status = await_answer(peer, "/v1/status", |status| status["transactions"].as_u64() > Some(count))?;
-    Ok(status["transactions"].as_u64().unwrap_or_default())
+    wait::for_answer("the count of transactions", SOON, || count_held(peer), |held| *held > count)
 }
 
 /// Starts an export into `all.jsonl` whose reader stalls after the first byte, until the file `go` exists.
@@ -39,27 +42,26 @@ fn finish_export(peer: &Solo, export: Worker) -> anyhow::Result<String> {
 fn each_line_is_submitted_once_although_the_command_is_stopped_and_the_peer_is_killed() -> anyhow::Result<()>
 {
     let peer = &Solo::prepare("office")?;
-    // The limit keeps the submission slow enough to be interrupted.
-    peer.configure("limits: {submissionsMax: 4}\n")?;
-    let running = peer.start()?;
-    let lines = write_numbered_lines(peer, 3_000, 8)?;
+    // The rate keeps the submission slow enough to be interrupted.
+    let running = start_with_shop(peer, 5)?;
+    let script = format!("{SUBMIT} --token-file shop.token");
+    let lines = write_numbered_lines(peer, 2_000, 8)?;
 
-    let stopped = start_script(peer, SUBMIT)?;
+    let stopped = start_script(peer, &script)?;
     await_more_than(peer, 1)?;
     kill(stopped.pid(), Signal::TERM);
     let stopped = stopped.finish(SOON)?;
     ensure!(stopped.code == Some(130) && stopped.err.contains("run the same command"), "{stopped:?}");
 
     let held = await_more_than(peer, 1)?;
-    let repeated = start_script(peer, SUBMIT)?;
-    await_more_than(peer, held + 10)?;
+    let repeated = start_script(peer, &script)?;
+    await_more_than(peer, held)?;
     running.kill();
-    peer.configure("")?;
-    let _running = peer.start()?;
+    let _running = start_with_shop(peer, 100_000)?;
     let repeated = repeated.finish(3 * SOON)?.ok()?;
     ensure!(repeated.err.contains("going on when the peer answers"), "{}", repeated.err);
     ensure!(repeated.text().contains("that the peer had already"), "{}", repeated.text());
-    ensure!(export_texts(peer, "")? == lines);
+    ensure!(export_texts(peer, "--token-file shop.token")? == lines);
     Ok(())
 }
 
@@ -106,5 +108,29 @@ fn an_export_fails_if_what_it_has_written_is_erased_before_it_reconnects() -> an
     let _running = peer.start()?;
     let said = finish_export(peer, export)?;
     ensure!(said.contains("changed while the connection was broken") && said.contains("code 1"), "{said}");
+    Ok(())
+}
+
+#[test]
+fn an_export_that_retention_overtakes_has_whole_lines_and_a_warning() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let clock = Clock::make(folder.path())?;
+    let [office, till] = network(["office", "till"])?.map(|peer| peer.with_clock(&clock));
+    let peers = [&office, &till];
+    configure(&peers, "retention: {bytes: 1Mi}\n")?;
+    // Retention spares what is younger than a minute, so it begins when the clock is set forward.
+    clock.set(-3600)?;
+    certify(&clock, &peers)?;
+    let _running = start_linked(peers)?;
+    write_numbered_lines(&office, 200, 60_000)?;
+    run_script(&office, SUBMIT)?.ok()?;
+    await_empty_outbox(&office)?;
+
+    let export = start_stalled_export(&office, "")?;
+    clock.set(0)?;
+    await_answer(&office, "/v1/status", |status| status["expired"].as_u64() > Some(170))?;
+    let said = finish_export(&office, export)?;
+    ensure!(said.contains("retention has deleted") && said.contains("code 0"), "{said}");
+    run_script(&office, "sorcha-peer submit --import --dry-run all.jsonl")?.ok()?;
     Ok(())
 }

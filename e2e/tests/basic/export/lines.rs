@@ -2,11 +2,11 @@
 
 use anyhow::ensure;
 use serde_json::json;
-use sorcha_e2e::client::{SOON, await_count};
+use sorcha_e2e::client::await_count;
 use sorcha_e2e::peer::Solo;
 
 use super::harness::{
-    ensure_ends, export, export_texts, run_script, save_as_powershell, write_numbered_lines,
+    ensure_ends, export, export_texts, run_script, save_as_powershell, start_with_shop, write_numbered_lines,
 };
 
 const SUBMIT: &str = "sorcha-peer submit --register prices --each-line";
@@ -86,15 +86,7 @@ fn a_busy_peer_gets_all_lines_in_order() -> anyhow::Result<()> {
 #[test]
 fn an_application_submits_at_its_rate_and_exports_only_what_it_may_read() -> anyhow::Result<()> {
     let peer = &Solo::prepare("office")?;
-    let applications = "applications:\n\
-        - {name: shop, tokenFile: shop.token, write: [prices, wages], read: [prices], submissionsPerSecond: 20}\n";
-    std::fs::write(peer.path().join("applications.yaml"), applications)?;
-    std::fs::write(peer.path().join("admin.token"), "token-of-the-administrator")?;
-    std::fs::write(peer.path().join("shop.token"), "token-of-the-application-shop")?;
-    peer.require_tokens()?;
-    let running = peer.spawn()?;
-    let answers = || run_script(peer, "sorcha-peer status --token-file admin.token").ok()?.ok().ok();
-    running.await_ready("the peer answers", SOON, answers)?;
+    let _running = start_with_shop(peer, 20)?;
     let lines = write_numbered_lines(peer, 50, 8)?;
     run_script(peer, &format!("{SUBMIT} lines.txt --token-file shop.token"))?.ok()?;
     let import = r#"echo '{"text": "secret"}' | sorcha-peer --token-file shop.token submit --import -"#;

@@ -4,12 +4,12 @@ use anyhow::ensure;
 use sorcha_e2e::client::{await_answer, await_count, await_empty_outbox, submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::peers::{bootstrap, certify, configure, network, start_linked};
+use sorcha_e2e::peers::{certify, configure, network, start_linked};
 
 use super::harness::{ensure_ends, export_texts, run_script, write_numbered_lines};
 
 #[test]
-fn times_are_those_of_publication_and_deleted_transactions_get_a_warning() -> anyhow::Result<()> {
+fn times_are_those_of_publication_also_at_a_peer_that_has_received_everything_late() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let [office, late] = network(["office", "late"])?.map(|peer| peer.with_clock(&clock));
@@ -29,22 +29,14 @@ fn times_are_those_of_publication_and_deleted_transactions_get_a_warning() -> an
     submit(office, "orders", b"new")?;
 
     // With its new disk, this peer receives both transactions now.
-    let late_running = late.start()?;
+    let _late_running = late.start()?;
     await_count(late, 2)?;
     for peer in [office, late] {
         assert_eq!(export_texts(peer, "--from 30m")?, ["new"]);
         assert_eq!(export_texts(peer, "--from 2020-01-01 --until 30m")?, ["old"]);
     }
     ensure_ends(office, "sorcha-peer export --from 2027", 2, "write a day")?;
-    ensure_ends(office, "sorcha-peer export --from 2027-01-01 --until 2027-01-01", 2, "the next day")?;
-
-    late_running.stop()?;
-    late.configure(&format!("{}retention: {{age: 30m}}\n", bootstrap([office])))?;
-    let _late_running = late.start()?;
-    // A peer trusts a clock that has jumped only after some minutes.
-    clock.set(15 * 60)?;
-    await_answer(late, "/v1/status", |status| status["expired"] == 1)?;
-    ensure_ends(late, "sorcha-peer export --from 2020-01-01", 0, "retention has deleted")
+    ensure_ends(office, "sorcha-peer export --from 2027-01-01 --until 2027-01-01", 2, "the next day")
 }
 
 #[test]
