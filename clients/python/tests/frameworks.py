@@ -26,6 +26,8 @@ from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
 from sorcha import AsyncPeer, Peer, UsageError
 
+# SQLAlchemy cannot use a database in the encoding SQL_ASCII without this.
+os.environ["PGCLIENTENCODING"] = "UTF8"
 URL = urllib.parse.urlsplit(os.environ["DATABASE_URL"])
 LOCATION = URL.netloc + URL.path
 DIRECTORY = tempfile.TemporaryDirectory()
