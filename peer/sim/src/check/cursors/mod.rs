@@ -313,9 +313,12 @@ impl CursorChecker {
         }
     }
 
-    /// A keeper has confirmed a worker's acknowledgement.
+    /// A keeper has confirmed a worker's acknowledgement. A batch that was resumed under a narrower filter
+    /// acknowledges only what that filter selects.
     pub fn note_acknowledged(&mut self, at: Micros, name: &str, source: &Source, receipt: &Receipt) {
-        if let Receipt::Transaction { index, .. } = receipt {
+        if let Receipt::Transaction { index, .. } = receipt
+            && source.registers.contains(&self.catalog.header(*index).register)
+        {
             let confirmation = Confirmation { at, disk: source.disk, claim: source.tenure.claim };
             self.account(name)
                 .record(source.tenure.identity)
