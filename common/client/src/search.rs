@@ -162,9 +162,21 @@ fn print_match(console: &mut Console<'_>, own_uri: &str, found: &SearchMatch) ->
     let id = hex::encode(transaction.id.get(..4).unwrap_or(&transaction.id));
     let headers = headers::describe(transaction).join(", ");
     let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };
-    let before = if found.excerpt_offset > 0 { "…" } else { "" };
-    let excerpt = if transaction.erased { "(erased)".to_owned() } else { escape::text(&found.excerpt) };
-    let after = if found.more { "…" } else { "" };
+    let body = if transaction.erased { "(erased)".to_owned() } else { describe_excerpt(found) };
     let summary = format!("{time}  {origin}  {register}  {bytes:>9}  {id}");
-    console.data_record(&summary, &format!("{headers}{before}{excerpt}{after}"))
+    console.data_record(&summary, &format!("{headers}{body}"))
+}
+
+/// In a binary body, each run of unreadable bytes becomes one dot, so that the texts between them stand out.
+fn describe_excerpt(found: &SearchMatch) -> String {
+    let before = if found.excerpt_offset > 0 { "…" } else { "" };
+    let after = if found.more { "…" } else { "" };
+    let is_binary = found.excerpt.contains(|letter: char| letter < '\t');
+    let excerpt = if is_binary {
+        let parts = found.excerpt.split(|letter: char| letter != ' ' && !letter.is_ascii_graphic());
+        parts.filter(|part| !part.is_empty()).collect::<Vec<_>>().join(".")
+    } else {
+        escape::text(&found.excerpt)
+    };
+    format!("{before}{excerpt}{after}")
 }

@@ -27,6 +27,10 @@ fn an_order_is_found_and_traced_to_its_cursors() -> anyhow::Result<()> {
     ensure!(oldest.len() == 1 && oldest[0]["transaction"]["id"] == id.as_str(), "{oldest:?}");
     ensure!(search(&peer, &["1001", "--until", "1h"])?.is_empty());
 
+    submit(&peer, "scans", b"\x00\xff\xfeparcel 7\x01\x02end")?;
+    let binary = peer.cli(&["search", "parcel"])?.ok()?.text();
+    ensure!(binary.ends_with("  parcel 7.end\n"), "{binary}");
+
     peer.cli(&["tail", "--cursor", "billing", "--count", "1"])?.ok()?;
     let trace = peer.cli(&["trace", &id[..8]])?.ok()?.text();
     ensure!(trace.contains("billing (passed)"), "{trace}");

@@ -12,6 +12,8 @@ const SHOWN_BYTES_MAX = 256 * 1024;
 const READ_TIMEOUT_MS = 60_000;
 /** Deeper JSON is not indented further, so that a body of brackets does not grow without limit. */
 const INDENT_LEVELS_MAX = 20;
+/** JSON with more tokens opens as text, because formatting it takes seconds on a slow machine. */
+const TOKENS_AT_ONCE_MAX = 20_000;
 const HEX_BYTES_PER_LINE = 16;
 /** A string, an empty object or array, a punctuation mark, or a number or word. */
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
@@ -131,7 +133,8 @@ export async function describeBody({ id, bodyBytes }, words) {
     box.replaceChildren();
     append(box, formats.get(name)?.() ?? []);
   }
-  choose(choices[0].textContent);
+  const isSlow = formats.has("JSON") && (text?.match(JSON_TOKEN)?.length ?? 0) > TOKENS_AT_ONCE_MAX;
+  choose(isSlow ? "Text" : choices[0].textContent);
   const tools = el(
     "p",
     { class: "tools" },

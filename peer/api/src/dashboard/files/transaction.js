@@ -11,10 +11,12 @@ import { Rows } from "./table.js";
 /** @typedef {{name: string, state: string}} CursorProgress */
 /** @typedef {{transaction: Transaction, way: string, from: string, holders: string[], cursors?: CursorProgress[]}} Trace */
 /** @typedef {{uri: string, state: string, dashboard?: string}} Member */
-/** @typedef {{one: Transaction, holders: Set<string>, members: Member[], isAsking: boolean}} Page */
+/** @typedef {{one: Transaction, holders: Set<string>, members: Member[], isAsking: boolean, askedAt: number}} Page */
 
 /** How long other peers are asked whether they hold a transaction. */
 const HOLDERS_WAIT_MS = 2_000;
+/** How often they are asked again, so that a peer that has caught up is noticed. */
+const HOLDERS_AGAIN_MS = 15_000;
 const NOT_FOUND_STATUS = 404;
 
 /** @type {Record<string, [string, string]>} */
@@ -43,8 +45,8 @@ function describeHeader(one, words) {
   ];
 }
 
-/** `list` is the list of transactions that the reader may have come from. */
-export function transaction(/** @type {{url: () => string, words: () => string[]}} */ list) {
+/** @param {{url: () => string, words: () => string[]}} list The list of transactions that the reader may have come from. */
+export function transaction(list) {
   /** @type {Rows<{uri: string, holds: [string, string], dashboard?: string}>} */
   const peerRows = new Rows($("holders-table"), [
     { name: "Peer", long: true, cell: ({ uri }) => peerName(uri), link: ({ dashboard }) => !!dashboard && `${dashboard}#transactions/${wanted}` },
@@ -105,6 +107,7 @@ export function transaction(/** @type {{url: () => string, words: () => string[]
     const page = shown;
     // A transaction that has returned to the outbox has position 0, and no trace.
     if (!page?.one.position) return;
+    if (waitMs > 0) page.askedAt = Date.now();
     try {
       const trace = await json(`/v1/transactions/${page.one.id}/trace?wait=${waitMs}`);
       if (waitMs > 0) page.isAsking = false;
@@ -134,7 +137,7 @@ export function transaction(/** @type {{url: () => string, words: () => string[]
     if (wanted !== digits) return;
     if (one instanceof Error) return showFault(one.message);
     /** @type {Page} */
-    const page = { one, holders: new Set(), members: [], isAsking: true };
+    const page = { one, holders: new Set(), members: [], isAsking: true, askedAt: Date.now() };
     shown = page;
     $("found-facts").replaceChildren(...describeHeader(one, list.words()));
     $("whereabouts").hidden = true;
@@ -147,5 +150,5 @@ export function transaction(/** @type {{url: () => string, words: () => string[]
   }
 
   onSubmit($("find"), () => (location.hash = `transactions/${input.value.trim().toLowerCase()}`));
-  return { open, refresh: () => refresh() };
+  return { open, refresh: () => refresh(shown && Date.now() - shown.askedAt > HOLDERS_AGAIN_MS ? HOLDERS_WAIT_MS : 0) };
 }

@@ -13,6 +13,10 @@ import { Rows } from "./table.js";
 const HEADERS_CHARS_MAX = 60;
 /** Names of each kind of register that the form suggests. */
 const SUGGESTED_MAX = 250;
+/** A control character that no text has. */
+const BINARY = /[\u0000-\u0008]/;
+/** A character such as `\u00fc`, or an escaped backslash, after which no such character begins. */
+const JSON_ESCAPE = /\\u([0-9a-fA-F]{4})|\\\\/g;
 const FIELDS = ["text", "register", "header", "from", "until", "oldestFirst"];
 
 /** @param {string} name */
@@ -32,8 +36,10 @@ function readForm() {
 function fillForm(form) {
   for (const name of FIELDS) {
     const value = form.get(name) ?? "";
-    if (field(name).type !== "datetime-local") field(name).value = value;
-    else field(name).valueAsNumber = Date.parse(value) - new Date(value).getTimezoneOffset() * 60_000;
+    // The field refuses fractions of a second.
+    const time = new Date(Math.floor(Date.parse(value) / 1000) * 1000);
+    if (field(name).type === "datetime-local") field(name).valueAsNumber = time.getTime() - time.getTimezoneOffset() * 60_000;
+    else field(name).value = value;
   }
 }
 
@@ -44,12 +50,16 @@ async function suggestRegisters() {
   $("search-registers").replaceChildren(...registers.map(({ name }) => el("option", { value: name })));
 }
 
-/** @type {(match: Match) => string | [string, string]} */
-function describeBody({ transaction, excerpt, excerptOffset, more }) {
+/** @type {(text: string, words: string[]) => boolean} */
+const hasWord = (text, words) => words.some((word) => text.toLowerCase().includes(word.toLowerCase()));
+
+/** @type {(match: Match, words: string[]) => string | [string, string]} */
+function describeBody({ transaction, excerpt, excerptOffset, more }, words) {
   if (transaction.erased) return ["erased", "quiet"];
   if (transaction.bodyBytes === 0) return ["empty", "quiet"];
-  if (excerpt.includes("\0")) return ["binary data", "quiet"];
-  return `${excerptOffset > 0 ? "…" : ""}${excerpt.replace(/\s+/g, " ")}${more ? "…" : ""}`;
+  if (BINARY.test(excerpt) && !hasWord(excerpt, words)) return ["binary data", "quiet"];
+  const readable = excerpt.replace(JSON_ESCAPE, (escape, digits) => (digits ? String.fromCharCode(parseInt(digits, 16)) : escape));
+  return `${excerptOffset > 0 ? "…" : ""}${readable.replace(/\s+/g, " ")}${more ? "…" : ""}`;
 }
 
 /**
@@ -58,8 +68,8 @@ function describeBody({ transaction, excerpt, excerptOffset, more }) {
  */
 function describeHeaders({ transaction }, words) {
   const lines = Object.entries(transaction.headers ?? {}).map(([name, value]) => `${name}: ${value}`);
-  const hasWord = (/** @type {string} */ line) => Number(words.some((word) => line.toLowerCase().includes(word.toLowerCase())));
-  const characters = [...lines.sort((one, other) => hasWord(other) - hasWord(one)).join(", ")];
+  lines.sort((one, other) => Number(hasWord(other, words)) - Number(hasWord(one, words)));
+  const characters = [...lines.join(", ")];
   return characters.slice(0, HEADERS_CHARS_MAX).join("") + (characters.length > HEADERS_CHARS_MAX ? "…" : "");
 }
 
@@ -71,7 +81,7 @@ const columns = (words) => [
   { name: "Origin", long: true, cell: ({ transaction }) => peerName(transaction.origin) },
   { name: "Size", number: true, cell: ({ transaction }) => bytes(transaction.bodyBytes) },
   { name: "Headers", long: true, optional: true, marks: words, cell: (match) => describeHeaders(match, words()) },
-  { name: "Body", long: true, marks: words, cell: describeBody },
+  { name: "Body", long: true, marks: words, cell: (match) => describeBody(match, words()) },
 ];
 
 export function transactions() {
@@ -94,7 +104,8 @@ export function transactions() {
     progress.value = search.progress;
     say($("search-count"), found);
     // A screen reader announces this element, so it does not change at every step.
-    say($("search-said"), running ? "" : `${interruption} ${query ? found : latest}`.trim());
+    const result = query ? found : latest;
+    say($("search-said"), running ? "" : `${interruption} ${interruption && searched === 0 ? "" : result}`.trim());
     say($("search-warnings"), search.warnings.join(" "));
     $("search-continue").hidden = !interruption;
   }
