@@ -36,7 +36,10 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
 
     let with_cursor = ["--cursor", "books", "--register-pattern", SALES];
     let first = tail(office, &with_cursor)?.ok()?;
-    ensure!(first.text() == "berlin" && !first.err.contains("warning"), "{} {}", first.text(), first.err);
+    // The test reads through a pipe, of which `--cursor` warns.
+    let has_other_warning =
+        first.err.lines().any(|line| line.contains("warning") && !line.contains("the pipe"));
+    ensure!(first.text() == "berlin" && !has_other_warning, "{} {}", first.text(), first.err);
     assert_eq!(get(office, "/v1/cursors/books")?["registerPatterns"], json!([SALES]));
     sell("solo.test/sales.paris", "paris")?;
     assert_eq!(tail(office, &["--cursor", "books", "--peek"])?.ok()?.text(), "paris");
