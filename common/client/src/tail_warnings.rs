@@ -12,8 +12,8 @@ use crate::name_hints::{complete_name, is_private, list_open_briefly, list_peer_
 use crate::patterns::doubt_name;
 use crate::register_list::quote_name;
 
-/// Warns if a script reads what `tail --cursor` prints. A line is acknowledged once it is in the pipe, even if
-/// the script never processes it.
+/// Warns if a script reads what `tail --cursor` prints. A line is acknowledged once it is in the pipe, even
+/// if the script never processes it.
 pub(crate) fn warn_of_pipe(console: &mut Console<'_>) {
     let output = std::fs::metadata("/dev/stdout").map(|metadata| metadata.file_type());
     if output.is_ok_and(|output| output.is_fifo()) {

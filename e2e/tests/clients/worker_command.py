@@ -15,6 +15,10 @@ case " $SLOW " in
     while [ -e "$HOLD" ] && kill -0 "$PPID"; do sleep 0.05; done ;;
 *) sleep "$DURATION" ;;
 esac
+if [ "$body" = "$BAD" ]; then
+    echo "failed $body $SORCHA_ATTEMPT"
+    exit 1
+fi
 echo "done $body $SORCHA_ATTEMPT"
 """
 FLAGS = {"concurrency": "--concurrency", "parkAfter": "--park-after"}
@@ -30,6 +34,7 @@ def main() -> None:
     command += [f"{flag}={options[name]}" for name, flag in FLAGS.items() if name in options]
     command += [f"{flag}={round(options[name] * 1000)}ms" for name, flag in TIME_FLAGS.items() if name in options]
     os.environ["SLOW"] = " ".join(options.get("slow", []))
+    os.environ["BAD"] = options.get("bad", "")
     os.environ["HOLD"] = options.get("hold", "")
     os.environ["DURATION"] = str(options.get("seconds", 0))
     os.execv(command[0], command)

@@ -1,8 +1,8 @@
 //! `sorcha-peer consume`: a worker that runs a command, or posts to a web service, for each transaction of a
 //! cursor.
 //!
-//! It uses the REST API as the client libraries do, and keeps their rules (clients/README.md). Two loops share
-//! one thread and the leased batches:
+//! It uses the REST API as the client libraries do, and keeps their rules (clients/README.md). Two loops
+//! share one thread and the leased batches:
 //!
 //! | module | job |
 //! |---|---|

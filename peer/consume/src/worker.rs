@@ -17,7 +17,8 @@ use crate::batches::Batches;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Warnings that are remembered for that. Beyond it, the oldest may be repeated sooner.
 const WARNINGS_MAX: usize = 32;
-/// How long a problem is reported after the backoff, unless it occurs again. Longer than a connection attempt.
+/// How long a problem is reported after the backoff, unless it occurs again. Longer than a connection
+/// attempt.
 const PROBLEM_LIFETIME: Duration = Duration::from_secs(10);
 
 /// One run of `consume`.

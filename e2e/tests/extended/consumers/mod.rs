@@ -210,6 +210,13 @@ suite! { [asyncio: Python] {
 
 // `sorcha-peer consume --exec`, through a driver in Python.
 suite! { [command: Python] {
+    command_line::the_worker_leaves_a_serving_peer_that_is_cut_off,
+    command_line::the_worker_leaves_a_serving_peer_that_is_frozen,
+    command_line::a_wrong_root_or_token_ends_the_worker,
+    cursors::a_worker_goes_on_when_its_failing_transaction_is_dropped,
+    handlers::the_order_survives_a_killed_worker,
+    routing::a_standby_takes_a_cursor_over_only_when_it_is_no_longer_in_use,
+    routing::a_consumer_behind_a_proxy_keeps_the_path_and_waits_briefly,
     workers::four_workers_share_the_jobs,
     workers::a_stopped_peer_keeps_the_order,
     workers::a_stopped_peer_starts_no_running_job_again,

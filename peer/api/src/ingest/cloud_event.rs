@@ -1,8 +1,8 @@
 //! Reads CloudEvents 1.0 in the three modes of its HTTP binding, with the JSON event format.
 //!
 //! In every mode, the event's data becomes the transaction's body. Each attribute becomes the header
-//! `ce-NAME`, except that `datacontenttype` becomes `content-type`. The idempotency key comes from the event's
-//! `source` and `id`.
+//! `ce-NAME`, except that `datacontenttype` becomes `content-type`. The idempotency key comes from the
+//! event's `source` and `id`.
 
 use std::collections::BTreeMap;
 use std::fmt;

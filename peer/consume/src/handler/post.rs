@@ -142,7 +142,8 @@ fn describe_transaction(transaction: &Transaction) -> EventHeaders {
     ]);
     for (name, value) in &transaction.headers {
         let (name, value) = match name.as_str() {
-            // With such a type, the receiver would take the attributes from the body, which a publisher could forge.
+            // With such a type, the receiver would take the attributes from the body, where a publisher
+            // could forge them.
             "content-type" if value.trim().to_ascii_lowercase().starts_with("application/cloudevents") => {
                 (format!("sorcha-header-{name}"), encode(value))
             }

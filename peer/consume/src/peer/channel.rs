@@ -50,6 +50,8 @@ pub(super) struct Channel {
     pub(super) address: String,
     /// The value of the header `Host`.
     host: String,
+    /// Stands before the path of each request.
+    path_prefix: String,
     /// The peer has said in its last response that it reaches no other serving peer.
     pub(super) is_alone: bool,
 }
@@ -72,7 +74,8 @@ impl Channel {
             }
             unreachable_peer(address, &error)
         })?;
-        Ok(Self { sender, address: address.to_owned(), host, is_alone: false })
+        let path_prefix = endpoint.path_prefixes.get(address).cloned().unwrap_or_default();
+        Ok(Self { sender, address: address.to_owned(), host, path_prefix, is_alone: false })
     }
 
     /// `None` if the peer or a proxy has closed the connection after its last response.
@@ -89,8 +92,8 @@ impl Channel {
         silence: Duration,
     ) -> Result<Bytes, RequestError> {
         let address = self.address.as_str();
-        let mut head =
-            Request::builder().method(request.method).uri(request.path).header(header::HOST, &self.host);
+        let path = format!("{}{}", self.path_prefix, request.path);
+        let mut head = Request::builder().method(request.method).uri(path).header(header::HOST, &self.host);
         if let Some(authorization) = authorization {
             head = head.header(header::AUTHORIZATION, authorization);
         }

@@ -1,5 +1,6 @@
 //! Where the peers are, how they are verified, and the application's token.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,12 +13,15 @@ use tokio_rustls::TlsConnector;
 
 use crate::tls::client_config;
 
+const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
 /// What all connections to the peers share.
 pub(crate) struct Endpoint {
     /// Each is `HOST:PORT`, or the address of a Unix socket. Several only with TLS.
     pub(super) addresses: Vec<String>,
+    /// By address: the path under which a reverse proxy serves the API, or an empty text.
+    pub(super) path_prefixes: BTreeMap<String, String>,
     /// `None` for a local API, which has no failover.
     pub(super) tls: Option<TlsConnector>,
     token_file: Option<PathBuf>,
@@ -29,18 +33,22 @@ impl Endpoint {
     /// Also reads the variables `SORCHA_TOKEN`, `SORCHA_CA` and `SORCHA_CA_FILE`.
     pub(crate) fn new(api: &str, token_file: Option<PathBuf>) -> Result<Self, Failure> {
         let mut tls = None;
-        let addresses = if api.contains("https://") {
+        let located: Vec<(String, String)> = if api.contains("https://") {
             tls = Some(TlsConnector::from(Arc::new(client_config(read_roots()?)?)));
-            split_list(api).map(parse_secure_address).collect::<Result<_, _>>()?
+            split_list(api).map(parse_secure_url).collect::<Result<_, _>>()?
+        } else if let Some(rest) = api.trim().strip_prefix("http://") {
+            vec![split_path(rest, HTTP_PORT)?]
         } else {
-            vec![api.parse::<ApiAddress>().map_err(Failure::usage)?.to_string()]
+            vec![(api.parse::<ApiAddress>().map_err(Failure::usage)?.to_string(), String::new())]
         };
+        let addresses = located.iter().map(|(address, _)| address.clone()).collect();
+        let path_prefixes = located.into_iter().collect();
         let authorization = match (&token_file, read_variable("SORCHA_TOKEN")) {
             (Some(file), _) => Some(read_token_file(file)?),
             (None, Some(token)) => Some(encode_token(&token, "SORCHA_TOKEN")?),
             (None, None) => None,
         };
-        Ok(Self { addresses, tls, token_file, authorization: Mutex::new(authorization) })
+        Ok(Self { addresses, path_prefixes, tls, token_file, authorization: Mutex::new(authorization) })
     }
 
     /// Reads the token's file again, so that the token can be rotated. While the file is being replaced, the
@@ -54,14 +62,26 @@ impl Endpoint {
     }
 }
 
-fn parse_secure_address(address: &str) -> Result<String, Failure> {
+fn parse_secure_url(address: &str) -> Result<(String, String), Failure> {
     let Some(rest) = address.strip_prefix("https://") else {
         let advice =
             "write each of several addresses as https://HOST:PORT, because only that port shares cursors";
         return Err(Failure::Usage(format!("'{}' has no https://: {advice}", sorcha_text::excerpt(address))));
     };
-    let parsed = parse_host_port(rest.trim_end_matches('/'), Some(HTTPS_PORT)).map_err(Failure::usage)?;
-    Ok(parsed.to_string())
+    split_path(rest, HTTPS_PORT)
+}
+
+/// Splits a URL without its scheme into `HOST:PORT` and a path that does not end with a slash.
+fn split_path(url: &str, default_port: u16) -> Result<(String, String), Failure> {
+    let (server, path) = url.split_at(url.find('/').unwrap_or(url.len()));
+    let server = parse_host_port(server, Some(default_port)).map_err(Failure::usage)?;
+    if !path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%".contains(&byte)) {
+        let path = sorcha_text::excerpt(path);
+        return Err(Failure::Usage(format!(
+            "'{path}' is not a plain path: write it as in http://gateway/sorcha"
+        )));
+    }
+    Ok((server.to_string(), path.trim_end_matches('/').to_owned()))
 }
 
 /// The root certificates of both variables, in DER.
