@@ -41,6 +41,9 @@ use self::worker::Worker;
 const HANDLER_TIMEOUT_DEFAULT: Duration = Duration::from_secs(3600);
 /// How long a worker that stops tries to report its last results. Guess: enough for a failover.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A signal that follows the first so soon is the same one. `timeout`, for example, signals both the process
+/// and its group.
+const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(250);
 
 /// The global options of the command line.
 #[derive(Debug)]
@@ -76,6 +79,7 @@ pub async fn consume(
     let signals = async {
         first_signal.await;
         worker.stop();
+        tokio::time::sleep(REPEATED_SIGNAL_WINDOW).await;
         let second_signal = stop_signal();
         if worker.batches.borrow().running() > 0 {
             worker.warn("waiting for the running handlers: a second signal ends them at once");
