@@ -166,17 +166,17 @@ pub(super) async fn show_through_peer(
     answers.judge(check)
 }
 
-/// Names the members that would reach no other site without the only member that has a public address. That is
-/// no problem yet, so it does not affect the exit code.
+/// Names the members that would reach no other site without the only member that has a public address. That
+/// is no problem yet, so it does not affect the exit code.
 fn print_isolated(known: &[v1::MemberInfo], console: &mut Console<'_>) -> Result<(), Failure> {
     let isolated: Vec<&v1::MemberInfo> =
         known.iter().filter(|member| !member.alone_without.is_empty()).collect();
     let Some(first) = isolated.first() else { return Ok(()) };
-    let hub = escape::text(&first.alone_without);
+    let office = escape::text(&first.alone_without);
     let names: Vec<&str> = isolated.iter().map(|member| member.name.as_str()).collect();
     writeln!(
         console.out,
-        "\nWithout {hub}, these would reach no other site: {}.",
+        "\nWithout {office}, these would reach no other site: {}.",
         escape::text(&names.join(", "))
     )?;
     Ok(writeln!(

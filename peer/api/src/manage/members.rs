@@ -13,7 +13,7 @@ use sorcha_peer_core::message::SyncBound;
 use sorcha_peer_core::presence::{PresenceRules, name_of};
 use sorcha_peer_core::types::{Address, WallTime};
 use sorcha_peer_core::view::PeerView;
-use sorcha_peer_core::view::isolation::{SparePaths, is_hub, list_isolated};
+use sorcha_peer_core::view::isolation::{SparePaths, has_public_address, list_isolated};
 use sorcha_peer_node::handle::ProblemBoard;
 use sorcha_peer_node::presence::reports::{Reports, Round};
 use sorcha_peer_store::Store;
@@ -78,20 +78,20 @@ pub(crate) async fn list(
         }
         let addresses_of =
             |uri: &str| by_uri.get(uri).map_or(own_addresses.as_slice(), |peer| peer.addresses.as_slice());
-        mark_isolated(&mut answer.members, &round, |uri| is_hub(addresses_of(uri)));
+        mark_isolated(&mut answer.members, &round, |uri| has_public_address(addresses_of(uri)));
         Ok(answer)
     })
     .await
 }
 
-/// Sets `alone_without` if exactly one of the running members has a public address. `is_hub` tells that by a
-/// member's URI.
-fn mark_isolated(members: &mut [v1::MemberInfo], round: &Round, is_hub: impl Fn(&str) -> bool) {
+/// Sets `alone_without` if exactly one of the running members has a public address. `has_public_address`
+/// tells that by a member's URI.
+fn mark_isolated(members: &mut [v1::MemberInfo], round: &Round, has_public_address: impl Fn(&str) -> bool) {
     let running = members.iter().filter(|member| matches!(member.state.as_str(), "connected" | "this peer"));
-    let (hubs, others): (Vec<&v1::MemberInfo>, Vec<&v1::MemberInfo>) =
-        running.partition(|member| is_hub(&member.uri));
-    let [hub] = hubs[..] else { return };
-    let hub = hub.name.clone();
+    let (public, others): (Vec<&v1::MemberInfo>, Vec<&v1::MemberInfo>) =
+        running.partition(|member| has_public_address(&member.uri));
+    let [office] = public[..] else { return };
+    let office = office.name.clone();
     let read_paths = |member: &v1::MemberInfo| {
         let report = if member.state == "this peer" { &round.own } else { round.others.get(&member.uri)? };
         let v1::SparePaths { has_punched_link, neighbours } = report.spare_paths.clone()?;
@@ -101,7 +101,7 @@ fn mark_isolated(members: &mut [v1::MemberInfo], round: &Round, is_hub: impl Fn(
         others.into_iter().map(|member| (member.uri.clone(), read_paths(member))).collect();
     let isolated = list_isolated(&paths);
     for member in members.iter_mut().filter(|member| isolated.contains(member.uri.as_str())) {
-        member.alone_without.clone_from(&hub);
+        member.alone_without.clone_from(&office);
     }
 }
 

@@ -113,8 +113,8 @@ pub(super) struct NetworkFacts {
     pub(super) intercepted_address: Option<String>,
     /// All links of this peer stay within its LAN, although it has no public address.
     pub(super) reaches_only_lan: bool,
-    /// Groups of away peers that were last seen at one public IP address, from which no peer connects now. Each
-    /// has at least two URIs.
+    /// Groups of away peers that were last seen at one public IP address, from which no peer connects now.
+    /// Each has at least two URIs.
     pub(super) silent_sites: Vec<Vec<String>>,
     /// For each of the settings `site` and `zone`, a peer that spells this peer's value differently.
     pub(super) other_spellings: Vec<OtherSpelling>,

@@ -23,8 +23,8 @@ pub(crate) struct Member {
     pub(crate) record: Arc<SignedRecord>,
     /// When this record arrived; zero if it was loaded at startup.
     pub(super) received_at: Time,
-    /// Whether the record has an address, and the member is not out of reach from here. Cached, so that a scan
-    /// of thousands of members reads no record.
+    /// Whether the record has an address, and the member is not out of reach from here. Cached, so that a
+    /// scan of thousands of members reads no record.
     pub(crate) is_reachable: bool,
     /// The member's site, and whether other sites can dial it. Cached for the same reason.
     pub(crate) location: Location,

@@ -81,8 +81,8 @@ pub struct Punch {
     pub is_client: bool,
 }
 
-/// The addresses and roles of the last punched link to a peer. With them, the two peers can punch again without
-/// an introducer.
+/// The addresses and roles of the last punched link to a peer. With them, the two peers can punch again
+/// without an introducer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PunchedPath {
     pub peer: PeerId,

@@ -47,8 +47,8 @@ impl AttemptLog {
         self.0.push((now, attempt));
     }
 
-    /// Takes back the latest attempt at an address, because a link to that address has opened. That attempt may
-    /// have been charged to two sources.
+    /// Takes back the latest attempt at an address, because a link to that address has opened. That attempt
+    /// may have been charged to two sources.
     pub(super) fn refund(&mut self, target: IpAddr) {
         if let Some(&(latest, _)) = self.0.iter().rfind(|(_, attempt)| attempt.target == target) {
             self.0.retain(|(at, attempt)| *at != latest || attempt.target != target);

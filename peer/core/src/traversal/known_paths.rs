@@ -1,13 +1,13 @@
-//! `KnownPaths`: remembers the addresses of each *punched* link (a link through NATs), and reopens a lost link
-//! at those addresses without an introducer. The driver stores them, so this also works after a restart.
+//! `KnownPaths`: remembers the addresses of each *punched* link (a link through NATs), and reopens a lost
+//! link at those addresses without an introducer. The driver stores them, so this also works after a restart.
 //!
-//! A punch succeeds only while both peers try. They cannot agree on a moment, so both try in *slots*: when the
-//! wall clock of the link's TLS client reaches a multiple of an interval. The other peer knows from the lost
-//! link how far its own clock differs. The interval doubles as a backoff, so the slots of a longer interval
-//! are also slots of a shorter one.
+//! A punch succeeds only while both peers try. They cannot agree on a moment, so both try in *slots*: when
+//! the wall clock of the link's TLS client reaches a multiple of an interval. The other peer knows from the
+//! lost link how far its own clock differs. The interval doubles as a backoff, so the slots of a longer
+//! interval are also slots of a shorter one.
 //!
-//! A *hub* is a peer that all members can dial. While this peer has a link to a hub, the hub can introduce it,
-//! so the retries are rare and soon end.
+//! A *public peer* is a peer that all members can dial. While this peer has a link to a public peer, the
+//! public peer can introduce it, so the retries are rare and soon end.
 
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
@@ -33,11 +33,11 @@ const INTERVAL_MIN_MS: u64 = 8_000;
 const INTERVAL_MAX_MS: u64 = 32_000;
 /// The attempts after which the interval doubles. Guess: most drops of a line end within a minute.
 const ATTEMPTS_PER_INTERVAL: u32 = 8;
-/// A clock may have been set since the link was lost. At the longest interval, the TLS server therefore delays
-/// every second slot by a growing multiple of this step, which is shorter than an attempt.
+/// A clock may have been set since the link was lost. At the longest interval, the TLS server therefore
+/// delays every second slot by a growing multiple of this step, which is shorter than an attempt.
 const SWEEP_STEP_MS: u64 = 4_000;
-/// How long a lost link is retried while this peer has a hub. Guess: the remote peer may lack one.
-const RETRY_TIME_WITH_HUB: Duration = Duration::from_secs(10 * 60);
+/// How long a lost link is retried while this peer has a public peer. Guess: the remote peer may lack one.
+const RETRY_TIME_WITH_PUBLIC_PEER: Duration = Duration::from_secs(10 * 60);
 /// A change of the difference between the two clocks is stored if it exceeds this.
 const CLOCK_TOLERANCE_MS: u64 = 1_000;
 /// The wait before both ends of a link that the transport has ended connect again. Guess: both old sockets
@@ -64,9 +64,9 @@ impl KnownPath {
     }
 
     /// The time until the next slot.
-    fn wait_for_slot(&self, has_hub: bool, ctx: &Context) -> Duration {
+    fn wait_for_slot(&self, has_public_peer: bool, ctx: &Context) -> Duration {
         let doubled = INTERVAL_MIN_MS << (self.attempts / ATTEMPTS_PER_INTERVAL).min(8);
-        let interval_ms = if has_hub { INTERVAL_MAX_MS } else { doubled.min(INTERVAL_MAX_MS) };
+        let interval_ms = if has_public_peer { INTERVAL_MAX_MS } else { doubled.min(INTERVAL_MAX_MS) };
         let ahead_ms = if self.path.is_client { 0 } else { self.path.clock_ahead_ms };
         let clock_ms = ctx.now.wall.as_unix_ms().saturating_add_signed(ahead_ms.saturating_neg());
         let sweeps = !self.path.is_client && interval_ms == INTERVAL_MAX_MS;
@@ -132,13 +132,13 @@ impl KnownPaths {
         for session in net.links.shortcuts().filter(|session| session.path == LinkPath::Punched) {
             self.remember(session);
         }
-        let has_hub = net.has_hub();
+        let has_public_peer = net.has_public_peer();
         for (peer, known) in &mut self.all {
-            let is_recent = known.lost_at.is_some_and(|at| now.since(at) < RETRY_TIME_WITH_HUB);
-            let is_wanted = !known.is_linked && (!has_hub || is_recent && net.is_member(peer));
+            let is_recent = known.lost_at.is_some_and(|at| now.since(at) < RETRY_TIME_WITH_PUBLIC_PEER);
+            let is_wanted = !known.is_linked && (!has_public_peer || is_recent && net.is_member(peer));
             let is_free = now >= known.busy_until && !is_arranging(peer);
             if is_wanted && is_free && net.is_settled() && net.may_connect_to(peer) {
-                let wait = known.wait_for_slot(has_hub, net.ctx);
+                let wait = known.wait_for_slot(has_public_peer, net.ctx);
                 // The next check may be late.
                 if wait < 2 * CHECK_INTERVAL {
                     known.connect(wait, net.ctx);

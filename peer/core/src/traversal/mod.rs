@@ -204,8 +204,8 @@ impl Traversal {
     }
 }
 
-/// Starts the timers of the parts if some members cannot dial this peer. Each part then sets its own timer for
-/// as long as it has work.
+/// Starts the timers of the parts if some members cannot dial this peer. Each part then sets its own timer
+/// for as long as it has work.
 pub(crate) fn start_timers(ctx: &mut Context) {
     let Some(config) = ctx.config.traversal.filter(|_| ctx.needs_punches()) else { return };
     let now = ctx.now.time;

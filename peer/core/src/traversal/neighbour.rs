@@ -25,8 +25,8 @@ use crate::types::{LinkId, OpId, PeerId, Time};
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of failed dials to one hint in ten minutes.
 const HINT_DIALS_MAX: usize = 3;
-/// A beacon after this long a pause is news: the neighbour has started, or a firewall has opened. Guess: longer
-/// than the pauses of a peer that looks for a neighbour.
+/// A beacon after this long a pause is news: the neighbour has started, or a firewall has opened. Guess:
+/// longer than the pauses of a peer that looks for a neighbour.
 const BEACON_SILENCE_MIN: Duration = Duration::from_secs(60);
 /// Attempts to exchange addresses through an observer that has named the neighbour. The number is a guess.
 const EXCHANGES_MAX: u8 = 3;
@@ -109,8 +109,8 @@ impl Neighbour {
         }
     }
 
-    /// Adds an address. A new one is dialled at once, even while a dial to an older one is timing out. A known
-    /// one is dialled at once only if its beacon ends a silence.
+    /// Adds an address. A new one is dialled at once, even while a dial to an older one is timing out. A
+    /// known one is dialled at once only if its beacon ends a silence.
     pub(super) fn add_hint(&mut self, address: SocketAddr, source: HintSource, now: Time) {
         if source == HintSource::Beacon
             && self.heard_at.replace(now).is_none_or(|at| now.since(at) >= BEACON_SILENCE_MIN)
@@ -202,8 +202,8 @@ impl Neighbour {
 
     /// Dials a hint if one is due, and returns whether it has.
     ///
-    /// The allowed dials are spread evenly, so that the link opens soon after a firewall was corrected. While no
-    /// beacons arrive, one dial is saved for the first beacon.
+    /// The allowed dials are spread evenly, so that the link opens soon after a firewall was corrected. While
+    /// no beacons arrive, one dial is saved for the first beacon.
     fn dial_hint(&mut self, peer: PeerId, log: &mut AttemptLog, net: &mut Topology<'_>) -> bool {
         let now = net.ctx.now.time;
         let hears_beacons = self.heard_at.is_some_and(|at| now.since(at) < WINDOW);

@@ -5,8 +5,8 @@
 //! time until `Accept`. It then sends `Start`, and connects after half that time. The other peer connects
 //! when `Start` arrives, so that the two SYNs cross between the NATs.
 //!
-//! The peers that some members cannot dial form a ring by id (`ring.rs`). This peer punches to a *successor*, one of the
-//! next peers on the ring, and possibly along a *chord*, a link across the ring.
+//! The peers that some members cannot dial form a ring by id (`ring.rs`). This peer punches to a *successor*,
+//! one of the next peers on the ring, and possibly along a *chord*, a link across the ring.
 
 use core::net::{IpAddr, SocketAddr};
 use core::ops::Range;
@@ -148,7 +148,7 @@ impl Punches {
                 self.request(*peer, 0, net);
             }
         }
-        if is_complete && net.has_hub() {
+        if is_complete && net.has_public_peer() {
             net.close_surplus(LinkPath::Punched, &wanted);
         }
     }
@@ -192,11 +192,11 @@ impl Punches {
         wanted
     }
 
-    /// The successors up to the first that is linked, can be dialled or is promising. A peer without a hub (a
-    /// peer that all members can dial) goes on to the second such successor, because once the first has
-    /// failed, no peer could introduce it to another.
+    /// The successors up to the first that is linked, can be dialled or is promising. A peer without a public
+    /// peer (a peer that all members can dial) goes on to the second such successor, because once the first
+    /// has failed, no peer could introduce it to another.
     fn choose_successors(&self, net: &Topology<'_>) -> Vec<PeerId> {
-        let links_wanted = if net.has_hub() { 1 } else { 2 };
+        let links_wanted = if net.has_public_peer() { 1 } else { 2 };
         let failed_max = if own_mapping(net.links).changes_ports() {
             FAILED_SUCCESSORS_MAX_CHANGING
         } else {

@@ -20,8 +20,8 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// The entries for the log of attempts. An address that `peer` has named counts against the introducer too,
-    /// because the introducer could have forged it.
+    /// The entries for the log of attempts. An address that `peer` has named counts against the introducer
+    /// too, because the introducer could have forged it.
     pub(super) fn list_attempts(self, introducer: PeerId, peer: PeerId) -> impl Iterator<Item = Attempt> {
         let sources = std::iter::once(introducer).chain(self.is_self_reported.then_some(peer));
         sources.map(move |source| Attempt { source: Some(source), target: self.to.ip() })

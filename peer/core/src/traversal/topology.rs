@@ -52,9 +52,9 @@ impl Topology<'_> {
         self.membership.directory.uri_of(peer).is_some()
     }
 
-    /// Whether this peer has an ordinary link to a *hub*: a peer that all members can dial, and that can
-    /// therefore introduce them.
-    pub(super) fn has_hub(&self) -> bool {
+    /// Whether this peer has an ordinary link to a *public peer*: a peer that all members can dial, and that
+    /// can therefore introduce them.
+    pub(super) fn has_public_peer(&self) -> bool {
         let directory = &self.membership.directory;
         self.links.active().any(|session| {
             session.is_ordinary()

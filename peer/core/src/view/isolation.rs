@@ -1,5 +1,5 @@
-//! Predicts which peers would be cut off from all other sites if the network's only *hub* failed. A hub is a
-//! peer with a public address.
+//! Predicts which peers would be cut off from all other sites if the network's only *public peer* failed. A
+//! public peer is one that advertises a name or a public IP address.
 //!
 //! Each peer describes its `SparePaths`. A LAN stays connected if one of its peers has a link through NATs.
 
@@ -10,8 +10,8 @@ use crate::network::address::AddressScope;
 use crate::network::path::LinkPath;
 use crate::types::{Address, PeerId, TransportKind};
 
-/// The links that a peer keeps without the hub. They do not reveal which links exist only for a private
-/// register.
+/// The links that a peer keeps without the public peer. They do not reveal which links exist only for a
+/// private register.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SparePaths {
     /// Whether the peer has a link through NATs.
@@ -23,8 +23,9 @@ pub struct SparePaths {
 impl SparePaths {
     /// Describes the links of the peer `me`, which knows these `peers`.
     pub fn of(me: PeerId, peers: &[PeerView]) -> Self {
-        let is_neighbour =
-            |peer: &&PeerView| peer.link.as_ref().is_some_and(is_within_lan) && !is_hub(&peer.addresses);
+        let is_neighbour = |peer: &&PeerView| {
+            peer.link.as_ref().is_some_and(is_within_lan) && !has_public_address(&peer.addresses)
+        };
         let mut ring: Vec<&PeerView> = peers.iter().filter(is_neighbour).collect();
         ring.sort_by_key(|peer| (peer.id < me, peer.id));
         let mut neighbours: Vec<String> =
@@ -43,17 +44,17 @@ pub fn is_within_lan(link: &LinkView) -> bool {
 }
 
 /// Whether one of a peer's advertised addresses is a name or a public IP address.
-pub fn is_hub(addresses: &[Address]) -> bool {
+pub fn has_public_address(addresses: &[Address]) -> bool {
     addresses
         .iter()
         .any(|address| address.ip().is_none_or(|ip| AddressScope::of(ip) == Some(AddressScope::Global)))
 }
 
-/// The URIs of the peers that would reach only their own LAN. `peers` has all connected peers except the hub,
-/// each with its paths if it has reported them.
+/// The URIs of the peers that would reach only their own LAN. `peers` has all connected peers except the
+/// public peer, each with its paths if it has reported them.
 ///
-/// A LAN with a peer that has not reported is left out. If there is only one LAN, none is listed, because there
-/// is no other site to reach.
+/// A LAN with a peer that has not reported is left out. If there is only one LAN, none is listed, because
+/// there is no other site to reach.
 pub fn list_isolated<'a>(peers: &'a BTreeMap<String, Option<SparePaths>>) -> BTreeSet<&'a str> {
     let mut adjacent: BTreeMap<&'a str, Vec<&'a str>> = BTreeMap::new();
     for (uri, paths) in peers {

@@ -8,7 +8,7 @@ use sorcha_peer_core::address::AddressScope;
 use sorcha_peer_core::ban::{BAN_NOTICE, Ban, BannedBy, Subject};
 use sorcha_peer_core::presence::PresenceRules;
 use sorcha_peer_core::types::{PeerId, TransportKind, WallTime};
-use sorcha_peer_core::view::isolation::{is_hub, is_within_lan};
+use sorcha_peer_core::view::isolation::{has_public_address, is_within_lan};
 use sorcha_peer_core::view::{BootstrapView, PeerView, StatusView};
 use sorcha_peer_net::transport::ConnectionError;
 use sorcha_peer_node::handle::NodeHandle;
@@ -209,16 +209,16 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Whether this peer relies on its internet line, and has links only to the peers of its LAN. In a network
-    /// that is private as a whole, no bootstrap address is a name or a public address.
+    /// Whether this peer relies on its internet line, and has links only to the peers of its LAN. In a
+    /// network that is private as a whole, no bootstrap address is a name or a public address.
     fn reaches_only_lan(&self) -> bool {
         let links = self.peers.iter().filter_map(|peer| Some((peer, peer.link.as_ref()?)));
         let mut direct = links.filter(|(_, link)| link.transport != TransportKind::Relayed).peekable();
-        let is_public = |view: &BootstrapView| is_hub(std::slice::from_ref(&view.address));
-        !is_hub(&self.status.addresses)
+        let is_public = |view: &BootstrapView| has_public_address(std::slice::from_ref(&view.address));
+        !has_public_address(&self.status.addresses)
             && self.status.bootstrap.iter().any(|view| is_public(view) && view.failures > 0)
             && direct.peek().is_some()
-            && direct.all(|(peer, link)| is_within_lan(link) && !is_hub(&peer.addresses))
+            && direct.all(|(peer, link)| is_within_lan(link) && !has_public_address(&peer.addresses))
     }
 
     fn list_other_spellings(&self) -> Vec<OtherSpelling> {

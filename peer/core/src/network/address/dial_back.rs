@@ -146,8 +146,8 @@ impl DialBackResults {
         self.next_request = now + if self.requests < QUICK_REQUESTS { QUICK_INTERVAL } else { interval };
     }
 
-    /// Records the answer to a request. If the peer's last result was different, further peers are asked soon.
-    /// If it sees another public IP address than before, all results for the earlier one are dropped.
+    /// Records the answer to a request. If the peer's last result was different, further peers are asked
+    /// soon. If it sees another public IP address than before, all results for the earlier one are dropped.
     pub fn add_answer(&mut self, result: DialBackResult, now: Time) {
         if let Some(earlier) = self.results.get(&result.peer).map(|received| received.result.clone()) {
             let addresses = [earlier.address, result.address];

@@ -1,6 +1,6 @@
 //! Finds out this peer's public address over IPv4 while its link to a peer uses IPv6, or the reverse. It
-//! connects to that peer once more, and asks `GET /v1/identity` from where the connection comes. The core then
-//! uses the same local port for hole punching.
+//! connects to that peer once more, and asks `GET /v1/identity` from where the connection comes. The core
+//! then uses the same local port for hole punching.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
