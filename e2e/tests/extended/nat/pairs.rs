@@ -75,6 +75,9 @@ fn tills_link_to_other_shops_although_one_has_the_lan_address_of_the_office() ->
     wait::until("a link between the shops", SOON, || {
         berlin.iter().any(|from| paris.iter().any(|to| is_punched(from, to))).then_some(())
     })?;
+    for till in berlin {
+        await_status(till, "no advertised address", |status| status["reach"]["state"] == "unreachable")?;
+    }
     office.stop()?;
     tills.iter().try_for_each(|till| deliver_order(till, &tills, OPEN_REGISTER, SOON).map(drop))
 }

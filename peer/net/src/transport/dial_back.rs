@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use sorcha_peer_core::address::DialBackResult;
+use sorcha_peer_core::address::{AddressScope, DialBackResult};
 use sorcha_peer_core::message::LinkPeer;
 use sorcha_peer_core::types::{LinkId, PeerId};
 use sorcha_proto::v1::peer_link_client::PeerLinkClient;
@@ -54,11 +54,16 @@ impl DialBackClient {
         self.results.subscribe()
     }
 
-    /// Reports the address that a peer names in the request that opens a link.
-    pub(super) fn report_dialled_address(&self, peer: &LinkPeer, metadata: &MetadataMap) {
-        let address =
+    /// Reports the address that a peer names in the request that opens a link. `own_uri` is this peer's URI.
+    pub(super) fn report_dialled_address(&self, peer: &LinkPeer, own_uri: &str, metadata: &MetadataMap) {
+        // A till reaches itself if it has the LAN address that the office has in its own LAN. That proves
+        // nothing.
+        let is_proof = |address: &SocketAddr| {
+            peer.uri != own_uri || AddressScope::of(address.ip()) != Some(AddressScope::Private)
+        };
+        let address: Option<SocketAddr> =
             metadata.get(DIALLED_ADDRESS_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
-        if let Some(address) = address {
+        if let Some(address) = address.filter(is_proof) {
             let result = DialBackResult { peer: peer.id, uri: peer.uri.clone(), address, outcome: Ok(()) };
             // Fails only without a subscriber.
             drop(self.results.send(result));

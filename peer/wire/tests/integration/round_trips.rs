@@ -1,5 +1,6 @@
 //! Tests that every encoded value decodes to the same value, and that arbitrary bytes never make a decoder
 //! panic.
+//! Size: one generator for each type of the protocol, which build on each other.
 
 use std::sync::Arc;
 

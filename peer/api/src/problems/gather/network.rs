@@ -188,8 +188,20 @@ impl<'a> Survey<'a> {
                 && peer.link.as_ref().is_some_and(|link| link.clock_fault.is_some())
         };
         let dialable = self.peers.iter().filter(|peer| peer.link.is_some() && !peer.addresses.is_empty());
+        let reaches_only_lan = self.reaches_only_lan();
+        let mut away = self.list_away(away_before);
+        if reaches_only_lan {
+            // This peer cannot tell whether the peers behind other NATs are running.
+            let hidden: BTreeSet<&String> = self
+                .peers
+                .iter()
+                .filter(|peer| peer.link.is_none() && !peer.is_dialable())
+                .map(|peer| &peer.uri)
+                .collect();
+            away.retain(|peer| !hidden.contains(&peer.uri));
+        }
         NetworkFacts {
-            away: self.list_away(away_before),
+            away,
             unlinked_partners: self.list_unlinked_partners(),
             banned_by: self.list_banning_peers(),
             automatic_bans: self.bans.iter().filter(|ban| ban.by == BannedBy::Evidence).cloned().collect(),
@@ -203,7 +215,7 @@ impl<'a> Survey<'a> {
                 .is_some_and(ConnectionError::describes_refusal_by_remote),
             dial_error,
             intercepted_address: intercepted.map(|view| view.address.to_string()),
-            reaches_only_lan: self.reaches_only_lan(),
+            reaches_only_lan,
             silent_sites: Vec::new(),
             other_spellings: self.list_other_spellings(),
         }

@@ -166,7 +166,8 @@ impl PeerLink for PeerLinkService {
             return Err(Status::unavailable("the peer is shutting down"));
         }
         if !info.is_relayed() {
-            self.dial_back_client.report_dialled_address(&info.peer, request.metadata());
+            let own = self.context.tls.current();
+            self.dial_back_client.report_dialled_address(&info.peer, own.uri.as_str(), request.metadata());
         }
         if info.connection.has_link.swap(true, Ordering::AcqRel) {
             return Err(Status::already_exists(
