@@ -42,7 +42,7 @@ pub(super) fn is_from_client(push: &Push, links: &Links) -> bool {
 
 /// Whether this peer has asked the remote peer, as its hub, to spread the transaction of a push.
 pub(super) fn is_left_to_hub(push: &Push, session: &Session, ctx: &Context) -> bool {
-    session.hubs.is_own_hub && push.head && push.envelope.header().origin == ctx.me
+    session.hubs.is_own_hub && push.head && push.rows <= 1 && push.envelope.header().origin == ctx.me
 }
 
 /// The hub of this peer that spreads a received transaction. That is the sender of the push, or the hub of an

@@ -65,6 +65,8 @@ pub(crate) fn update(links: &mut Links, ctx: &mut Context) {
         // Only peers that support quiet links read the notices in pings.
         let Some(quiet) = &mut session.liveness.quiet else { continue };
         quiet.shares_hub = used.intersects(&session.hubs.remote);
+        session.hubs.joins_client_and_hub =
+            used.contains(&session.peer.id) || session.hubs.remote.contains(&ctx.me);
         if session.hubs.sent != linked && (is_thin || session.hubs.is_exchanged) {
             session.hubs.sent = linked;
             session.hubs.is_exchanged = true;

@@ -198,7 +198,7 @@ fn count_settled_intervals(session: &Session, shared: &[RegisterId], links: &Lin
     let covers = |hub: &Session| {
         is_served_by(session, &hub.peer.id) && shared.iter().all(|id| hub.may_know(Some(*id), ctx))
     };
-    if session.hubs.joins_client_and_hub() {
+    if session.hubs.joins_client_and_hub {
         if shared.iter().all(is_pair) { PAIR_INTERVALS } else { SKIPPED_MAX }
     } else if list_hub_links(links, ctx).any(covers) {
         SERVED_INTERVALS

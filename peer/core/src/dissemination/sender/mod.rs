@@ -465,7 +465,7 @@ fn send_push(
     net.links.send(link, SendPriority::Push, Message::Push(Push::clone(&push).with(envelope)), net.ctx);
     let Some(session) = net.links.get_mut(link) else { return };
     // No announcement covers for a push that is lost between a hub and its client.
-    let may_retry = may_retry || session.hubs.joins_client_and_hub();
+    let may_retry = may_retry || session.hubs.joins_client_and_hub;
     session.expect_answer(net.ctx.now.time, AckTiming::Soon);
     session.transactions.last_pushed_own = own_id.or(session.transactions.last_pushed_own);
     if may_retry || is_own {

@@ -17,11 +17,7 @@ pub(crate) struct LinkHubs {
     pub(crate) is_client: bool,
     /// This peer is or was a client of the remote peer.
     pub(crate) is_own_hub: bool,
-}
-
-impl LinkHubs {
-    /// Whether the link joins a client and its hub.
-    pub(crate) fn joins_client_and_hub(&self) -> bool {
-        self.is_client || self.is_own_hub
-    }
+    /// One of the two peers is a client of the other now. In a large network, that is so only while the first
+    /// links open.
+    pub(crate) joins_client_and_hub: bool,
 }
