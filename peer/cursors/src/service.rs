@@ -343,7 +343,8 @@ impl Parts {
             self.worker_lists.insert(source, group.list_workers(false, cx.now.time), cx.now.time);
         }
         self.sessions.make_room(cx, name)?;
-        self.begin_transition(cx, name, id, Goal::Subscribe(subscription, Subscriber::Consumer(request)))
+        let subscriber = Subscriber::Consumer(Box::new(request));
+        self.begin_transition(cx, name, id, Goal::Subscribe(subscription, subscriber))
     }
 
     /// Forgets a request whose client has gone. A transition that the request has begun continues, but sends
@@ -460,7 +461,7 @@ impl Parts {
                 );
                 let awaited = self.worker_lists.find_awaited(name, transition.has_existed);
                 let mut group = ConsumerGroup::new(session, reader, resumption, awaited, cx.now.time);
-                group.serve(cx, id, request, subscription.wants_erasures);
+                group.serve(cx, id, *request, subscription.wants_erasures);
                 self.sessions.groups.insert(Arc::clone(name), group);
             }
         }

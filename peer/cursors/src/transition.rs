@@ -40,7 +40,7 @@ pub(crate) enum Goal {
 #[derive(Debug, Clone)]
 pub(crate) enum Subscriber {
     Stream(ClientKind),
-    Consumer(ConsumerRequest),
+    Consumer(Box<ConsumerRequest>),
 }
 
 /// The start of a cursor that has to be created.

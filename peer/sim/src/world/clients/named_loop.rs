@@ -271,9 +271,9 @@ impl NamedRun<'_> {
         let batch = &mut self.named.batches[number];
         batch.has_lapsed = true;
         let ids: Vec<_> = batch.events.iter().filter_map(|(delivery, _)| delivery.id()).collect();
-        self.note(|checker, cursor, worker| {
-            ids.into_iter().for_each(|id| checker.note_end(cursor, id, worker))
-        });
+        for id in ids {
+            self.note(|checker, cursor, worker| checker.note_end(cursor, id, worker));
+        }
     }
 
     fn die(&mut self) {
@@ -361,13 +361,13 @@ impl NamedRun<'_> {
         match (asked, answer) {
             (_, Err(failure)) => return self.recover(&failure),
             (Asked::Take(keeper, registers), Ok(Reply::Batch(batch))) => {
-                self.accept(keeper, registers, batch)
+                self.accept(keeper, registers, batch);
             }
             (Asked::Resume(keeper, registers), Ok(Reply::Resumed { lost })) => {
-                self.keep(keeper, registers, &lost)
+                self.keep(keeper, registers, &lost);
             }
             (Asked::Settle(id, then), Ok(Reply::Settled(is_stored))) => {
-                self.note_settled(id, then, is_stored)
+                self.note_settled(id, then, is_stored);
             }
             (asked, Ok(other)) => panic!("{asked:?} has got {other:?}"),
         }
@@ -394,7 +394,9 @@ impl NamedRun<'_> {
         } else if self.shares_work() && count > self.named.slots {
             self.note(|checker, cursor, worker| checker.note_surplus(now, keeper, cursor, worker, count));
         }
-        let duration_max = if self.workload.worker_fails(0.1) { DELAY_MAX } else { 60 * MS };
+        // The promise about running transactions is tested only if handlers outlast a hand-over.
+        let slow_share = if self.workload.mix.keeps_promises_to_workers() { 0.4 } else { 0.1 };
+        let duration_max = if self.workload.worker_fails(slow_share) { DELAY_MAX } else { 60 * MS };
         let slow = (self.workload.pick(events.len()), self.workload.draw(1..duration_max));
         let batch = WorkerBatch {
             id,
