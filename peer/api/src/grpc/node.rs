@@ -28,8 +28,9 @@ use crate::registers::{self, label_warnings};
 use crate::state::LocalApi;
 use crate::store_reads::{BODY_CHUNK_BYTES_MAX, BodyReader, check_not_erased};
 use crate::subscribe::take_request::{BatchResult, read_lease, read_results};
-use crate::subscribe::{batches, cursors, filter, parked, subscription};
+use crate::subscribe::{batches, cursors, parked, subscription};
 use crate::transactions::lookup::{self, IdPrefix};
+use crate::transactions::register_filter::FILTER_MAX;
 use crate::transactions::{open_registers, search, trace};
 use crate::view;
 
@@ -160,7 +161,7 @@ impl Node for NodeService {
         // Each label may be compared with thousands of names.
         let check = move || {
             let [labels, patterns] = [registers, register_patterns].map(|texts| {
-                texts.into_iter().take(filter::FILTER_MAX).filter(|text| text.len() <= REGISTER_BYTES_MAX)
+                texts.into_iter().take(FILTER_MAX).filter(|text| text.len() <= REGISTER_BYTES_MAX)
             });
             let readable = labels.filter(|label| context.access.may_read(label));
             let of_labels = readable.filter_map(|label| label_warnings::for_reader(&context, &label));

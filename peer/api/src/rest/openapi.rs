@@ -255,7 +255,11 @@ mod tests {
                 ..Default::default()
             }),
         );
-        check("Trace", &sent(&v1::Trace::default()));
+        let cursors = vec![v1::CursorProgress::default()];
+        check("Trace", &sent(&v1::Trace { cursors, ..Default::default() }));
+        check("CursorProgress", &sent(&v1::CursorProgress::default()));
+        check("Search", &sent(&v1::SearchResponse::default()));
+        check("SearchMatch", &sent(&v1::SearchMatch::default()));
         check("Ping", &sent(&v1::PingResponse::default()));
         check("RegisterConditions", &sent(&v1::Status::default())["registers"]);
         check("RegisterHistoryEntry", &sent(&v1::RegisterHistoryEntry::default()));

@@ -22,10 +22,8 @@ use sorcha_text::excerpt;
 use crate::context::{RequestContext, own_identity};
 use crate::error::ApiError;
 use crate::store_reads::read_store;
-use crate::transactions::register_filter::RegisterFilter;
+use crate::transactions::register_filter::{FILTER_MAX, RegisterFilter};
 
-/// Registers, patterns or origins in one filter.
-pub(crate) const FILTER_MAX: usize = 64;
 /// Characters of a cursor's name.
 pub(crate) const CURSOR_CHARS_MAX: usize = 63;
 /// Transactions that `START_LAST` goes back, and how many of them are read at a time (guesses: more than a

@@ -17,6 +17,9 @@ use sorcha_text::excerpt;
 use crate::auth::access::Access;
 use crate::error::{ApiError, ErrorKind};
 
+/// Registers, patterns or origins in one filter.
+pub(crate) const FILTER_MAX: usize = 64;
+
 /// Selects transactions by their register.
 #[derive(Debug, Clone)]
 pub(crate) struct RegisterFilter {

@@ -20,8 +20,7 @@ use crate::error::{ApiError, ErrorKind};
 use crate::registers::label_warnings;
 use crate::shares::Shares;
 use crate::store_reads::{is_erased, position_before_time, read_store};
-use crate::subscribe::filter::FILTER_MAX;
-use crate::transactions::register_filter::RegisterFilter;
+use crate::transactions::register_filter::{FILTER_MAX, RegisterFilter};
 use crate::transactions::text_matcher::TextMatcher;
 use crate::view;
 

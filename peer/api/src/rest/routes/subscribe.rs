@@ -30,8 +30,9 @@ use crate::rest::query::Query;
 use crate::rest::route::{ApiState, Route};
 use crate::subscribe::client_kind::check_subscription_request;
 use crate::subscribe::deliveries::OutgoingEvent;
-use crate::subscribe::filter::{CURSOR_CHARS_MAX, FILTER_MAX};
+use crate::subscribe::filter::CURSOR_CHARS_MAX;
 use crate::subscribe::subscription::{self, SubscriptionRequest};
+use crate::transactions::register_filter::FILTER_MAX;
 
 /// Interval of comments on a silent connection, which proxies close after 30 s or more.
 const HEARTBEAT: Duration = Duration::from_secs(10);

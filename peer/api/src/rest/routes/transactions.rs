@@ -18,10 +18,9 @@ use crate::rest::parameters::{Parameter, TEXT, ValueType, millis, number, text};
 use crate::rest::query::Query;
 use crate::rest::route::{ApiState, Route};
 use crate::store_reads::{BodyReader, check_not_erased, read_store};
-use crate::subscribe::filter::FILTER_MAX;
 use crate::transactions::lookup::{self, IdPrefix};
 use crate::transactions::pages::{self, Page, Search};
-use crate::transactions::register_filter::RegisterFilter;
+use crate::transactions::register_filter::{FILTER_MAX, RegisterFilter};
 use crate::transactions::trace;
 use crate::view;
 
