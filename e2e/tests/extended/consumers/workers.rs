@@ -126,7 +126,7 @@ pub(crate) fn an_order_that_kills_its_worker_is_parked_alone(client: &Client) ->
     }
     let parked = list_parked(&peer);
     ensure!(parked.len() == 1 && parked[0]["id"] == results[1]["id"], "{parked:?}");
-    assert_eq!(Vec::from_iter(done), ["event-0", "event-2"]);
+    assert_eq!(done.into_iter().collect::<Vec<_>>(), ["event-0", "event-2"]);
     Ok(())
 }
 
