@@ -97,7 +97,7 @@ impl Peer {
             membership: Membership::new(identity.peer(), now.wall),
             traversal: Traversal::default(),
             dissemination: Dissemination::new(config.fetch_bytes_max, now),
-            sync: Reconciliation::default(),
+            sync: Reconciliation::new(start.held == 0, now.time),
             durability: Durability::new(outbox),
             registers: Registers::default(),
             erasures: Erasures::default(),

@@ -33,8 +33,11 @@ const DETOUR_MAX: Duration = Duration::from_secs(600);
 /// After a detour, the link gets no further one for this long. Guess: enough to begin a download.
 const DIRECT_FOR: Duration = Duration::from_secs(10);
 /// For this long after its start, a peer leaves a backlog alone, because it may yet find a peer on its LAN.
-/// Guess: two beacons and a handshake.
-const NEIGHBOUR_SEARCH: Duration = Duration::from_secs(3);
+/// Guess: it dials the neighbours that it remembers at once.
+const NEIGHBOUR_SEARCH: Duration = Duration::from_secs(1);
+/// The same for a peer that starts with an empty store, and so remembers no neighbour. A new till links to
+/// the next one after about 3 s (measured).
+const FIRST_NEIGHBOUR_SEARCH: Duration = Duration::from_secs(6);
 
 /// Where this peer expects the missing transactions from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,9 +70,17 @@ pub(super) struct Detours {
     running: BTreeMap<(LinkId, RegisterKind), Detour>,
     /// Until when transactions are fetched directly, on the links whose detour has ended.
     direct_until: BTreeMap<(LinkId, RegisterKind), Time>,
+    /// Until when this peer may yet find a peer on its LAN.
+    search_until: Time,
 }
 
 impl Detours {
+    /// The detours of a peer that has just started.
+    pub(super) fn new(is_store_empty: bool, now: Time) -> Self {
+        let search = if is_store_empty { FIRST_NEIGHBOUR_SEARCH } else { NEIGHBOUR_SEARCH };
+        Self { search_until: now + search, ..Self::default() }
+    }
+
     /// Whether rounds on this link are paused.
     pub(super) fn pauses(&self, link: LinkId, kind: RegisterKind) -> bool {
         self.running.contains_key(&(link, kind))
@@ -95,10 +106,16 @@ impl Detours {
             return true;
         }
         let is_backlog = count > STRAGGLERS_MAX;
-        let Some(source) = find_source(session, round, is_backlog, links, ctx) else { return false };
+        let is_searching = is_backlog
+            && now < self.search_until
+            && ctx.config.discovery.lan
+            && !ctx.local_addresses.is_empty();
+        let undiscovered = is_searching.then_some(Source::Undiscovered);
+        let Some(source) = find_source(session, round, is_backlog, links, ctx).or(undiscovered) else {
+            return false;
+        };
         let patience = if is_backlog { BACKLOG_PATIENCE } else { STRAGGLERS_PATIENCE };
-        let ends_at =
-            if source == Source::Undiscovered { ctx.began.time + NEIGHBOUR_SEARCH } else { now + patience };
+        let ends_at = if source == Source::Undiscovered { self.search_until } else { now + patience };
         let peer = session.peer.id;
         self.running.insert(key, Detour { peer, source, began: now, patience, ends_at, ask_at: now });
         ctx.wake_at(Timer::SyncRound, now);
@@ -118,6 +135,10 @@ impl Detours {
             return;
         }
         self.direct_until.clear();
+        self.search_until = ctx.now.time;
+        for detour in self.running.values_mut().filter(|detour| detour.source == Source::Undiscovered) {
+            detour.ends_at = ctx.now.time;
+        }
         for download in schedule.downloads_mut() {
             let is_over_line = links.active_link_to(&download.peer).is_some_and(|from| !is_on_lan(from));
             download.is_abandoned |= is_over_line && may_supply(session, download, ctx);
@@ -196,12 +217,9 @@ fn find_source(
     }
     // The incarnation is the time of a peer's start. The peer that started first most likely has the history.
     let neighbours = links.active().filter(|other| is_on_lan(other) && may_supply(other, round, ctx));
-    if let Some(neighbour) = neighbours.min_by_key(|neighbour| neighbour.incarnation) {
-        return Some(Source::Neighbour(neighbour.peer.id));
-    }
-    let is_searching =
-        !ctx.local_addresses.is_empty() && ctx.now.time.since(ctx.began.time) < NEIGHBOUR_SEARCH;
-    is_searching.then_some(Source::Undiscovered)
+    neighbours
+        .min_by_key(|neighbour| neighbour.incarnation)
+        .map(|neighbour| Source::Neighbour(neighbour.peer.id))
 }
 
 /// Whether the remote peer of `source` holds any register that `round` compares.

@@ -110,6 +110,11 @@ pub(crate) struct Reconciliation {
 }
 
 impl Reconciliation {
+    /// The state of a peer that has just started.
+    pub(crate) fn new(is_store_empty: bool, now: Time) -> Self {
+        Self { detours: Detours::new(is_store_empty, now), ..Self::default() }
+    }
+
     /// Handles a newly established link to `peer`.
     pub(crate) fn link_ready(&mut self, peer: PeerId, links: &Links, ctx: &mut Context) {
         if let Some(session) = links.active_link_to(&peer) {
