@@ -3,7 +3,6 @@
 use sorcha_peer_sim::injected_fault::InjectedFault;
 use sorcha_peer_sim::scenario::soak::report::SoakReport;
 use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
-use sorcha_peer_sim::worker_mix::WorkerMix;
 use sorcha_peer_sim::world::Settings;
 use sorcha_test_size::{is_basic, scale};
 
@@ -129,21 +128,14 @@ fn workers_that_are_not_told_are_found_to_stay_at_a_lone_keeper() {
     assert_caught(InjectedFault::AloneNotTold);
 }
 
-/// As [`assert_caught`], among the seeds in which the promises to named workers apply.
-fn assert_caught_by_a_promise(injected: InjectedFault) {
-    let mut seeds =
-        (1..300).filter(|seed| WorkerMix::for_failover(*seed, None, None).keeps_promises_to_workers());
-    assert!(seeds.any(|seed| run(seed, 1, Some(injected)).caught().is_some()));
-}
-
 #[test]
 fn a_successor_that_does_not_wait_for_the_workers_is_found_to_restart_their_transactions() {
-    assert_caught_by_a_promise(InjectedFault::WorkersNotListed);
+    assert_caught(InjectedFault::WorkersNotListed);
 }
 
 #[test]
 fn a_service_that_does_not_know_its_workers_is_found_to_treat_them_unfairly() {
-    assert_caught_by_a_promise(InjectedFault::WorkerNamesDropped);
+    assert_caught(InjectedFault::WorkerNamesDropped);
 }
 
 #[test]

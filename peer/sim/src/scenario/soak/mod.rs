@@ -139,9 +139,14 @@ impl Soak {
             Cursors::Failover => {
                 // An injected fault gets the situation in which it shows.
                 let is_injected = |fault| self.injected == Some(fault);
-                let faults = is_injected(InjectedFault::AloneNotTold).then_some(KeeperFaults::Isolation);
-                let changes =
-                    is_injected(InjectedFault::FilterHistoryForgotten).then_some(FilterChanges::Briefly);
+                let needs_promises = is_injected(InjectedFault::WorkersNotListed)
+                    || is_injected(InjectedFault::WorkerNamesDropped);
+                let faults = is_injected(InjectedFault::AloneNotTold)
+                    .then_some(KeeperFaults::Isolation)
+                    .or(needs_promises.then_some(KeeperFaults::Orderly));
+                let changes = is_injected(InjectedFault::FilterHistoryForgotten)
+                    .then_some(FilterChanges::Briefly)
+                    .or(needs_promises.then_some(FilterChanges::Never));
                 Mix::for_failover(seed, self.seconds, WorkerMix::for_failover(seed, faults, changes))
             }
         }
