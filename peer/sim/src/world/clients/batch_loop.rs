@@ -1,5 +1,5 @@
-//! The steps of an anonymous worker that takes batches. It reports its results as counts or for each event, and
-//! sometimes fails, crashes or outlasts its lease.
+//! The steps of an anonymous worker that takes batches. It reports its results as counts or for each event,
+//! and sometimes fails, crashes or outlasts its lease.
 
 use std::collections::VecDeque;
 use std::time::Duration;
