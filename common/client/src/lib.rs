@@ -26,6 +26,7 @@ pub mod outbox;
 mod outbox_files;
 pub mod participation;
 mod patterns;
+mod period;
 pub mod ping;
 pub mod problems;
 mod reconnect;
@@ -44,6 +45,7 @@ mod traffic;
 pub mod wait;
 
 pub use client::{Client, PeerConnector};
+pub use tail_warnings::warn_of_mistyped_registers;
 
 use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format};

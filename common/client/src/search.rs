@@ -13,8 +13,9 @@ use sorcha_text::peer_name;
 use tonic::Code;
 
 use crate::client::{Client, PeerConnector};
+use crate::headers;
+use crate::period::{check_period, parse_time};
 use crate::tail_warnings::{warn_of_empty_registers, warn_of_unknown_registers};
-use crate::{headers, tail};
 
 /// The most matches that a peer returns for one request.
 const MATCHES_MAX: u64 = 1_000;
@@ -49,10 +50,6 @@ pub struct SearchArgs {
     pub oldest_first: bool,
 }
 
-fn parse_time(text: &str) -> Result<u64, String> {
-    tail::time(text).ok_or_else(|| "write a time (2026-01-31T12:00:00Z) or how long ago (15m)".to_owned())
-}
-
 /// How far a search has come.
 #[derive(Debug, Default)]
 struct Totals {
@@ -72,6 +69,7 @@ pub async fn search(
     args: &SearchArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    let period = check_period(args.from, args.until)?;
     let client = connector.connect().await?;
     let own_uri = client.own_uri().await?;
     let mut request = SearchRequest {
@@ -79,7 +77,7 @@ pub async fn search(
         headers: args.headers.clone(),
         registers: args.registers.clone(),
         register_patterns: args.register_patterns.clone(),
-        from_unix_ms: args.from.unwrap_or(0),
+        from_unix_ms: period.start,
         until_unix_ms: args.until,
         oldest_first: args.oldest_first,
         start: 0,
@@ -112,10 +110,10 @@ pub async fn search(
     }
     bar.finish_and_clear();
     let seconds = began.elapsed().as_secs_f64();
-    if totals.searched == 0 && !is_warned {
+    if (totals.searched == 0 || args.registers.len() > 1) && !is_warned {
         let has_warned = warn_of_unknown_registers(&client, &args.registers, console).await?;
         if !has_warned {
-            warn_of_empty_registers(&client, &args.registers, false, console).await;
+            warn_of_empty_registers(&client, &args.registers, true, console).await;
         }
     }
     let stopped = if request.start == 0 { "" } else { "; stopped at --count" };

@@ -1,16 +1,43 @@
 //! Warns that `tail` may print less than its user expects: because of a filter, or because it cuts a body.
-//! Also warns that a script behind `tail --cursor` can lose transactions.
+//! Also warns that a script behind `tail --cursor` can lose transactions. `export`, `search` and `consume`
+//! share the warnings about registers.
 
 use std::os::unix::fs::FileTypeExt as _;
+use std::time::Duration;
 
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_proto::v1::CheckLabelsRequest;
 
-use crate::client::Client;
+use crate::client::{Client, PeerConnector};
 use crate::links;
 use crate::name_hints::{complete_name, is_private, list_open_briefly, list_peer_names};
 use crate::patterns::doubt_name;
 use crate::register_list::quote_name;
+
+/// How long the check of names may delay the start of a worker.
+const NAME_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Warns of mistyped registers before a worker waits for their transactions. Errors are left to the worker,
+/// which can also wait for its peer, and use the port for applications.
+pub async fn warn_of_mistyped_registers(
+    connector: &impl PeerConnector,
+    registers: &[String],
+    console: &mut Console<'_>,
+) {
+    if registers.is_empty() {
+        return;
+    }
+    let checking = async {
+        let Ok(client) = connector.connect().await else { return };
+        // The peer warns the worker itself of a `*` in a name.
+        let names: Vec<String> = registers.iter().filter(|name| !name.contains('*')).cloned().collect();
+        let has_warned = warn_of_unknown_registers(&client, &names, console).await.unwrap_or(true);
+        if !has_warned {
+            warn_of_empty_registers(&client, &names, true, console).await;
+        }
+    };
+    let _timed_out = tokio::time::timeout(NAME_CHECK_TIMEOUT, Box::pin(checking)).await;
+}
 
 /// Warns if a script reads what `tail --cursor` prints. A line is acknowledged once it is in the pipe, even
 /// if the script never processes it.
@@ -46,15 +73,15 @@ pub(crate) async fn warn_of_unknown_registers(
 }
 
 /// Warns of open registers of which the peer holds nothing. Scripts often subscribe before the first
-/// submission, so they are warned only if they wait and a similar name exists.
+/// submission, so they are warned only with `warns_scripts`, and if a similar name exists.
 pub(crate) async fn warn_of_empty_registers(
     client: &Client,
     registers: &[String],
-    is_waiting: bool,
+    warns_scripts: bool,
     console: &mut Console<'_>,
 ) {
     let is_terminal = console.err_width.is_some();
-    if registers.is_empty() || !(is_terminal || is_waiting) {
+    if registers.is_empty() || !(is_terminal || warns_scripts) {
         return;
     }
     let listed = list_open_briefly(client, "").await;

@@ -161,6 +161,28 @@ fn a_mistake_is_named_and_acknowledges_nothing() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_worker_warns_of_a_mistyped_register() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"order")?;
+    peer.cli(&["register", "create", "wages", "--members", "office"])?.ok()?;
+    for (register, advice) in [("ordrs", "did you mean orders?"), ("wages", "did you mean solo.test/wages?")]
+    {
+        let worker = consume(&peer, "cat", &["--register", register])?;
+        await_output(&worker, advice)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_help_of_timeout_names_its_meaning_for_a_worker() -> anyhow::Result<()> {
+    let help = programs::peer(&["consume", "--help"])?.ok()?.text();
+    let words = help.split_whitespace().collect::<Vec<_>>().join(" ");
+    ensure!(words.contains("1h for `consume`"), "{help}");
+    Ok(())
+}
+
+#[test]
 fn tail_with_a_cursor_warns_if_it_writes_into_a_pipe() -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
     let _running = peer.start()?;

@@ -38,6 +38,25 @@ fn an_order_is_found_and_traced_to_its_cursors() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_search_names_a_mistyped_register_or_time() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"1001")?;
+    submit(&peer, "news", b"nothing")?;
+    let mistakes: [(&[&str], i32, &str); 4] = [
+        (&["search", "1001", "--register", "ordrs"], 0, "did you mean orders?"),
+        (&["search", "1001", "--register", "news", "--register", "ordrs"], 0, "did you mean orders?"),
+        (&["search", "1001", "--from", "2026"], 2, "write a day"),
+        (&["search", "1001", "--from", "2027-01-04", "--until", "2027-01-04"], 2, "give the next day"),
+    ];
+    for (arguments, code, message) in mistakes {
+        let output = peer.cli(arguments)?;
+        ensure!(output.code == Some(code) && output.err.contains(message), "{arguments:?}: {output:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_private_body_is_found_only_at_members_and_until_it_is_erased() -> anyhow::Result<()> {
     const WAGES: &str = "solo.test/wages";
     let [owner, member, other] = &network(["owner", "member", "other"])?;

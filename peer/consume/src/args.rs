@@ -14,7 +14,7 @@ pub struct ConsumeArgs {
     pub(crate) cursor: String,
     /// Consume only transactions in these registers
     #[arg(long = "register", value_name = "R")]
-    pub(crate) registers: Vec<String>,
+    pub registers: Vec<String>,
     /// Consume only transactions in the registers that match, and in those of `--register`. `*` stands for
     /// any text
     #[arg(long = "register-pattern", value_name = "PATTERN")]

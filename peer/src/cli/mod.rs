@@ -86,7 +86,11 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Submit(args) => block_on(submit::submit(&options, &args, console)),
         Command::Tail(args) => block_on(tail::tail(&options, &args, console)),
         Command::Export(args) => block_on(export::export(&options, &args, console)),
-        Command::Consume(args) => block_on(sorcha_consume::consume(options.for_consumer()?, &args, console)),
+        Command::Consume(args) => block_on(async {
+            let consumer = options.for_consumer()?;
+            sorcha_client::warn_of_mistyped_registers(&options, &args.registers, console).await;
+            sorcha_consume::consume(consumer, &args, console).await
+        }),
         Command::Get(args) => block_on(get::get(&options, &args, console)),
         Command::Search(args) => block_on(search::search(&options, &args, console)),
         Command::Trace(args) if args.all => {

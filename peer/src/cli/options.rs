@@ -41,7 +41,8 @@ pub(super) struct GlobalOptions {
     #[arg(long, global = true, value_name = "FILE", help_heading = PEER_OPTIONS)]
     pub(super) token_file: Option<PathBuf>,
     /// How long to wait for a response, such as 10s or 500ms. For `tail` and `wait`, this limits the total
-    /// running time [default: 10s, or no limit for `tail` and `wait`]
+    /// running time. For `consume`, it limits one run of the command or one post [default: 10s, no limit for
+    /// `tail` and `wait`, 1h for `consume`]
     #[arg(long, global = true, value_name = "TIME", value_parser = duration, help_heading = PEER_OPTIONS)]
     pub(super) timeout: Option<Duration>,
     /// Output format

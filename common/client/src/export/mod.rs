@@ -19,8 +19,8 @@ use self::omissions::list_doubts;
 use crate::client::PeerConnector;
 use crate::meter::Meter;
 use crate::patterns::{check_patterns, refuse_stray_words};
+use crate::period::{check_period, parse_time};
 use crate::reconnect::{Retries, StreamError, reword};
-use crate::tail;
 use crate::tail_warnings::{warn_of_empty_registers, warn_of_unknown_registers};
 
 /// Bytes that are written at a time: the size of a pipe's buffer on Linux.
@@ -68,15 +68,6 @@ impl ExportArgs {
     }
 }
 
-/// Parses a time in milliseconds since 1970. A plain number is refused, because 2027 would count seconds.
-fn parse_time(text: &str) -> Result<u64, String> {
-    let is_number = text.trim().bytes().all(|byte| byte.is_ascii_digit());
-    let time = if is_number { None } else { tail::time(text) };
-    time.ok_or_else(|| {
-        "write a day (2027-01-01), a time (2027-01-01T08:00:00Z) or how long ago (15m)".to_owned()
-    })
-}
-
 /// `export`.
 pub async fn export(
     connector: &impl PeerConnector,
@@ -92,11 +83,7 @@ async fn export_transactions(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     refuse_stray_words(&args.stray_words)?;
-    let period = args.from.unwrap_or(0)..args.until.unwrap_or(u64::MAX);
-    if period.is_empty() {
-        let message = "--until is not later than --from: to export one day, give the next day as --until";
-        return Err(Failure::Usage(message.to_owned()));
-    }
+    let period = check_period(args.from, args.until)?;
     let mut client = connector.connect().await?;
     for warning in check_patterns(&client, &args.register_patterns).await? {
         console.warn(&warning);
