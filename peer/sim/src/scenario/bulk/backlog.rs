@@ -161,6 +161,11 @@ impl Backlog {
         if self.has_sold_before {
             world.submit_to(1, &self.register_of(1), "the first sale".into(), "");
         }
+        // The other shops return at random times, and miss the first new orders. A subscriber that has seen
+        // no order of a shop begins with whichever arrives first, so each must have seen one.
+        if shops > 1 {
+            world.submit_to(1, "new", "the first order".into(), "");
+        }
         // A subscriber assumes that it sees the first transaction of a peer that has just started.
         world.run_until(10 * LINKED);
         world
