@@ -86,6 +86,11 @@ impl Detours {
         self.running.contains_key(&(link, kind))
     }
 
+    /// The peers whose transactions this peer expects from a cheaper source.
+    pub(super) fn bypassed_peers(&self) -> impl Iterator<Item = PeerId> {
+        self.running.values().map(|detour| detour.peer)
+    }
+
     /// Decides whether to get the `count` transactions that a round on the link of `session` has found from a
     /// cheaper source. If so, begins a detour.
     pub(super) fn defers(

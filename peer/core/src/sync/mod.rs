@@ -265,7 +265,8 @@ impl Reconciliation {
         let rounds = self.schedule.rounds().map(|(.., round)| round);
         let arriving =
             rounds.flat_map(|round| round.series.iter().map(|(origin, _)| *origin).chain([round.peer]));
-        arriving.chain(self.schedule.queued_peers()).chain(self.downloads.interrupted_origins(now))
+        let expected = self.schedule.queued_peers().chain(self.detours.bypassed_peers());
+        arriving.chain(expected).chain(self.downloads.interrupted_origins(now))
     }
 
     /// Queues rounds with the peers that this peer must compare with before it has caught up.
