@@ -68,7 +68,9 @@ fn a_script_that_hangs_is_killed_and_its_transaction_is_parked_with_the_reason()
     await_answer(&peer, CURSOR, |cursor| cursor["parked"] == 1 && cursor["behind"] == 0)?;
     let parked = get(&peer, &format!("{CURSOR}/parked"))?.to_string();
     ensure!(parked.contains(&bad) && parked.contains("took longer than --timeout 3s"), "{parked}");
-    stop(worker)?;
+    process::kill(worker.pid(), Signal::TERM);
+    let output = worker.finish(SOON)?.ok()?;
+    ensure!(output.err.contains("sorcha-peer cursors parked "), "{output:?}");
     wait::until("no handler is left", SOON, || programs::processes_in(&hangs_on).is_empty().then_some(()))
 }
 

@@ -75,9 +75,15 @@ async fn handle_transaction(
     worker.set_problem(None);
     let Transaction { id, attempt, .. } = transaction;
     worker.warn(&format!("attempt {attempt} at transaction {id} has failed: {reason}"));
-    if worker.args.park_after.is_none() {
+    match worker.args.park_after {
         // The peer would deliver the transaction again at once.
-        back_off(worker).await;
+        None => back_off(worker).await,
+        // The peer decides, because it parks nothing while all transactions fail.
+        Some(attempts_max) if attempt == attempts_max => worker.warn(&format!(
+            "the peer may now park transaction {id}: `sorcha-peer cursors parked {}` lists the parked ones",
+            worker.args.cursor
+        )),
+        Some(_) => {}
     }
     Outcome::Failed(reason)
 }

@@ -8,6 +8,7 @@ use sorcha_proto::v1::{CheckLabelsRequest, ListRegistersRequest, RegisterInfo};
 
 use super::args::SubmitArgs;
 use crate::client::Client;
+use crate::register_list::quote_name;
 
 /// Shows who will be able to read the transactions in the register `label`, in a dry run or if there are
 /// doubts.
@@ -39,7 +40,10 @@ pub(super) async fn confirm_readers(
                 "this peer knows no private register '{label}': write the full name that `register list` shows"
             ))));
         }
-        None => format!("publish {transactions} to all peers, which cannot be undone"),
+        None => format!(
+            "publish {transactions} to all peers, in the open register {}, which cannot be undone",
+            quote_name(label)
+        ),
     };
     args.confirm.confirm(console, &Effect::new(action).with_doubts(doubts))
 }

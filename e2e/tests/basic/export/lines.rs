@@ -21,7 +21,10 @@ fn equal_lines_stay_and_the_same_file_is_submitted_once_however_it_is_saved() ->
     std::fs::write(peer.path().join("powershell.csv"), save_as_powershell(text))?;
 
     let dry_run = run_script(peer, &format!("{SUBMIT} unix.csv --dry-run"))?.ok()?.text();
-    ensure!(dry_run.starts_with("This would publish 3 transactions to all peers"), "{dry_run}");
+    ensure!(
+        dry_run.starts_with("This would publish 3 transactions to all peers, in the open register "),
+        "{dry_run}"
+    );
     let first = run_script(peer, &format!("{SUBMIT} powershell.csv --header kind:price"))?.ok()?;
     assert_eq!(first.text(), "submitted 3 transactions\n");
     for script in [format!("{SUBMIT} unix.csv"), format!("cat excel.csv | {SUBMIT} -")] {
