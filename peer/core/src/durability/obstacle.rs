@@ -76,10 +76,9 @@ impl fmt::Display for Obstacle {
                 write!(out, "{by} removed this peer as a writer of register {register} ")?;
                 write!(out, "in version {number} of its member list, ")?;
                 match stage {
-                    RemovalStage::Pending => write!(
-                        out,
-                        "and it stays valid only if a member had stored it: \
-                         if `sorcha-peer get` finds it at no member, {RESUBMIT}"
+                    RemovalStage::Pending => out.write_str(
+                        "and it stays valid if a member has stored it, also one that is off now: wait until \
+                         the removal is final, because submitting it elsewhere now may duplicate it",
                     ),
                     RemovalStage::Returned => write!(out, "before the members had accepted it: {RESUBMIT}"),
                     RemovalStage::Unconfirmed => out.write_str(

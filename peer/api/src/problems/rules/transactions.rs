@@ -64,7 +64,7 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
         let advice = if facts.status.removed {
             "This peer was removed from the network. Keep its disk until it is a member again or you have submitted them elsewhere"
         } else if oldest.is_returned {
-            "This peer was removed as a writer. Have it added again or submit them elsewhere"
+            "This peer was removed as a writer. Have it added again. Before you submit them elsewhere, start all members of the register"
         } else if facts
             .outbox
             .iter()
