@@ -186,10 +186,13 @@ impl Workers {
         now: Time,
     ) -> Allowance {
         let is_present = |name: &str| self.by_name.get(name).is_some_and(|worker| worker.is_present(now));
-        if !has_due_suspect || holding.events == 0 || !self.draining.as_deref().is_some_and(is_present) {
+        // A batch without open events counts too. Its worker may still be running a transaction that an
+        // administrator has set aside, or that another worker has finished.
+        let is_idle = holding.batches == 0;
+        if !has_due_suspect || is_idle || !self.draining.as_deref().is_some_and(is_present) {
             self.draining = None;
         }
-        if holding.events == 0 {
+        if is_idle {
             Allowance::Anything
         } else if holding.has_trial
             || (has_due_suspect && self.draining.get_or_insert_with(|| Arc::clone(name)) == name)
@@ -226,5 +229,34 @@ impl Workers {
             }
         }
         found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lease::{BatchResults, Holder, Job, JobKind};
+    use crate::work_queue::WorkQueue;
+
+    #[test]
+    fn a_worker_gets_no_suspect_while_it_runs_a_transaction_that_was_dropped() {
+        let now = Time::ZERO;
+        let name: Arc<str> = "worker".into();
+        let mut workers = Workers::default();
+        let mut decide = |queue: &WorkQueue<u32>| {
+            let holdings = count_holdings(queue.leases().map(|(_, lease)| lease));
+            workers.decide_allowance(&name, holdings.get(&name).copied().unwrap_or_default(), true, now)
+        };
+        let mut queue = WorkQueue::default();
+        let holder = Holder { name: Arc::clone(&name), is_ordered: false };
+        let jobs = vec![Job::new(1, JobKind::Transaction)];
+        let batch = queue.grant(jobs, Some(holder), Duration::from_secs(2), now);
+
+        assert_eq!(queue.remove(|_| true).len(), 1);
+        assert_eq!(decide(&queue), Allowance::Nothing);
+
+        let results = BatchResults::Counts { processed: 1, failed: 0 };
+        assert_eq!(queue.finish(batch, &results, "", now), Some(vec![]));
+        assert_eq!(decide(&queue), Allowance::Anything);
     }
 }
