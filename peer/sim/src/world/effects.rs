@@ -33,8 +33,6 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             shortcuts::dial_local(state, peer, op, address, expect);
         }
         Output::Punch(request) => shortcuts::punch(state, peer, request),
-        // The simulated network has only IPv4, so such a probe fails.
-        Output::ObserveOtherFamily(_) => {}
         Output::SavePunchedPaths(all) => state.machines[peer].disk.store.punched_paths = all,
         Output::SendBeacon => shortcuts::send_beacon(state, peer),
         Output::SaveHolders(all) => state.machines[peer].disk.store.holders = all,
@@ -146,8 +144,10 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             state.check_erasures(peer, |checker, machine| checker.on_acknowledged(machine, token));
         }
         // Not simulated: no caller waits for holders or declarations, no peer gets a new certificate, nothing
-        // is restored from a backup, frames are not packed, and bans do not survive a restart.
+        // is restored from a backup, frames are not packed, and bans do not survive a restart. The network
+        // has only IPv4, so a probe of the other address family fails.
         Output::HoldersReply { .. }
+        | Output::ObserveOtherFamily(_)
         | Output::DeclareReply { .. }
         | Output::AcceptExpired { .. }
         | Output::RestoreReply { .. }
