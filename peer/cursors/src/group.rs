@@ -476,7 +476,11 @@ impl ConsumerGroup {
     /// fill the batch.
     fn lease_fresh(&mut self, cx: &mut Context<'_>, waiter: &Waiter) -> bool {
         self.skip_erased(cx);
-        let size = self.choose_size(cx, &waiter.take);
+        let mut size = self.choose_size(cx, &waiter.take);
+        while self.ahead.skip_acknowledged(cx, &mut self.session, size) {
+            self.read(cx);
+            size = self.choose_size(cx, &waiter.take);
+        }
         let is_filling = self.ahead.is_reading() && self.ahead.fresh.len() < size;
         if is_filling && cx.now.time < waiter.since + GATHER_WAIT {
             return false;

@@ -89,6 +89,34 @@ impl ReadAhead {
         }
     }
 
+    /// Passes the fresh transactions that another peer has acknowledged since they were read, if one of them
+    /// is among the next `count` events. Returns whether it has passed any.
+    ///
+    /// A peer that loses a cursor while it is running sends its last acknowledgements after the next peer has
+    /// begun to read. They include what it has parked, so the list of parked transactions must not change.
+    pub(crate) fn skip_acknowledged(
+        &mut self,
+        cx: &mut Context<'_>,
+        session: &mut Session,
+        count: usize,
+    ) -> bool {
+        let Some(replica) = cx.store.replica(&session.name) else { return false };
+        let find_acknowledged = |event: &Event| match event {
+            Event::Transaction { stored, .. } if replica.acknowledged.covers(stored.envelope.header()) => {
+                Some((stored.position, stored.position))
+            }
+            _ => None,
+        };
+        if !self.fresh.iter().take(count).any(|event| find_acknowledged(event).is_some()) {
+            return false;
+        }
+        let runs: Vec<_> = self.fresh.iter().filter_map(find_acknowledged).collect();
+        self.fresh.retain(|event| find_acknowledged(event).is_none());
+        session.acknowledge_each(&runs);
+        session.save(cx, None);
+        true
+    }
+
     /// Takes the result of the read that [`Self::fill`] has requested.
     pub(crate) fn finish_read(&mut self, cx: &Context<'_>, result: Result<LogData, StoreFault>) {
         self.state = match result {

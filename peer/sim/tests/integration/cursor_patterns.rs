@@ -272,6 +272,29 @@ fn a_pattern_neither_skips_nor_reveals_a_register_that_the_serving_keeper_lacks(
 }
 
 #[test]
+fn a_keeper_that_has_read_ahead_skips_what_the_previous_keeper_reports_later() {
+    let mut keepers = Keepers::serving();
+    for sequence in 1..=150 {
+        keepers.publish(BERLIN, sequence);
+    }
+    assert_eq!(keepers.take(MEMBER, true).expect("the keeper serves").events.len(), 100);
+    let rest = keepers.take(MEMBER, false).expect("the keeper serves");
+    assert_eq!(rest.events.len(), 50);
+    let settle = Request::Settle {
+        batch: rest.id.expect("the batch has events"),
+        results: BatchResults::Counts { processed: 50, failed: 0 },
+        reason: String::new(),
+        then: AfterResults::Continue,
+    };
+    assert!(matches!(keepers.ask(MEMBER, settle), Ok(Reply::Settled(true))));
+
+    // No time has passed, so the outsider reads ahead before it learns of the acknowledgement.
+    assert_eq!(keepers.take(OUTSIDER, true).expect("the keeper serves").events.len(), 100);
+    keepers.run(1);
+    assert_eq!(keepers.process(OUTSIDER, false), BTreeSet::new());
+}
+
+#[test]
 fn a_gap_is_reported_although_the_serving_keeper_has_got_a_new_disk() {
     let mut keepers = Keepers::serving();
     assert_eq!(keepers.process(OUTSIDER, true), BTreeSet::new());
