@@ -151,7 +151,7 @@ impl Feed {
     /// window. The caller then drops the rest of its batch, and asks for the next step.
     pub fn postpones(&mut self, header: &Header) -> bool {
         let Some(look_back) = &mut self.look_back else { return false };
-        look_back.is_needed |= self.order.lacks_predecessor(header);
+        look_back.is_needed |= look_back.is_in_backlog() && self.order.lacks_predecessor(header);
         look_back.is_needed
     }
 
@@ -171,11 +171,13 @@ impl Feed {
 
     /// The next step, given that the store holds transactions up to `head`.
     pub fn next_step(&mut self, head: u64, now: Time) -> FeedStep {
-        if let Some(LookBack { position, is_needed, .. }) = self.look_back
-            && (is_needed || self.order.lowest_waiting().is_some())
+        if let Some(look_back) = self.look_back
+            && (look_back.is_needed
+                || look_back.is_in_backlog() && self.order.lowest_waiting().is_some()
+                || self.is_gap_near(head, now))
         {
             return FeedStep::LookBack(StartWindow {
-                position,
+                position: look_back.position,
                 before: START_WINDOW_BEFORE as usize,
                 after: 0,
             });
@@ -191,6 +193,13 @@ impl Feed {
         // `true`: the whole log has been read, so waits may now end by their deadlines.
         let items = self.order.take_overdue(self.read_to, true, now);
         if items.is_empty() { FeedStep::Wait(self.order.deadline()) } else { FeedStep::Deliver(items) }
+    }
+
+    /// Whether a wait for predecessors is over, or has used half of its read-ahead limit. The other half
+    /// leaves room for the batch that is read next.
+    fn is_gap_near(&self, head: u64, now: Time) -> bool {
+        self.order.lowest_waiting().is_some_and(|lowest| lowest + READ_AHEAD_MAX / 2 <= self.read_to)
+            || head <= self.read_to && self.order.deadline().is_some_and(|deadline| deadline <= now)
     }
 
     /// Tells the feed where a transaction's series of sequence numbers continues, for a cursor that other
@@ -422,6 +431,28 @@ mod tests {
         let positions =
             [1_000_002, 2, 1_000_001].map(|position| FeedItem::Transaction { position, late: false });
         assert_eq!(items, positions);
+    }
+
+    /// Number 2 has overtaken number 1, and no time of arrival shows a backlog.
+    #[test]
+    fn a_number_before_the_start_window_is_not_reported_as_missing_when_the_clock_is_behind() {
+        let begin = Time::from_micros(5);
+        let headers = [1, 2].map(|sequence| Header {
+            published: WallTime::from_unix_ms(RECEIVED.as_unix_ms() + 100_000),
+            ..envelope(sequence, 0).header().clone()
+        });
+        let start = START_WINDOW_BEFORE + 1;
+        let mut feed = Feed::new(CursorState { position: start, ..CursorState::default() }, start);
+        let first = Arrival { position: start, header: &headers[0], received: RECEIVED };
+        feed.read_start_window(iter::once(first), RECEIVED);
+        assert_eq!(feed.next_step(start, begin), FeedStep::CaughtUp(start));
+        assert_eq!(read(&mut feed, start + 1, 3, begin), [], "2 has not been seen");
+        let end = begin + PREDECESSOR_WAIT;
+        assert_eq!(feed.next_step(start + 1, begin), FeedStep::Wait(Some(end)));
+        assert!(matches!(feed.next_step(start + 1, end), FeedStep::LookBack(_)));
+        feed.look_back(&[Arrival { position: 1, header: &headers[1], received: RECEIVED }]);
+        let third = FeedItem::Transaction { position: start + 1, late: false };
+        assert_eq!(feed.next_step(start + 1, end), FeedStep::Deliver(vec![third]));
     }
 
     const WANTED: &str = "wanted";

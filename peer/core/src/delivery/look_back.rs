@@ -5,6 +5,9 @@
 //! outage. New transactions overtake a backlog, so a log may hold number 2,001 and after it the numbers 1 to
 //! 2,000. A subscription that starts after these sees only the last of them. When 2,002 arrives, the
 //! subscription has to look further back, or it would report 2,001 as missing.
+//!
+//! A backlog is recognized by its age on arrival, so a clock that is behind hides it. Where the log shows no
+//! backlog, the subscription therefore still looks back, but only when it is about to report a gap.
 
 use crate::types::WallTime;
 
@@ -26,28 +29,34 @@ pub(super) struct WindowSummary {
 pub(super) struct LookBack {
     /// The next window ends here.
     pub(super) position: u64,
-    /// The subscription has postponed a transaction whose predecessor it has not seen. Windows are read only
-    /// then, or while another transaction waits for its predecessor.
+    /// The subscription has postponed a transaction whose predecessor it has not seen.
     pub(super) is_needed: bool,
-    /// Transactions that overtook the backlog arrived after this time.
-    since: WallTime,
+    /// Transactions that overtook the backlog arrived after this time. `None`: the log shows no backlog here.
+    since: Option<WallTime>,
     windows_left: usize,
 }
 
 impl LookBack {
-    /// Begins a look-back before the subscription's first window. `None` if that window has no backlog, or
-    /// nothing lies before it.
+    /// Begins a look-back before the subscription's first window. `None` if nothing lies before it.
     pub(super) fn before(window: WindowSummary) -> Option<Self> {
-        let since = window.backlog_published?;
+        let since = window.backlog_published;
         Self { position: 0, is_needed: false, since, windows_left: WINDOWS_MAX }.continue_before(window)
     }
 
-    /// Moves on to the window before this one. `None` if the log or the allowed windows are used up, or if
-    /// this window has no backlog and begins before the backlog was published.
+    /// Whether the next window may hold transactions that overtook a known backlog. It is then read as soon
+    /// as a predecessor is lacking.
+    pub(super) fn is_in_backlog(self) -> bool {
+        self.since.is_some()
+    }
+
+    /// Moves on to the window before this one. `None` if the log or the allowed windows are used up. The
+    /// backlog ends at a window that has none of it and begins before it was published.
     pub(super) fn continue_before(self, window: WindowSummary) -> Option<Self> {
         let position = window.first_position - 1;
         let windows_left = self.windows_left.checked_sub(1)?;
-        let is_in_backlog = window.backlog_published.is_some() || window.first_received >= self.since;
-        (position > 0 && is_in_backlog).then_some(Self { position, windows_left, ..self })
+        let since =
+            self.since.filter(|since| window.backlog_published.is_some() || window.first_received >= *since);
+        let is_needed = self.is_needed && since.is_some();
+        (position > 0).then_some(Self { position, is_needed, since, windows_left })
     }
 }
