@@ -77,14 +77,18 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
         leave(world, client, seed);
     }
     await_sync(world);
+    let heads = list_heads(world);
     // An unanswered effect is detected within this time, and a peer notices what it has missed for good.
     world.run_until(world.state.now + EFFECT_MAX);
-    let state = &mut world.state;
     // Malicious peers can keep others fetching, and a peer looks for losses only while it fetches nothing.
-    if let (Some(checker), Some(retention)) = (&mut state.checker, state.settings.config.retention.age)
+    if let Some(retention) = world.state.settings.config.retention.age
         && mix.malicious.is_empty()
     {
-        checker.expect_losses_reported(state.now, &state.machines, retention);
+        await_quiet_logs(world, heads);
+        let state = &mut world.state;
+        if let Some(checker) = &mut state.checker {
+            checker.expect_losses_reported(state.now, &state.machines, retention);
+        }
     }
     // A malicious peer that was the only holder of a transaction may have released it just now.
     let until = converge(world) + CONVERGENCE_MAX;
@@ -268,6 +272,24 @@ fn await_sync(world: &mut World) {
             return world.state.violated(Property::SyncCompletes, &[peer], detail);
         }
         step(world);
+    }
+}
+
+/// The last position of each peer's log.
+fn list_heads(world: &World) -> Vec<u64> {
+    world.state.machines.iter().map(|machine| machine.disk.store.log.head()).collect()
+}
+
+/// Runs until no log has grown for [`EFFECT_MAX`], or the deadline passes. `heads` has the last positions
+/// from [`EFFECT_MAX`] ago.
+///
+/// Convergence ignores expired transactions, but peers that have just started still exchange those that they
+/// have not deleted yet. That may open a gap in the sequence numbers, which must last to count as a loss.
+fn await_quiet_logs(world: &mut World, mut heads: Vec<u64>) {
+    let until = world.state.now + CONVERGENCE_MAX;
+    while world.state.now < until && heads != list_heads(world) {
+        heads = list_heads(world);
+        world.run_until(world.state.now + EFFECT_MAX);
     }
 }
 
