@@ -79,14 +79,22 @@ impl WorkerLists {
     }
 
     /// The workers for which a new subscription of a cursor waits. `has_existed`: the cursor is older than
-    /// this subscription.
-    pub(crate) fn find_awaited(&self, cursor: &str, has_existed: bool) -> AwaitedWorkers {
+    /// this subscription. `report_wait`: how long the previous keeper may need to report what a worker has
+    /// acknowledged there.
+    pub(crate) fn find_awaited(
+        &self,
+        cursor: &str,
+        has_existed: bool,
+        report_wait: Duration,
+    ) -> AwaitedWorkers {
         let cursor_bits = hash_name(cursor) & !WORKER_BITS;
         let restarted_at = self.started.filter(|_| has_existed);
         let mut awaited = AwaitedWorkers {
             entries: BTreeSet::new(),
             until: Time::ZERO,
             after_restart: restarted_at.map_or(Time::ZERO, |start| start + RESTART_WAIT),
+            report_wait,
+            reported_by: Time::ZERO,
         };
         for (entries, arrived) in self.lists.values() {
             for entry in entries.iter().filter(|entry| **entry & !WORKER_BITS == cursor_bits) {
@@ -106,20 +114,24 @@ pub(crate) struct AwaitedWorkers {
     until: Time,
     /// Until this time, workers from before the peer's restart may still arrive.
     after_restart: Time,
+    /// How long the previous keeper may need to report what a worker has acknowledged there.
+    report_wait: Duration,
+    /// When it has reported that for all workers that have arrived.
+    reported_by: Time,
 }
 
 impl AwaitedWorkers {
     /// Notes that the peer knows everything that a worker is running.
     pub(crate) fn note_arrival(&mut self, cursor: &str, worker: &str, now: Time) {
-        if now < self.until && !self.entries.is_empty() {
-            self.entries.remove(&make_entry(cursor, worker));
+        if now < self.until && !self.entries.is_empty() && self.entries.remove(&make_entry(cursor, worker)) {
+            self.reported_by = now + self.report_wait;
         }
     }
 
     /// The time before which a consumer gets no batch. Anonymous consumers do not wait after a restart,
     /// because nothing says that their cursor has ever had workers.
     pub(crate) fn find_end(&self, is_worker: bool) -> Time {
-        let for_listed = if self.entries.is_empty() { Time::ZERO } else { self.until };
+        let for_listed = if self.entries.is_empty() { self.reported_by } else { self.until };
         if is_worker { for_listed.max(self.after_restart) } else { for_listed }
     }
 }

@@ -16,6 +16,7 @@ use crate::event::PeerHealth;
 use crate::hand_over::HandOver;
 use crate::limits::fails_over;
 use crate::request::Members;
+use crate::takeovers::Takeovers;
 
 /// What this peer knows about the keepers, and its own state as one of them.
 #[derive(Debug)]
@@ -28,6 +29,7 @@ pub(crate) struct Keeper {
     /// and at a serving peer that is not one of them.
     pub(crate) exchange: Option<CursorExchange>,
     pub(crate) hand_over: HandOver,
+    pub(crate) takeovers: Takeovers,
     pub(crate) health: Option<PeerHealth>,
     /// For each other keeper, the cursors that have consumers there, as hashes from [`hash_name`].
     in_use: BTreeMap<PeerId, Vec<u64>>,
@@ -49,6 +51,7 @@ impl Keeper {
             keepers: Vec::new(),
             exchange: None,
             hand_over: HandOver::NotBegun,
+            takeovers: Takeovers::default(),
             health: None,
             in_use: BTreeMap::new(),
             redirects: 0,

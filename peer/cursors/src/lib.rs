@@ -23,7 +23,7 @@
 //! | `workers` | divides the work between the consumers that have named themselves |
 //! | `resumption`, `awaited_workers` | let such a worker keep what it is running, also at the next keeper |
 //! | `diagnosis`, `setbacks` | tell an administrator why a cursor does not advance |
-//! | `keeper`, `unserved`, `new_disks`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
+//! | `keeper`, `unserved`, `new_disks`, `takeovers`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
 //! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
 //! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
 //! | [`ledger`] | a state machine of its own, which tells what the whole peer has missed |
@@ -59,6 +59,7 @@ mod sessions;
 mod setbacks;
 mod start_times;
 mod storage;
+mod takeovers;
 mod transition;
 mod translation;
 mod unserved;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use sorcha_peer_core::failover::{Claim, ExchangeMessage};
 use sorcha_peer_core::types::{PeerId, Time};
 
-use crate::effects::{Context, WritePurpose};
+use crate::effects::Context;
 use crate::event::Notice;
 use crate::keeper::Keeper;
 use crate::limits::fails_over;
@@ -81,7 +81,7 @@ impl NewDisks {
     pub(crate) fn receive(
         &mut self,
         cx: &mut Context<'_>,
-        keeper: &Keeper,
+        keeper: &mut Keeper,
         from: PeerId,
         message: &ExchangeMessage,
     ) {
@@ -117,8 +117,7 @@ impl NewDisks {
             {
                 *disk.takeovers.entry(name.clone()).or_default() += 1;
                 let name: Arc<str> = name.into();
-                let update = replica.claimed_by(keeper.me, replica.filter.clone());
-                cx.write(&name, update.into(), WritePurpose::Progress(None));
+                keeper.takeovers.claim(cx, keeper.me, &name, &replica);
                 cx.notify(Notice::TookOverForGap(name));
             }
         }

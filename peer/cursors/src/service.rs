@@ -204,7 +204,7 @@ impl Parts {
                 if self.keeper.remotes().contains(&from) {
                     let source = ListSource::Keeper { id: from, incarnation: message.incarnation };
                     self.worker_lists.insert(source, std::mem::take(&mut message.workers), cx.now.time);
-                    self.new_disks.receive(cx, &self.keeper, from, &message);
+                    self.new_disks.receive(cx, &mut self.keeper, from, &message);
                 }
                 self.inbox.receive(cx, &mut self.keeper, from, message);
                 self.replication.announce();
@@ -212,7 +212,7 @@ impl Parts {
             Input::Disclosable(registers) => {
                 self.replication.send_messages(cx, &mut self.keeper, &self.sessions, registers);
             }
-            Input::Unserved(cursors) => self.unserved.update(cx, &self.keeper, cursors),
+            Input::Unserved(cursors) => self.unserved.update(cx, &mut self.keeper, cursors),
             Input::HandOver => {
                 self.replication.begin_hand_over(cx, &mut self.keeper);
                 self.sessions.end_lost_claims(cx, &mut self.keeper);
@@ -392,6 +392,9 @@ impl Parts {
     /// it.
     fn end_transition(&mut self, cx: &mut Context<'_>, name: &Arc<str>, result: Result<(), CursorError>) {
         let transition = self.transitions.remove(name).expect("a transition ends once");
+        if result.is_ok() && !transition.report_wait.is_zero() {
+            self.keeper.takeovers.finish(name);
+        }
         if let Some(id) = transition.id
             && let Err(error) = result.and_then(|()| self.reach_goal(cx, name, id, &transition))
         {
@@ -459,7 +462,8 @@ impl Parts {
                     name_subscription(generation ^ peer, replica.identity),
                     transition.has_existed || fails_over(name),
                 );
-                let awaited = self.worker_lists.find_awaited(name, transition.has_existed);
+                let awaited =
+                    self.worker_lists.find_awaited(name, transition.has_existed, transition.report_wait);
                 let mut group = ConsumerGroup::new(session, reader, resumption, awaited, cx.now.time);
                 group.serve(cx, id, *request, subscription.wants_erasures);
                 self.sessions.groups.insert(Arc::clone(name), group);

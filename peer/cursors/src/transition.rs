@@ -5,10 +5,12 @@
 //! *claims* the cursor by recording in the replica that it now serves the cursor.
 //!
 //! A transition has up to three steps: it finds the start position, writes the change, and waits until
-//! another keeper has stored it.
+//! another keeper has stored it. After a takeover from a running keeper, a subscription also waits for that
+//! keeper's last acknowledgements.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use sorcha_peer_core::delivery::Run;
@@ -65,6 +67,10 @@ pub(crate) struct Transition {
     pub(crate) unassigned: Option<Run>,
     /// Whether the cursor existed at this peer when the transition began.
     pub(crate) has_existed: bool,
+    /// How long a subscription waits for the previous keeper's last acknowledgements.
+    pub(crate) report_wait: Duration,
+    /// The end of that wait.
+    reported_by: Time,
     began: WallTime,
     /// The writes that are still to be requested, each after the previous one has succeeded.
     writes: VecDeque<CursorWrite>,
@@ -103,6 +109,8 @@ impl Transition {
             Goal::Move(start) => Some(*start),
             Goal::Subscribe(..) | Goal::Delete => None,
         };
+        let is_subscription = matches!(goal, Goal::Subscribe(..));
+        let report_wait = if is_subscription { keeper.takeovers.find_wait(name) } else { Duration::ZERO };
         let mut transition = Self {
             name: Arc::clone(name),
             id: Some(id),
@@ -110,6 +118,8 @@ impl Transition {
             queued: VecDeque::new(),
             unassigned: None,
             has_existed: exists,
+            report_wait,
+            reported_by: cx.now.time + report_wait,
             began: cx.now.wall,
             writes: VecDeque::new(),
             result: CursorReplica::default(),
@@ -278,8 +288,13 @@ impl Transition {
         }
     }
 
-    /// Whether all writes have succeeded, and a confirmation is not needed, has arrived or has timed out.
+    /// Whether all writes have succeeded, the previous keeper has had time to report, and a confirmation is
+    /// not needed, has arrived or has timed out.
     pub(crate) fn is_complete(&self, keeper: &Keeper, now: Time) -> bool {
+        // Only a keeper has the ticks that end this wait.
+        if now < self.reported_by && keeper.exchange.is_some() {
+            return false;
+        }
         let is_confirmed = || {
             keeper
                 .exchange

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::types::{PeerId, Time};
 
-use crate::effects::{Context, WritePurpose};
+use crate::effects::Context;
 use crate::event::Notice;
 use crate::keeper::Keeper;
 
@@ -32,7 +32,7 @@ impl UnservedCursors {
     pub(crate) fn update(
         &mut self,
         cx: &mut Context<'_>,
-        keeper: &Keeper,
+        keeper: &mut Keeper,
         reported: Vec<(Arc<str>, PeerId)>,
     ) {
         let before = std::mem::take(&mut self.since);
@@ -50,8 +50,7 @@ impl UnservedCursors {
             if let Some(replica) = cx.store.replica(&name)
                 && replica.claim.is_some_and(|claim| claim.server == server)
             {
-                let update = replica.claimed_by(keeper.me, replica.filter.clone());
-                cx.write(&name, update.into(), WritePurpose::Progress(None));
+                keeper.takeovers.claim(cx, keeper.me, &name, &replica);
                 cx.notify(Notice::TookOver(name));
             }
         }

@@ -295,6 +295,25 @@ fn a_keeper_that_has_read_ahead_skips_what_the_previous_keeper_reports_later() {
 }
 
 #[test]
+fn a_takeover_from_a_running_keeper_does_not_repeat_what_is_acknowledged_there_afterwards() {
+    let mut keepers = Keepers::serving();
+    keepers.publish(BERLIN, 1);
+    let held = keepers.take(OUTSIDER, true).expect("the keeper serves");
+    keepers.publish(PARIS, 1);
+    keepers.report_unserved(15);
+    assert!(keepers.is_redirected(OUTSIDER), "the member has claimed the cursor");
+
+    let settle = Request::Settle {
+        batch: held.id.expect("the batch has events"),
+        results: BatchResults::Counts { processed: 1, failed: 0 },
+        reason: String::new(),
+        then: AfterResults::Continue,
+    };
+    assert!(matches!(keepers.ask(OUTSIDER, settle), Ok(Reply::Settled(true))));
+    assert_eq!(keepers.process(MEMBER, false), BTreeSet::from([describe(PARIS.0, 1)]));
+}
+
+#[test]
 fn a_gap_is_reported_although_the_serving_keeper_has_got_a_new_disk() {
     let mut keepers = Keepers::serving();
     assert_eq!(keepers.process(OUTSIDER, true), BTreeSet::new());

@@ -1,0 +1,52 @@
+//! Takes a cursor (a subscriber's stored progress) from a peer that is still running, without repeating what
+//! was acknowledged there.
+//!
+//! The peers that store a cursor are its *keepers*, and one of them *claims* the cursor and serves it. The
+//! previous keeper still accepts acknowledgements of what it has delivered, but reports them only with its
+//! next tick. A subscriber that acknowledges there and then comes here is faster than that report. The first
+//! subscription after a takeover therefore waits, counted from the subscriber's arrival.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_peer_core::failover::CursorReplica;
+use sorcha_peer_core::types::PeerId;
+
+use crate::effects::{Context, WritePurpose};
+
+/// How long another keeper may need to report an acknowledgement: a tick of 200 ms, a write at each peer, and
+/// a message.
+const REPORT_WAIT: Duration = Duration::from_secs(1);
+
+/// The cursors that this peer has taken from a running keeper, and that have had no subscription since.
+#[derive(Debug, Default)]
+pub(crate) struct Takeovers {
+    cursors: BTreeSet<Arc<str>>,
+}
+
+impl Takeovers {
+    /// Claims a cursor although no subscriber has asked for it.
+    pub(crate) fn claim(
+        &mut self,
+        cx: &mut Context<'_>,
+        me: PeerId,
+        name: &Arc<str>,
+        replica: &CursorReplica,
+    ) {
+        self.cursors.retain(|other| cx.store.replica(other).is_some());
+        self.cursors.insert(Arc::clone(name));
+        let update = replica.claimed_by(me, replica.filter.clone());
+        cx.write(name, update.into(), WritePurpose::Progress(None));
+    }
+
+    /// How long a subscriber that arrives now must wait for the previous keeper's report.
+    pub(crate) fn find_wait(&self, name: &str) -> Duration {
+        if self.cursors.contains(name) { REPORT_WAIT } else { Duration::ZERO }
+    }
+
+    /// Notes that a subscription has waited.
+    pub(crate) fn finish(&mut self, name: &str) {
+        self.cursors.remove(name);
+    }
+}
