@@ -19,7 +19,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::look_back::{LookBack, WindowSummary};
+use super::arrival::{Arrival, is_reconciled};
+use super::look_back::{LookBack, summarize};
 use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, Series, StreamOrder};
 use super::skipped::{SequenceRun, SkippedNumbers};
 use super::{CursorState, Run};
@@ -33,27 +34,8 @@ pub const START_WINDOW_BEFORE: u64 = 1_024;
 /// How many transactions after the start position are inspected, to learn the lowest sequence number of
 /// further origins. Guess: few, because they are read twice.
 const START_WINDOW_AFTER: usize = 256;
-/// A transaction that arrives at least this long after its publication is assumed to have come by
-/// reconciliation, the periodic fetch of missed transactions. Guess: pushes and announcements take a second
-/// or two.
-const RECONCILED_AFTER_MS: u64 = 5_000;
 /// No peer removes a transaction that is younger than this: the lower bound of `retention.age`.
 const RETAINED_MS: u64 = 60_000;
-
-/// Whether a transaction that arrived at this time came by reconciliation.
-pub fn is_reconciled(header: &Header, received: WallTime) -> bool {
-    received.as_unix_ms().saturating_sub(header.published.as_unix_ms()) >= RECONCILED_AFTER_MS
-}
-
-/// A transaction in the store.
-#[derive(Debug, Clone, Copy)]
-pub struct Arrival<'a> {
-    /// Place in the order of arrival, from 1.
-    pub position: u64,
-    pub header: &'a Header,
-    /// Time of arrival.
-    pub received: WallTime,
-}
 
 /// Transactions to inspect before a subscription begins, in the order of arrival.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -311,17 +293,6 @@ impl Feed {
     }
 }
 
-/// Extracts what the look-back needs to know about a window. `None` if the window is empty.
-fn summarize(window: &[Arrival<'_>]) -> Option<WindowSummary> {
-    let first = window.first()?;
-    let backlog = window.iter().filter(|stored| is_reconciled(stored.header, stored.received));
-    Some(WindowSummary {
-        first_position: first.position,
-        first_received: first.received,
-        backlog_published: backlog.map(|stored| stored.header.published).min(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use std::iter;
@@ -433,18 +404,35 @@ mod tests {
         assert_eq!(items, positions);
     }
 
-    /// Number 2 has overtaken number 1, and no time of arrival shows a backlog.
-    #[test]
-    fn a_number_before_the_start_window_is_not_reported_as_missing_when_the_clock_is_behind() {
-        let begin = Time::from_micros(5);
-        let headers = [1, 2].map(|sequence| Header {
-            published: WallTime::from_unix_ms(RECEIVED.as_unix_ms() + 100_000),
-            ..envelope(sequence, 0).header().clone()
-        });
-        let start = START_WINDOW_BEFORE + 1;
+    /// A feed that starts after number 1, and the numbers 1 to 3, which are dated `lead_ms` after arrival.
+    fn start_after_first(start: u64, lead_ms: u64) -> (Feed, [Header; 3]) {
+        let published = WallTime::from_unix_ms(RECEIVED.as_unix_ms() + lead_ms);
+        let headers = [1, 2, 3].map(|number| Header { published, ..envelope(number, 0).header().clone() });
         let mut feed = Feed::new(CursorState { position: start, ..CursorState::default() }, start);
         let first = Arrival { position: start, header: &headers[0], received: RECEIVED };
         feed.read_start_window(iter::once(first), RECEIVED);
+        (feed, headers)
+    }
+
+    #[test]
+    fn nothing_waits_for_a_number_before_the_start_window_when_the_clock_is_behind() {
+        let begin = Time::from_micros(5);
+        let start = START_WINDOW_BEFORE + 1;
+        let (mut feed, headers) = start_after_first(start, 100_000);
+        assert!(feed.postpones(&headers[2]));
+        assert!(matches!(feed.next_step(start + 1, begin), FeedStep::LookBack(_)));
+        feed.look_back(&[Arrival { position: 1, header: &headers[1], received: RECEIVED }]);
+        assert!(!feed.postpones(&headers[2]));
+        let third = FeedItem::Transaction { position: start + 1, late: false };
+        assert_eq!(read(&mut feed, start + 1, 3, begin), [third]);
+    }
+
+    /// Number 2 has overtaken number 1, and no time of arrival shows a backlog.
+    #[test]
+    fn a_number_before_the_start_window_is_not_reported_as_missing() {
+        let begin = Time::from_micros(5);
+        let start = START_WINDOW_BEFORE + 1;
+        let (mut feed, headers) = start_after_first(start, 0);
         assert_eq!(feed.next_step(start, begin), FeedStep::CaughtUp(start));
         assert_eq!(read(&mut feed, start + 1, 3, begin), [], "2 has not been seen");
         let end = begin + PREDECESSOR_WAIT;

@@ -6,9 +6,11 @@
 //! 2,000. A subscription that starts after these sees only the last of them. When 2,002 arrives, the
 //! subscription has to look further back, or it would report 2,001 as missing.
 //!
-//! A backlog is recognized by its age on arrival, so a clock that is behind hides it. Where the log shows no
-//! backlog, the subscription therefore still looks back, but only when it is about to report a gap.
+//! A backlog is recognized by its age on arrival. A clock that is behind hides that age, so transactions that
+//! are dated well after their arrival count as a backlog too. Where the log shows neither sign, the
+//! subscription still looks back, but only when it is about to report a gap.
 
+use super::arrival::{Arrival, RECONCILED_AFTER_MS, is_reconciled};
 use crate::types::WallTime;
 
 /// The limit on windows that one subscription reads. Guess: they take about a second, and hold more
@@ -18,10 +20,10 @@ const WINDOWS_MAX: usize = 128;
 /// What a window of the log contained.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WindowSummary {
-    pub(super) first_position: u64,
-    pub(super) first_received: WallTime,
+    first_position: u64,
+    first_received: WallTime,
     /// The earliest time of publication among the window's backlog transactions; `None` if it has none.
-    pub(super) backlog_published: Option<WallTime>,
+    backlog_published: Option<WallTime>,
 }
 
 /// The part of the log that may hold transactions which overtook a backlog.
@@ -59,4 +61,24 @@ impl LookBack {
         let is_needed = self.is_needed && since.is_some();
         (position > 0).then_some(Self { position, is_needed, since, windows_left })
     }
+}
+
+/// Extracts what the look-back needs to know about a window. `None` if the window is empty.
+pub(super) fn summarize(window: &[Arrival<'_>]) -> Option<WindowSummary> {
+    let first = window.first()?;
+    Some(WindowSummary {
+        first_position: first.position,
+        first_received: first.received,
+        backlog_published: window.iter().filter_map(backlog_published).min(),
+    })
+}
+
+/// The earliest time at which a transaction that may be part of a backlog was published. `None` if it arrived
+/// promptly. A date well after the arrival shows that the clocks disagree, so the age may be any.
+fn backlog_published(stored: &Arrival<'_>) -> Option<WallTime> {
+    let published = stored.header.published;
+    if published.as_unix_ms().saturating_sub(stored.received.as_unix_ms()) >= RECONCILED_AFTER_MS {
+        return Some(WallTime::default());
+    }
+    is_reconciled(stored.header, stored.received).then_some(published)
 }

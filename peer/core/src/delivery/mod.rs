@@ -6,6 +6,7 @@
 //! delivers what comes out. [`Progress`] tracks deliveries and acknowledgements, and [`CursorState`] is the
 //! part that is stored.
 
+mod arrival;
 mod cursor;
 mod feed;
 mod log;
@@ -16,8 +17,9 @@ mod progress;
 mod skipped;
 
 pub use crate::collections::run_set::{Run, RunSet};
+pub use arrival::{Arrival, is_reconciled};
 pub use cursor::CursorState;
-pub use feed::{Arrival, Feed, FeedStep, START_WINDOW_BEFORE, StartWindow, is_reconciled};
+pub use feed::{Feed, FeedStep, START_WINDOW_BEFORE, StartWindow};
 pub use log::{FilteredLog, LogItem, StoredErasure, StoredTransaction};
 pub use order::{BACKLOG_PAUSE_MAX, FeedItem, PREDECESSOR_WAIT, Series};
 pub use positions::{is_ahead_of_clock, position_before_start};
