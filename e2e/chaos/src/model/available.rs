@@ -4,7 +4,7 @@
 use super::facts::{CLOCK_TOLERANCE_MS, CalmCheck, Facts, NOTICE_MS, Order, PeerFacts, Period, RECONNECT_MS};
 use super::verdict::{Excuse, RELEASED, Verdict};
 use crate::cast::{Peer, SUBMISSION_DEADLINE};
-use crate::journal::{Ack, Entry, Event, Impairment, Outcome, Role};
+use crate::journal::{Ack, Entry, Event, Impairment, Outcome, Role, RoleChange};
 
 const DEADLINE_MS: u64 = SUBMISSION_DEADLINE.as_millis() as u64;
 
@@ -146,7 +146,33 @@ fn knew_role(facts: &Facts, peer: &PeerFacts, order: &Order, role: Role, period:
         facts.network(order.firm).all(|other| other.was_healthy(period) && !other.lost_data(since_calm));
     facts.had_role(peer, order, role, period)
         && (is_old || has_spread)
+        && !was_grant_overruled(facts, peer, order, role, since_calm)
         && !last_check.is_some_and(|calm| is_register_lost(facts, calm, order))
+}
+
+/// Whether a readmitted peer got its role back in the period while an owner may just have restarted, and the
+/// role did not last. Each owner signs a removal from the network by itself, and a grant undoes only the
+/// removals that its signer knew about (docs/internals/registers.md).
+fn was_grant_overruled(facts: &Facts, peer: &PeerFacts, order: &Order, role: Role, period: Period) -> bool {
+    let mut granted_ms: Option<u64> = None;
+    let mut next_change: Option<RoleChange> = None;
+    for Entry { at_ms, event } in facts.entries {
+        let Event::Role { register, peer: name, role: changed, change } = event else { continue };
+        if register.as_str() != order.register || name.as_str() != peer.name || *changed != role {
+            continue;
+        }
+        if *at_ms > period.to_ms {
+            next_change = Some(*change);
+            break;
+        }
+        granted_ms = (*change == RoleChange::Granted).then_some(*at_ms);
+    }
+    let Some(granted_ms) = granted_ms else { return false };
+    let until_grant = Period::new(period.from_ms, granted_ms);
+    let just_before = Period::at(granted_ms).with_lead(NOTICE_MS);
+    next_change == Some(RoleChange::Withdrawn)
+        && peer.removals_ms.iter().any(|at_ms| until_grant.contains(*at_ms))
+        && facts.network(order.firm).any(|other| other.had(Impairment::Down, just_before))
 }
 
 /// Whether all members of the order's private register had lost data before a calm check, and none had got
@@ -199,7 +225,7 @@ fn lacks_reserve(peer: &PeerFacts, at_ms: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::script::{Script, acknowledged};
+    use crate::model::script::{REGISTER, Script, acknowledged};
 
     fn submit_slowly(script: Script, peers: &[&str], ack: Ack) -> usize {
         script.submit_at(peers, ack, 11, acknowledged()).broken(check)
@@ -281,6 +307,35 @@ mod tests {
         assert!(!awaits(down()));
         let back = Event::Recovered { peer: "office".into(), impairment };
         assert!(!awaits(down().lose_disk("shop1").then(back)));
+    }
+
+    #[test]
+    fn a_removal_can_overrule_only_the_grant_of_an_owner_that_was_just_down() {
+        let writer = |change: RoleChange| Event::Role {
+            register: REGISTER.into(),
+            peer: "a".into(),
+            role: Role::Writer,
+            change,
+        };
+        for (impairment, seconds, outcome, broken) in [
+            (Impairment::Removed, 1, RoleChange::Withdrawn, 0),
+            (Impairment::Removed, 11, RoleChange::Withdrawn, 1),
+            (Impairment::Removed, 1, RoleChange::Granted, 1),
+            (Impairment::Isolated, 1, RoleChange::Withdrawn, 1),
+        ] {
+            let script = Script::new()
+                .calm(&[])
+                .impair("a", impairment)
+                .impair("b", Impairment::Down)
+                .then(Event::Recovered { peer: "a".into(), impairment })
+                .then(Event::Recovered { peer: "b".into(), impairment: Impairment::Down })
+                .wait(seconds)
+                .then(writer(RoleChange::Granted))
+                .wait(20)
+                .submit_at(&["a"], Ack::Local, 11, acknowledged())
+                .then(writer(outcome));
+            assert_eq!(script.broken(check), broken);
+        }
     }
 
     #[test]
