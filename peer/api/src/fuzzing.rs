@@ -112,7 +112,14 @@ impl Default for Api {
             let api = LocalApi::new(peer.node.clone(), peer.readiness.clone(), peer.shutdown.clone());
             grpc::router(api.clone(), &HealthReporter::default()).merge(rest::router(api))
         });
-        Self { runtime, app, routes: rest::routes::all() }
+        let api = Self { runtime, app, routes: rest::routes::all() };
+        // The documentation is built once, at its first request. That memory must not count against an input.
+        for (operation, route) in (0..=u8::MAX).zip(&api.routes) {
+            if matches!(route.id, "getOpenapi" | "getPage") {
+                api.ask(&Request { operation, ..Request::default() });
+            }
+        }
+        api
     }
 }
 
