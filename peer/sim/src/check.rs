@@ -92,6 +92,10 @@ pub struct Checker {
     pub holdings: Holdings,
     /// Transactions that retention has removed, each with the peer that removed it.
     expired: BTreeSet<(usize, TxId)>,
+    /// When each peer gets the answer to its latest lookup of a transaction in its store.
+    lookups: BTreeMap<(usize, TxId), Micros>,
+    /// The frames whose transaction a peer has removed during a lookup, by peer, link and sequence number.
+    overtaken: BTreeSet<(usize, LinkId, u64)>,
     /// The transactions that each peer has claimed to hold.
     promised: BTreeMap<usize, BTreeSet<TxId>>,
     deliveries: BTreeMap<usize, Delivery>,
@@ -153,12 +157,34 @@ impl Checker {
     /// A link has ended at this end.
     pub fn on_link_down(&mut self, link: LinkId) {
         self.arrived.remove(&link);
+        self.overtaken.retain(|(_, other, _)| *other != link);
+    }
+
+    /// A peer looks transactions up in its store, and gets the answer after `delay`.
+    pub fn on_lookup(&mut self, at: Micros, peer: usize, ids: &[TxId], delay: Micros) {
+        self.lookups.retain(|_, answered_at| *answered_at >= at);
+        self.lookups.extend(ids.iter().map(|id| ((peer, *id), at + delay)));
+    }
+
+    /// Retention removes these transactions at a peer. If the answer to a lookup of one is under way, the
+    /// frames that have already brought it may still be acknowledged. Their sender cannot tell that from an
+    /// acknowledgement that left just before the removal.
+    pub fn excuse_overtaken_frames(&mut self, at: Micros, peer: usize, removed: &[TxId]) {
+        for id in removed {
+            if self.lookups.get(&(peer, *id)).is_none_or(|answered_at| *answered_at < at) {
+                continue;
+            }
+            for (link, frames) in &self.arrived {
+                let copies = frames.iter().filter(|(_, carried)| *carried == id);
+                self.overtaken.extend(copies.map(|(sequence, _)| (peer, *link, *sequence)));
+            }
+        }
     }
 
     /// A peer sends a frame: checks that the transactions that it acknowledges, announces or claims to hold
     /// are on its disk.
     pub fn on_sent(&mut self, at: Micros, peer: usize, link: LinkId, frame: &Frame, disk: &Disk) {
-        for id in self.acknowledged_by(link, frame.ack, frame.ack_bits) {
+        for id in self.acknowledged_by(peer, link, frame.ack, frame.ack_bits) {
             self.promises(at, peer, id, (Property::HeldIsDurable, "acknowledged the frame of"), disk);
         }
         match &frame.message {
@@ -180,8 +206,8 @@ impl Checker {
     }
 
     /// Removes and returns the complete transactions received at this link end that `ack` and `bits`
-    /// acknowledge.
-    fn acknowledged_by(&mut self, link: LinkId, ack: u64, bits: u64) -> Vec<TxId> {
+    /// acknowledge. Those of `overtaken` frames are removed, but not returned.
+    fn acknowledged_by(&mut self, peer: usize, link: LinkId, ack: u64, bits: u64) -> Vec<TxId> {
         let Some(arrived) = self.arrived.get_mut(&link) else { return Vec::new() };
         let mut ids = Vec::new();
         arrived.retain(|sequence, id| {
@@ -190,7 +216,7 @@ impl Checker {
                 Some(behind @ 1..=64) => bits >> (behind - 1) & 1 == 1,
                 _ => false,
             };
-            if is_acknowledged {
+            if is_acknowledged && !self.overtaken.remove(&(peer, link, *sequence)) {
                 ids.push(*id);
             }
             !is_acknowledged

@@ -115,6 +115,10 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             let presence = |id| if trouble.reads_fail { StoredAs::Absent } else { store.presence(id) };
             let held = ids.iter().map(presence).collect();
             state.answer(peer, read, Input::LookedUp { op, held });
+            let at = state.now;
+            if let Some(checker) = state.checker_of(peer) {
+                checker.on_lookup(at, peer, &ids, read);
+            }
         }
         Output::SummarizeRanges { op, queries, selection } => {
             let views =
@@ -168,10 +172,11 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
 
 /// Shows the checkers the transactions that retention has removed, and gives the peer the store's `answer`.
 fn report_removal(state: &mut State, peer: usize, removed: &[TxId], answer: Input) {
+    let now = state.now;
     if let Some(checker) = state.checker_of(peer) {
+        checker.excuse_overtaken_frames(now, peer, removed);
         checker.on_expired(peer, removed);
     }
-    let now = state.now;
     state.observe_cursors(|checker, machines| checker.on_expired(now, &machines[peer], removed));
     state.answer(peer, state.settings.latency.sync, answer);
 }
