@@ -83,7 +83,9 @@ impl Retention {
     }
 }
 
-/// Call before a deletion, because a deleted transaction must not be acknowledged afterwards.
+/// Sends the acknowledgements that are only waiting for a frame to travel with. Call before asking the store
+/// to delete, so that they leave while this peer still holds their transactions. Does not cover a transaction
+/// that is still being verified or stored, whose frame is not yet marked for acknowledgement.
 pub(super) fn send_pending_acks(links: &mut Links, ctx: &mut Context) {
     // `NEVER` makes all acknowledgements due.
     links.send_acks(NEVER, ctx);

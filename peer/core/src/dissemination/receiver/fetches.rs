@@ -2,9 +2,12 @@
 //! whose push has not arrived, and those whose certificate is unknown. `Fetcher` sends the requests that
 //! `Fetches::due` returns (docs/internals/dissemination.md).
 //!
-//! A fetch first waits for the push, then asks the nearest announcer, then two at a time. Asking every
-//! announcer once is a round; after `ROUNDS_MAX` rounds the transaction is left to reconciliation, the
-//! periodic comparison of two peers' stores.
+//! The caller says when a fetch begins. The fetch of an announced transaction first waits for the push. The
+//! fetch for an unknown certificate begins at once, and the peer that sent the push counts as an announcer.
+//!
+//! A fetch asks the nearest announcer, then two at a time. Asking every announcer once is a round; after
+//! `ROUNDS_MAX` rounds the transaction is left to reconciliation, the periodic comparison of two peers'
+//! stores.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

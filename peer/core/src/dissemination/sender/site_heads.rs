@@ -11,9 +11,12 @@ use crate::network::grid;
 use crate::network::site::{SiteId, Sites};
 use crate::types::{LinkId, TxId};
 
-/// Chooses `heads` peers, on average, in each site that `foreign` has links to. The heads change from
-/// transaction to transaction. They are not chosen by their round trip: a nearby peer that falsely claims a
-/// site would then get all transactions for that site.
+/// Chooses `heads` peers, on average, in each site that `foreign` has links to. For an open register, `heads`
+/// grows from 1 to 3 as more pushes are lost (`LossEstimate::heads`). With 1.5, a site gets a second head for
+/// half of the transactions. The origin of a private transaction always passes 1.
+///
+/// The heads change from transaction to transaction. They are not chosen by their round trip: a nearby peer
+/// that falsely claims a site would then get all transactions for that site.
 pub(super) fn to_sites(tx: &TxId, heads: f64, foreign: &[Neighbour]) -> Vec<Target> {
     let mut ranked: Vec<&Neighbour> = foreign.iter().collect();
     ranked.sort_by_cached_key(|to| (to.site, !to.live, !to.reachable, grid::rank(tx, &to.peer)));
