@@ -28,6 +28,8 @@ const OTHER_KEY: &str = "does not use an ECDSA P-256 key, the only supported key
 pub enum CheckError {
     /// Its form, its signature or its chain is wrong.
     Invalid(String),
+    /// It has no URI, like the certificate of a web server.
+    NoIdentity(String),
     /// Not a certificate at all.
     #[error("the certificate cannot be read: {0}")]
     Unreadable(String),
@@ -57,7 +59,7 @@ impl CheckError {
     /// same at every peer, so a peer that relays such a certificate is at fault.
     pub fn depends_on_verifier(&self) -> bool {
         // Another peer may trust the same authority by a certificate without name constraints.
-        !matches!(self, Self::Invalid(_) | Self::Unreadable(_))
+        !matches!(self, Self::Invalid(_) | Self::NoIdentity(_) | Self::Unreadable(_))
     }
 }
 
@@ -124,12 +126,14 @@ pub(crate) fn uris(certificate: &X509Certificate<'_>) -> Result<Vec<String>, Che
 /// SPIFFE X509-SVID § 2: a leaf has exactly one URI.
 pub(crate) fn leaf_identity(leaf: &X509Certificate<'_>) -> Result<SpiffeId, CheckError> {
     let uris = uris(leaf)?;
+    if uris.is_empty() {
+        return Err(CheckError::NoIdentity(format!(
+            "the certificate of {} has no SPIFFE URI: a peer's certificate names it as spiffe://<trust domain>/<network id>/<peer>",
+            leaf.subject()
+        )));
+    }
     let [uri] = uris.as_slice() else {
-        let fault = match uris.len() {
-            0 => "has no SPIFFE URI: a peer's certificate names it as spiffe://<trust domain>/<network id>/<peer>"
-                .to_owned(),
-            count => format!("has {count} URIs; exactly one is allowed"),
-        };
+        let fault = format!("has {} URIs; exactly one is allowed", uris.len());
         return Err(CheckError::invalid(leaf.subject(), fault));
     };
     let id = uri.parse::<SpiffeId>();

@@ -84,6 +84,8 @@ pub struct DialFailure {
     pub fallbacks: Vec<String>,
     /// The SPIFFE URI that the remote certificate states, if its CA is unknown.
     pub untrusted_uri: Option<String>,
+    /// The first transport met a certificate that names no peer, as a web server or a captive portal has.
+    pub is_web_server: bool,
 }
 
 impl<T: Into<String>> From<T> for DialFailure {

@@ -286,6 +286,7 @@ impl Bootstrap {
             last_error: entry.last_error.to_string(),
             first_error: entry.last_error.reason.clone(),
             untrusted_uri: entry.last_error.untrusted_uri.clone(),
+            is_web_server: entry.last_error.is_web_server,
         };
         self.entries.iter().map(view).collect()
     }

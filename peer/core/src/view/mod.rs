@@ -303,6 +303,8 @@ pub struct BootstrapView {
     pub first_error: String,
     /// The SPIFFE URI in the remote certificate of the last dial, if its CA is unknown.
     pub untrusted_uri: Option<String>,
+    /// The last dial met a certificate that names no peer, as a web server or a captive portal has.
+    pub is_web_server: bool,
 }
 
 /// One transaction that no other peer is known to hold durably.

@@ -27,6 +27,8 @@ pub(super) fn network_verifier(chains: Arc<ChainCache>, network: &str) -> Certif
             Err(CheckError::UnknownCa(reason)) => {
                 return Err(UnknownCaError { uri: leaf_identity_of(leaf)?, reason }.into());
             }
+            // The dialler recognises a web server by this type.
+            Err(error @ CheckError::NoIdentity(_)) => return Err(error.into()),
             Err(error) => return Err(error.to_string().into()),
         };
         match chain.uri.network() {

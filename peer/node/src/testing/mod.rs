@@ -48,6 +48,7 @@ fn bootstrap(address: &str, uri: Option<&str>, failures: u32, last_error: &str) 
         last_error: last_error.to_owned(),
         first_error: last_error.to_owned(),
         untrusted_uri: None,
+        is_web_server: false,
     }
 }
 

@@ -182,7 +182,7 @@ impl<'a> Survey<'a> {
         let peer_errors = self.peers.iter().filter_map(|peer| peer.last_error.as_ref());
         let mut errors = failed.map(|view| &view.last_error).into_iter().chain(peer_errors);
         let dial_error = errors.find(|error| !error.is_empty()).cloned();
-        let intercepted = failed.filter(|view| ConnectionError::describes_web_server(&view.first_error));
+        let intercepted = failed.filter(|view| view.is_web_server);
         let has_other_time = |peer: &&PeerView| {
             self.rules.may_reveal_link(peer)
                 && peer.link.as_ref().is_some_and(|link| link.clock_fault.is_some())
@@ -334,6 +334,7 @@ mod tests {
             last_error: "timed out".to_owned(),
             first_error: "timed out".to_owned(),
             untrusted_uri: None,
+            is_web_server: false,
         });
         assert_eq!(choose_failed_address(&bootstrap).unwrap().address.as_str(), "203.0.113.2:7450");
     }

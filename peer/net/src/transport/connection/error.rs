@@ -4,6 +4,7 @@ use std::io;
 
 use rustls::{AlertDescription as Alert, CertificateError, Error as RustlsError};
 use sorcha_peer_identity::tls::UnknownCaError;
+use sorcha_pki::CheckError;
 
 use crate::error_text::io_error_text;
 
@@ -18,6 +19,8 @@ pub enum ConnectionError {
         why: String,
         /// The SPIFFE URI that the remote certificate states, if its CA is unknown.
         uri: Option<String>,
+        /// The remote certificate names no peer, like that of a web server.
+        is_web_server: bool,
     },
     /// Any other error of TLS or of the socket.
     #[error("{0}")]
@@ -26,7 +29,7 @@ pub enum ConnectionError {
 
 impl ConnectionError {
     fn untrusted(why: String) -> Self {
-        Self::Untrusted { why, uri: None }
+        Self::Untrusted { why, uri: None, is_web_server: false }
     }
 
     pub(crate) fn no_certificate() -> Self {
@@ -43,18 +46,14 @@ impl ConnectionError {
         text.contains(REFUSAL_BY_REMOTE)
     }
 
-    /// Whether the text of such an error says that the remote side has shown a certificate that belongs to no
-    /// peer, as a web server does.
-    pub fn describes_web_server(text: &str) -> bool {
-        text.contains("has no SPIFFE URI")
-    }
-
     /// Classifies an error of TLS or of the socket.
     pub fn of(error: &io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<RustlsError>()) {
             Some(RustlsError::InvalidCertificate(CertificateError::Other(reason))) => {
                 let uri = reason.0.downcast_ref::<UnknownCaError>().map(|error| error.uri.to_string());
-                Self::Untrusted { why: Self::certificate_refused(&reason.0).to_string(), uri }
+                let is_web_server =
+                    matches!(reason.0.downcast_ref::<CheckError>(), Some(CheckError::NoIdentity(_)));
+                Self::Untrusted { why: Self::certificate_refused(&reason.0).to_string(), uri, is_web_server }
             }
             Some(RustlsError::InvalidCertificate(reason)) => Self::certificate_refused(reason),
             Some(RustlsError::NoCertificatesPresented) => Self::no_certificate(),

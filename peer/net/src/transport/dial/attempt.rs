@@ -6,7 +6,7 @@
 //! stands for several peers.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use scopeguard::ScopeGuard;
@@ -26,6 +26,7 @@ use super::handshake::{ExpectedPeer, connection_failed, identify, unfinished};
 use crate::dns::resolve_service;
 use crate::error_text::call_error_text;
 use crate::http_client::open_channel;
+use crate::transport::connection::ConnectionError;
 use crate::transport::connection::socket::Socket;
 use crate::transport::link::{Link, outgoing_frames};
 use crate::transport::progress::Progress;
@@ -74,18 +75,26 @@ impl Dial<'_> {
         }
         let mut errors = Vec::new();
         let mut untrusted_uri = None;
+        let mut is_web_server = false;
         for address in &resolve_service(address.as_str()).await.map_err(DialError::unreachable)? {
             let dial = Dial { address, expected, ..self };
             match dial.open_with(&dial.transports()).await {
                 Ok(link) => return Ok(link),
                 Err(error) => {
                     errors.push(error.to_string());
-                    untrusted_uri = untrusted_uri.or(error.to_failure().untrusted_uri);
+                    let failure = error.to_failure();
+                    untrusted_uri = untrusted_uri.or(failure.untrusted_uri);
+                    is_web_server |= failure.is_web_server;
                 }
             }
         }
         let reason = format!("{address}: {}", errors.join("; "));
-        Err(DialError::Unreachable(DialFailure { reason, fallbacks: Vec::new(), untrusted_uri }))
+        Err(DialError::Unreachable(DialFailure {
+            reason,
+            fallbacks: Vec::new(),
+            untrusted_uri,
+            is_web_server,
+        }))
     }
 
     /// The transports to try. A local address gets only the best one, because a failure there means that
@@ -181,7 +190,10 @@ impl Dial<'_> {
     ) -> Result<DialledLink, DialError> {
         let Self { dialer, address, .. } = self;
         let own = dialer.context.tls.current();
-        let connector = |tcp, config| dialer.tls_connector(address, (tcp, remote), Arc::clone(config));
+        let tls_error = Arc::new(OnceLock::new());
+        let connector = |tcp, config| {
+            dialer.tls_connector(address, (tcp, remote), Arc::clone(config), Arc::clone(&tls_error))
+        };
         let socket = match transport {
             TransportKind::Stream => Ok(Either::Left(ReadAhead::watched(tcp, progress))),
             TransportKind::Exchange => {
@@ -201,7 +213,11 @@ impl Dial<'_> {
                 Err("a relayed link is opened through a peer, not at an address".to_owned())
             }
         };
-        let socket = socket.map_err(|error| unfinished(address, error))?;
+        let socket = socket.map_err(|error| {
+            let is_web_server =
+                matches!(tls_error.get(), Some(ConnectionError::Untrusted { is_web_server: true, .. }));
+            DialError::Unfinished(DialFailure { is_web_server, ..unfinished(address, error).to_failure() })
+        })?;
         self.open_on(socket, remote).await
     }
 

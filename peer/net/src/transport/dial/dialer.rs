@@ -2,7 +2,7 @@
 //! dials, the proxy and the local port.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,6 +17,7 @@ use tokio_rustls::TlsConnector;
 use super::adaptive_timeout::AdaptiveTimeout;
 use super::handshake::server_name;
 use super::selector::TransportSelector;
+use crate::transport::connection::ConnectionError;
 use crate::transport::context::TransportContext;
 use crate::transport::progress::Progress;
 use crate::transport::tcp::{self, ReadAhead, SharedPort, SimultaneousOpener};
@@ -76,12 +77,14 @@ impl Dialer {
         tcp::connect_from(self.shared_port.as_ref(), address.as_str()).await.map_err(DialError::unreachable)
     }
 
-    /// Opens TLS connections to this address. The first one uses an open TCP connection.
+    /// Opens TLS connections to this address. The first one uses an open TCP connection. The first error of a
+    /// handshake is kept in `tls_error`, because a tunnel reports its errors only as text.
     pub(super) fn tls_connector(
         self: &Arc<Self>,
         address: &Address,
         first: (TcpStream, SocketAddr),
         config: Arc<ClientConfig>,
+        tls_error: Arc<OnceLock<ConnectionError>>,
     ) -> tunnel::Connector {
         let first = Mutex::new(Some(first));
         let dialer = Arc::clone(self);
@@ -91,6 +94,7 @@ impl Dialer {
             let dialer = Arc::clone(&dialer);
             let address = address.clone();
             let config = Arc::clone(&config);
+            let tls_error = Arc::clone(&tls_error);
             Box::pin(async move {
                 let (tcp, remote) = match first {
                     Some(first) => first,
@@ -102,6 +106,7 @@ impl Dialer {
                     .watch(CALL_TLS_TIMEOUT, TlsConnector::from(config).connect(name, tcp))
                     .await
                     .ok_or_else(|| std::io::Error::other("the TLS handshake timed out"))?
+                    .inspect_err(|error| drop(tls_error.set(ConnectionError::of(error))))
                     .map_err(sorcha_tls::explain_refusal)
             })
         })

@@ -33,10 +33,11 @@ pub(super) fn unfinished(address: &Address, error: impl std::fmt::Display) -> Di
 
 pub(super) fn connection_failed(address: &Address, error: &ConnectionError) -> DialError {
     match error {
-        ConnectionError::Untrusted { why, uri } => DialError::Untrusted(DialFailure {
+        ConnectionError::Untrusted { why, uri, is_web_server } => DialError::Untrusted(DialFailure {
             reason: format!("{address}: {why}"),
             fallbacks: Vec::new(),
             untrusted_uri: uri.clone(),
+            is_web_server: *is_web_server,
         }),
         ConnectionError::Failed(why) => unfinished(address, why),
     }

@@ -129,7 +129,7 @@ fn replacement<'a>(dialer: &'a Arc<Dialer>, address: &'a Address, peer: PeerId) 
 /// Whether an HTTP/2 connection to this address lasts longer than middleboxes take to cut it.
 async fn is_connection_stable(dialer: &Arc<Dialer>, address: &Address) -> Result<bool, DialError> {
     let config = Arc::clone(&dialer.context.tls.current().client);
-    let connect = dialer.tls_connector(address, dialer.connect(address).await?, config);
+    let connect = dialer.tls_connector(address, dialer.connect(address).await?, config, Arc::default());
     let tls = timeout(DIAL_TIMEOUT, connect(Progress::new()))
         .await
         .map_err(|_| unfinished(address, "TLS timed out"))?;

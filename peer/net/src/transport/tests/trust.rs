@@ -5,16 +5,19 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 use rustls::client::Resumption;
 use rustls::{ClientConfig, HandshakeKind};
-use rustls_pki_types::ServerName;
-use sorcha_peer_core::event::{DialError, LinkOrigin};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use sorcha_peer_core::event::{DialError, LinkOrigin, TransportKind};
 use sorcha_peer_core::types::{Address, OpId};
 use sorcha_peer_identity::tls::TlsState;
+use sorcha_tls::{CertificateVerifier, HTTP1, HTTP2};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::{Peer, TIMEOUT, TestAuthority, link};
+use crate::transport::{Timeouts, TransportConfig};
 
 #[track_caller]
 fn assert_untrusted(error: &DialError, part: &str) {
@@ -107,6 +110,7 @@ async fn the_next_handshake_uses_reloaded_certificates() {
     let error = alice.dial_failed().await;
     assert_untrusted(&error, "unknown CA");
     assert!(error.to_failure().untrusted_uri.is_some_and(|uri| uri.ends_with("/net/bob")), "{error:?}");
+    assert!(!error.to_failure().is_web_server, "{error:?}");
     // The same directory, written again with one more root.
     authority.tls("net", "alice", Timestamp::now(), &[&stranger]);
     tls.reload(Timestamp::now()).unwrap();
@@ -116,6 +120,45 @@ async fn the_next_handshake_uses_reloaded_certificates() {
     tls.reload(Timestamp::now()).unwrap();
     bob.dial(2, &alice);
     assert_untrusted(&bob.dial_failed().await, "it refuses this peer's certificate");
+}
+
+/// Starts a TLS server whose certificate has a DNS name and no URI.
+async fn start_web_server(authority: &TestAuthority) -> Address {
+    /// The tag of a `dNSName` (RFC 5280 § 4.2.1.6). A name's tag and length are the two bytes before it.
+    const DNS_NAME_TAG: u8 = 0x82;
+    const URI: &[u8] = b"spiffe://example.org/net/portal";
+    authority.tls("net", "portal", Timestamp::now(), &[]);
+    let directory = authority.directory.path().join("net-portal");
+    let mut certificate = CertificateDer::from_pem_file(directory.join("tls.crt")).unwrap().to_vec();
+    let uri_start = certificate.windows(URI.len()).position(|bytes| bytes == URI).unwrap();
+    certificate[uri_start - 2] = DNS_NAME_TAG;
+    let key = PrivateKeyDer::from_pem_file(directory.join("tls.key")).unwrap();
+    let identity = (vec![CertificateDer::from(certificate)], key);
+    let config = sorcha_tls::server_config(CertificateVerifier::accept_any(), identity, &[HTTP2, HTTP1]);
+    let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = Address::new(listener.local_addr().unwrap().to_string());
+    tokio::spawn(async move {
+        while let Ok((tcp, _)) = listener.accept().await {
+            drop(acceptor.accept(tcp).await);
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn a_dial_that_meets_a_web_server_says_so() {
+    let authority = TestAuthority::new();
+    let portal = start_web_server(&authority).await;
+    for first in [TransportKind::Stream, TransportKind::Exchange] {
+        let mut config = TransportConfig::on_loopback();
+        config.links.rungs = vec![first, TransportKind::Rest];
+        let tls = authority.tls("net", "alice", Timestamp::now(), &[]);
+        let mut alice = Peer::start_as(tls, config, Timeouts::default()).await;
+        alice.transport.dial(OpId(1), portal.clone(), None);
+        let failure = alice.dial_failed().await.to_failure();
+        assert!(failure.is_web_server, "{first:?}: {failure:?}");
+    }
 }
 
 #[tokio::test]
