@@ -125,9 +125,12 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
 /// delivered.
 pub(super) fn view(drain: &Drain, outbox: u64, links: &Links, ctx: &Context) -> DrainView {
     let drained = drain.is_done() && (!drain.leave || ctx.lifecycle.phase == Phase::Disconnected);
+    // The drain counts a private register that it has not compared yet as one transaction. The outbox knows
+    // how many of this peer's own transactions wait.
+    let remaining = if drain.is_done() { 0 } else { drain.remaining().unwrap_or(ctx.store.held).max(outbox) };
     DrainView {
         drained,
-        remaining: drain.remaining().unwrap_or(ctx.store.held.max(outbox)),
+        remaining,
         reason: if drained { String::new() } else { obstacle(drain, links, ctx) },
     }
 }

@@ -361,7 +361,8 @@ pub struct DrainView {
     /// Whether every transaction of this peer is held by a peer that stays. If the drain was requested with
     /// `leave`, the other peers must also have been told.
     pub drained: bool,
-    /// Transactions that no staying peer is known to hold.
+    /// Transactions that no staying peer is known to hold, also those of other origins. Until the drain is
+    /// done, this is at least [`StatusView::undelivered`].
     pub remaining: u64,
     /// Why the drain is stalled; empty while it makes progress.
     pub reason: String,

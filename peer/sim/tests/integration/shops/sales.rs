@@ -11,7 +11,7 @@ use sorcha_peer_sim::network::partition::Partition;
 use sorcha_peer_sim::scenario::soak::report::SoakReport;
 use sorcha_peer_sim::scenario::soak::shops::Shops;
 
-use super::chain::{Chain, MINUTE, OFFICE, OPEN, SECOND, settings};
+use super::chain::{Chain, MINUTE, OFFICE, OPEN, PRIVATE, SECOND, settings};
 
 /// The shortest that a peer applies.
 const SHORT: Duration = Duration::from_secs(60);
@@ -82,6 +82,24 @@ fn no_till_is_drained_before_the_office_has_its_sales() {
         chain.tills().all(|till| chain.world.has_drained(till))
     });
     assert_eq!(count_stored(&chain, OFFICE), 2);
+}
+
+#[test]
+fn a_drain_counts_each_undelivered_sale_of_a_register_whose_other_member_is_away() {
+    let mut chain = Chain::settled(&[Router::default()], 2);
+    chain.declare(&[1, 2]);
+    chain.run_for(MINUTE);
+    chain.world.crash(2, true);
+    for body in ["first sale", "second sale"] {
+        chain.world.submit_to(1, PRIVATE, body.to_owned().into(), "").expect("the till runs");
+    }
+    chain.run_for(MINUTE);
+    chain.world.send_input(1, Input::Drain { leaving: Vec::new(), leave: false });
+    chain.run_for(MINUTE);
+    let till = status(&chain, 1);
+    let drain = till.drain.expect("it drains");
+    assert!(drain.reason.contains(PRIVATE), "{drain:?}");
+    assert_eq!((till.undelivered, drain.remaining), (2, 2));
 }
 
 #[test]
