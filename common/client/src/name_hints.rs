@@ -101,6 +101,27 @@ pub(crate) async fn complete_member_names(client: &Client, peers: Vec<&mut Strin
     doubts.into_iter().collect()
 }
 
+/// As [`warn_of_partial_names`], for a dry run. `added` has the URIs of the new members.
+pub(crate) async fn warn_of_planned_partial_names(
+    client: &Client,
+    added: &[String],
+    console: &mut Console<'_>,
+) {
+    if added.is_empty() {
+        return;
+    }
+    let Ok(own_uri) = client.own_uri().await else { return };
+    let names = list_peer_names(client, &own_uri).await;
+    for member in added {
+        let short = peer_name(member, &own_uri);
+        if let Some(full) = complete_name(short, &names) {
+            console.warn(&format!(
+                "no known peer is named {short}, and a member needs its full name. If you meant {full}, write that name"
+            ));
+        }
+    }
+}
+
 /// Warns of new members that were given by the end of a peer's name, with the commands that correct them. A
 /// script's name is not completed, because it may belong to a peer that joins later, and a wrong member would
 /// get the register's history at once.

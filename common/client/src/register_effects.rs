@@ -12,7 +12,7 @@ use sorcha_text::{format_duration, is_doubtful_shortening};
 use tonic::{Code, Response};
 
 use crate::client::Client;
-use crate::name_hints::complete_member_names;
+use crate::name_hints::{complete_member_names, warn_of_planned_partial_names};
 use crate::register_removals::announce_removal;
 
 /// Peers that an effect names. Guess: a line or two.
@@ -56,6 +56,13 @@ pub(crate) async fn confirm_change(
     };
     if is_age_doubtful && preview.lost_transactions > 0 && preview.doubts.is_empty() {
         doubts.push("deleted transactions do not come back".to_owned());
+    }
+    // A real run gets these warnings once the change is made.
+    if flags.dry_run {
+        for warning in &preview.warnings {
+            console.warn(warning);
+        }
+        warn_of_planned_partial_names(client, &preview.added_members, console).await;
     }
     let action = describe(change, &preview, is_exact, &removals);
     doubts.extend(preview.doubts);

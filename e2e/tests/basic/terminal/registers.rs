@@ -30,6 +30,28 @@ fn await_problem(peer: &Solo, code: &str, is_expected: bool) -> anyhow::Result<(
 }
 
 #[test]
+fn a_dry_run_gives_the_warnings_of_the_real_run() -> anyhow::Result<()> {
+    let [owner, till] = &network(["owner", "berlin-till"])?;
+    let _running = start_linked([owner, till])?;
+    run_register_command(owner, &["create", "wages", "--members", "laptop"])?;
+    run_register_command(owner, &["remove", "wages", "laptop", "--writer", "--force"])?;
+    for (added, warning) in [
+        (&["stranger"][..], "unknown peer: this peer has never seen"),
+        (&["till"][..], "If you meant berlin-till"),
+        (&["laptop", "--writer"][..], "a writer returns"),
+    ] {
+        let command = [&["register", "add", "wages"][..], added].concat();
+        let planned = owner.cli(&[&command[..], &["--dry-run"]].concat())?.ok()?;
+        ensure!(planned.err.contains(warning) && !planned.err.contains("register remove"), "{planned:?}");
+        let done = owner.cli(&command)?.ok()?;
+        ensure!(done.text().contains(warning) || done.err.contains(warning), "{done:?}");
+    }
+    let planned = owner.cli(&["register", "add", "wages", "berlin-till", "--dry-run"])?.ok()?;
+    ensure!(planned.err.is_empty(), "{planned:?}");
+    Ok(())
+}
+
+#[test]
 fn a_retention_without_a_unit_is_questioned_or_waits_until_it_is_called_off() -> anyhow::Result<()> {
     let peer = &Solo::prepare("owner")?;
     let running = peer.start()?;

@@ -4,6 +4,7 @@
 
 pub(crate) mod condition;
 pub(crate) mod erasures;
+mod history;
 pub(crate) mod label_warnings;
 mod preview;
 mod removals;
@@ -21,9 +22,10 @@ use sorcha_peer_node::registers::{
     resolve_short_names,
 };
 use sorcha_proto::v1;
-use sorcha_registers::{Change, Declaration, RegisterId, Role, full_name, trust_domain_of};
+use sorcha_registers::{RegisterId, Role, full_name, trust_domain_of};
 use sorcha_text::{excerpt, format_duration};
 
+use self::history::list_history;
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::store_reads::read_store;
@@ -122,7 +124,7 @@ pub(crate) async fn add(
     let writer = request.writer;
     let (name, change) = parse_addition(request)?;
     let mut info = apply(context, &name, change).await?;
-    let warning = removals::returning_writer_warning(&info).filter(|_| writer);
+    let warning = removals::returning_writer_warning(&info.history, info.number).filter(|_| writer);
     info.warnings.extend(warning);
     Ok(info)
 }
@@ -299,7 +301,7 @@ async fn describe_changed(context: &RequestContext, view: &RegisterView) -> v1::
     let node = &context.node;
     let mut info = counted.unwrap_or_else(|| describe(view, 0, node, &ShutOut::at(node)));
     info.warnings.push(error.message);
-    v1::RegisterInfo { history: history(&view.declaration), ..info }
+    v1::RegisterInfo { history: list_history(&view.declaration), ..info }
 }
 
 async fn describe_with_history(
@@ -308,7 +310,7 @@ async fn describe_with_history(
 ) -> Result<v1::RegisterInfo, ApiError> {
     let mut info = describe_all(context, std::slice::from_ref(view)).await?.pop().unwrap_or_default();
     removals::list_transactions(context, view, &mut info).await?;
-    Ok(v1::RegisterInfo { history: history(&view.declaration), ..info })
+    Ok(v1::RegisterInfo { history: list_history(&view.declaration), ..info })
 }
 
 async fn describe_all(
@@ -367,24 +369,4 @@ fn describe(
         pending_removals: removals::describe_pending(view),
         ..v1::RegisterInfo::default()
     }
-}
-
-/// The changes in the order in which they were made.
-fn history(declaration: &Declaration) -> Vec<v1::RegisterHistoryEntry> {
-    let mut changes: Vec<&Change> = declaration.history.iter().collect();
-    changes.sort_by_key(|change| (change.number, change.at_unix_ms));
-    let entries = changes.into_iter().map(|change| {
-        let last = change.last_valid.as_deref().copied().unwrap_or_default();
-        v1::RegisterHistoryEntry {
-            number: change.number,
-            at_unix_ms: change.at_unix_ms,
-            by: change.by.to_string(),
-            peer: change.peer.to_string(),
-            role: change.role.as_str().to_owned(),
-            action: if change.is_grant { "granted" } else { "removed" }.to_owned(),
-            last_incarnation: last.incarnation,
-            last_sequence: last.sequence,
-        }
-    });
-    entries.collect()
 }

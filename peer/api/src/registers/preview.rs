@@ -11,6 +11,8 @@ use sorcha_problems::wording::{count, span};
 use sorcha_proto::v1;
 use sorcha_registers::{Declaration, Role};
 
+use super::history::list_history;
+use super::removals::returning_writer_warning;
 use crate::error::ApiError;
 use crate::store_reads::read_store;
 
@@ -20,10 +22,14 @@ pub(super) async fn describe_change(
     name: &str,
     mut change: RegisterChange,
 ) -> Result<v1::RegisterChangePreview, ApiError> {
-    let doubts = resolve_short_names(node, name, &mut change).await?.doubts;
+    let name_warnings = resolve_short_names(node, name, &mut change).await?;
     let (present, next) = RegisterEditor::new(node).preview(name, &change).await?;
     let mut preview = compare(node, &present, &next).await?;
-    preview.doubts.extend(doubts);
+    preview.doubts.extend(name_warnings.doubts);
+    preview.warnings.extend(name_warnings.unknown_peers);
+    if matches!(change, RegisterChange::Add { is_writer: true, .. }) {
+        preview.warnings.extend(returning_writer_warning(&list_history(&next), next.number));
+    }
     if let Some(age_ms) = next.retention.age_ms.filter(|_| next.retention != present.retention) {
         let id = present.id();
         let before_unix_ms = wall_now().as_unix_ms().saturating_sub(age_ms);

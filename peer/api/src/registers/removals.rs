@@ -112,12 +112,12 @@ pub(super) fn warnings(view: &RegisterView) -> Vec<RegisterWarning> {
     warnings
 }
 
-/// The warning for a register whose latest change has made a removed writer a writer again.
-pub(super) fn returning_writer_warning(info: &v1::RegisterInfo) -> Option<String> {
-    let changes = |action: &'static str| {
-        info.history.iter().filter(move |it| it.role == "writer" && it.action == action)
-    };
-    let granted = changes("granted").filter(|grant| grant.number == info.number);
+/// The warning for a register whose latest change has made a removed writer a writer again. `latest`
+/// is the number of that change.
+pub(super) fn returning_writer_warning(history: &[v1::RegisterHistoryEntry], latest: u32) -> Option<String> {
+    let changes =
+        |action: &'static str| history.iter().filter(move |it| it.role == "writer" && it.action == action);
+    let granted = changes("granted").filter(|grant| grant.number == latest);
     let returning = granted.filter(|grant| changes("removed").any(|removal| removal.peer == grant.peer));
     let peers = summarize_names(returning.map(|grant| grant.peer.as_str()))?;
     Some(format!(

@@ -25,6 +25,8 @@ pub struct NameWarnings {
     pub warnings: BTreeSet<String>,
     /// Reasons to ask before the change is made.
     pub doubts: BTreeSet<String>,
+    /// The warning about unknown peers, for a dry run: without the advice on how to undo the change.
+    pub unknown_peers: Option<String>,
 }
 
 /// Replaces the short names of partners' peers in a change of `register` by their URIs, and drops a full stop
@@ -65,7 +67,8 @@ pub async fn resolve_short_names(
     };
     let owners: BTreeSet<String> = own_domain.iter().filter_map(|given| uri_of(node, given)).collect();
     let mut unknown: BTreeSet<String> = owners.iter().filter(|uri| is_unknown(uri)).cloned().collect();
-    let NameWarnings { mut warnings, mut doubts } = NameWarnings::default();
+    let mut warnings = BTreeSet::new();
+    let mut doubts = BTreeSet::new();
     for given in any_domain {
         let Some(uri) = uri_of(node, given).filter(is_unknown) else { continue };
         if let [partner] = namesakes(known.iter().map(String::as_str), &uri)[..]
@@ -99,15 +102,16 @@ pub async fn resolve_short_names(
         ));
         doubts.insert(doubt);
     }
-    warnings.extend(summarize_names(unknown.iter().map(String::as_str)).map(|peers| {
+    let unknown_peers = summarize_names(unknown.iter().map(String::as_str)).map(|peers| {
         let similar: BTreeSet<&str> =
             unknown.iter().flat_map(|uri| namesakes(known.iter().map(String::as_str), uri)).collect();
         let similar = summarize_names(similar).map(|uris| format!("; it knows {uris}")).unwrap_or_default();
-        format!(
-            "unknown peer: this peer has never seen {peers}, or not lately{similar}; take a mistyped name back with `sorcha-peer register remove`"
-        )
-    }));
-    Ok(NameWarnings { warnings, doubts })
+        format!("unknown peer: this peer has never seen {peers}, or not lately{similar}")
+    });
+    if let Some(warning) = &unknown_peers {
+        warnings.insert(format!("{warning}; take a mistyped name back with `sorcha-peer register remove`"));
+    }
+    Ok(NameWarnings { warnings, doubts, unknown_peers })
 }
 
 /// Whether the caller may have meant `uri`, an unknown peer of the own trust domain: it is shut out, or its
