@@ -61,12 +61,17 @@ impl<T> StateFile<T> {
             OnDamage::Ignore => {}
             OnDamage::Log(log) => log(&damage),
             OnDamage::SetAside(log) => {
-                let aside = path.with_added_extension("unreadable");
+                let aside = self.aside_path();
                 damage.kept_as = fs::rename(path, &aside).is_ok().then_some(aside);
                 log(&damage);
             }
         }
         None
+    }
+
+    /// Where [`OnDamage::SetAside`] keeps a damaged file.
+    pub fn aside_path(&self) -> PathBuf {
+        self.0.path.with_added_extension("unreadable")
     }
 
     /// Replaces the value, and returns once it is on disk.

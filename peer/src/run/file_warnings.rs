@@ -1,5 +1,5 @@
 //! Keeps the peer's status current about mistakes in the files that may change while it runs: the lists of
-//! applications, `partners`, the roots, the token and the advertised addresses.
+//! applications, `partners`, the roots, the token and the advertised addresses. Also reports damaged bans.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use sorcha_file_watch::FileWatcher;
 use sorcha_peer_api::application_port::directory::APPLICATIONS_FILE;
 use sorcha_peer_api::auth::applications;
 use sorcha_peer_identity::tls::TlsState;
+use sorcha_peer_node::bans::find_lost_bans;
 use sorcha_peer_node::certificates::kept_roots::find_lost_root;
 use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::partners;
@@ -30,11 +31,17 @@ pub(super) struct WatchedFiles {
     partners: Option<PathBuf>,
     token: Option<PathBuf>,
     addresses: Option<PathBuf>,
+    state_directory: PathBuf,
     tls: Arc<TlsState>,
 }
 
 impl WatchedFiles {
-    pub(super) fn new(config: &Config, file: &ConfigFile, tls: Arc<TlsState>) -> Self {
+    pub(super) fn new(
+        config: &Config,
+        file: &ConfigFile,
+        state_directory: &Path,
+        tls: Arc<TlsState>,
+    ) -> Self {
         let port_directory =
             config.listen.applications_directory.as_ref().filter(|_| config.listen.applications.is_some());
         Self {
@@ -43,6 +50,7 @@ impl WatchedFiles {
             partners: file.partners.clone(),
             token: config.listen.token_file.clone(),
             addresses: file.addresses.clone().filter(|_| !config.advertise.is_empty()),
+            state_directory: state_directory.to_owned(),
             tls,
         }
     }
@@ -59,6 +67,7 @@ impl WatchedFiles {
     fn find_warnings(&self, store: &Store) -> Vec<ConfigWarning> {
         let is_known = |name: &str| store.private_names().founded(name).is_some();
         let mut all = Vec::from_iter(find_lost_root(&self.tls, store));
+        all.extend(find_lost_bans(&self.state_directory));
         let mut add = |path: &Path, classify: fn(String) -> ConfigWarning, warnings: Vec<String>| {
             let first = warnings.into_iter().take(WARNINGS_PER_FILE_MAX);
             all.extend(first.map(|warning| classify(format!("{}: {warning}", path.display()))));

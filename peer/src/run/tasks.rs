@@ -144,7 +144,7 @@ fn spawn_partners(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<J
 fn spawn_file_warnings(config: &Config, file: &ConfigFile, parts: &Parts) -> JoinHandle<()> {
     let store = parts.node.store().clone();
     let readiness = parts.readiness.clone();
-    let files = WatchedFiles::new(config, file, Arc::clone(&parts.tls));
+    let files = WatchedFiles::new(config, file, parts.node.state_directory(), Arc::clone(&parts.tls));
     spawn_essential("file warnings", files.report(file.warnings.clone(), store, readiness))
 }
 

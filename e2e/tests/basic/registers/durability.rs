@@ -3,12 +3,12 @@
 
 use anyhow::ensure;
 use serde_json::{Value, json};
-use sorcha_e2e::client::{SOON, get, items, request, submit};
+use sorcha_e2e::client::{SOON, await_answer, get, items, request, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::network;
 use sorcha_e2e::plain::Connection;
 
-use crate::registers::harness::{ORDERS, ensure_refused};
+use crate::registers::harness::{ORDERS, contains_text, ensure_refused};
 
 /// Without the wait for the disk, three of four bans are lost.
 const ROUNDS: usize = 4;
@@ -59,6 +59,36 @@ fn a_ban_that_cannot_be_saved_is_not_confirmed() -> anyhow::Result<()> {
     std::fs::remove_dir(&file)?;
     ensure!(ban()?.code == 200 && std::fs::read_to_string(file)?.contains("stranger"));
     Ok(())
+}
+
+#[test]
+fn damaged_bans_are_a_problem_until_the_kept_file_is_deleted() -> anyhow::Result<()> {
+    let [peer] = &network(["peer"])?;
+    let await_problem = |is_expected: bool| {
+        await_answer(peer, "/v1/problems", |list| {
+            let names_file = |problem: &Value| {
+                problem["code"] == "ConfigFaulty"
+                    && contains_text(&problem["message"], "bans.json.unreadable")
+            };
+            items(&list["problems"]).iter().any(names_file) == is_expected
+        })
+    };
+    peer.start()?.stop()?;
+    let damaged = r#"[{"who":"stranger""#;
+    std::fs::write(peer.state().join("bans.json"), damaged)?;
+    let running = peer.start()?;
+    await_problem(true)?;
+    ensure!(request(peer, "POST", "/v1/bans?who=stranger")?.code == 200);
+    running.stop()?;
+
+    let _running = peer.start()?;
+    await_problem(true)?;
+    let shown = peer.cli(&["status"])?.text();
+    ensure!(shown.contains("bans.json was damaged"), "{shown}");
+    let kept = peer.state().join("bans.json.unreadable");
+    assert_eq!(std::fs::read_to_string(&kept)?, damaged);
+    std::fs::remove_file(kept)?;
+    await_problem(false).map(drop)
 }
 
 #[test]

@@ -13,6 +13,7 @@ use sorcha_text::file::decode_text_leniently;
 use tokio::sync::watch;
 
 use super::subject::parse_subject;
+use crate::handle::ConfigWarning;
 
 /// The saved bans, in the state directory.
 const BANS_FILE: &str = "bans.json";
@@ -49,10 +50,32 @@ struct SavedBan {
     until_unix_ms: Option<u64>,
 }
 
-/// Loads the saved bans. A file that cannot be read is logged and kept under another name.
+/// Loads the saved bans. A file that cannot be read is logged and kept under another name. If only some
+/// of its bans are invalid, the others are returned, and a copy of the file is kept under that name.
 pub fn load_saved(state: &Path, own: &SpiffeId) -> Vec<Ban> {
-    let saved = StateFile::new(state.join(BANS_FILE), POLICY).load().unwrap_or_default();
-    saved.into_iter().filter_map(|ban| ban.into_ban(own)).collect()
+    let path = state.join(BANS_FILE);
+    let file = StateFile::new(path.clone(), POLICY);
+    let saved = file.load().unwrap_or_default();
+    let saved_count = saved.len();
+    let bans: Vec<Ban> = saved.into_iter().filter_map(|ban| ban.into_ban(own)).collect();
+    if bans.len() < saved_count
+        && let Err(error) = std::fs::copy(&path, file.aside_path())
+    {
+        tracing::warn!("{} has invalid bans, and no copy of it could be kept: {error}", path.display());
+    }
+    bans
+}
+
+/// Warns for as long as a damaged file of bans is kept aside, so also after a restart. Reads the disk.
+pub fn find_lost_bans(state: &Path) -> Option<ConfigWarning> {
+    let aside = StateFile::new(state.join(BANS_FILE), POLICY).aside_path();
+    aside.exists().then(|| {
+        ConfigWarning::public(format!(
+            "{BANS_FILE} was damaged, so bans of earlier runs are not in force. Read them in {}, repeat those that you need \
+             with `sorcha-peer ban`, and then delete that file",
+            aside.display()
+        ))
+    })
 }
 
 impl SavedBan {
@@ -145,5 +168,19 @@ mod tests {
         assert_eq!(load_saved(directory.path(), &own()), bans[..2]);
         std::fs::write(directory.path().join(BANS_FILE), "nonsense").expect("written");
         assert_eq!(load_saved(directory.path(), &own()), []);
+    }
+
+    #[test]
+    fn one_invalid_ban_is_reported_and_the_others_stay_in_force() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let entry = |by: &str| format!(r#"{{"who":"bob","by":"{by}","reason":"","sinceUnixMs":5}}"#);
+        let valid = entry(BannedBy::Person.as_str());
+        for (text, is_reported) in
+            [(format!("[{valid}]"), false), (format!("[{valid},{}]", entry("?")), true)]
+        {
+            std::fs::write(directory.path().join(BANS_FILE), &text).expect("written");
+            assert_eq!(load_saved(directory.path(), &own()).len(), 1);
+            assert_eq!(find_lost_bans(directory.path()).is_some(), is_reported, "{text}");
+        }
     }
 }

@@ -6,5 +6,5 @@ mod file;
 mod subject;
 
 pub use denied::{list_configured, load_denied, save_denied};
-pub use file::{BanFile, load_saved};
+pub use file::{BanFile, find_lost_bans, load_saved};
 pub use subject::parse_subject;
