@@ -118,8 +118,8 @@ impl Batches {
         Self { held: Vec::new(), slots, lease, is_ordered, running: 0, is_exclusive: false }
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.held.len()
+    pub(crate) fn list_names(&self) -> Vec<String> {
+        self.held.iter().map(|batch| batch.name.clone()).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -85,8 +85,8 @@ impl<'a> Dispatcher<'a> {
     async fn take(&mut self, done: Option<Report>, wants_events: bool) -> Result<(), RequestError> {
         let worker = self.worker;
         let mut load = self.measure_load();
-        load.held -= usize::from(done.is_some());
-        let wait = if load.held == 0 { IDLE_WAIT } else { BUSY_WAIT.min(worker.args.lease / 6) };
+        load.held.retain(|name| done.as_ref().is_none_or(|report| report.batch != *name));
+        let wait = if load.held.is_empty() { IDLE_WAIT } else { BUSY_WAIT.min(worker.args.lease / 6) };
         let take = Take { done: done.as_ref(), wait: wants_events.then_some(wait) };
         let answer = self.client.take(&load, take).await?;
         self.has_connected = true;
@@ -151,7 +151,7 @@ impl<'a> Dispatcher<'a> {
 
     fn measure_load(&self) -> WorkerLoad {
         let batches = self.worker.batches.borrow();
-        WorkerLoad { free: batches.free_slots(), held: batches.len(), problem: self.worker.problem() }
+        WorkerLoad { free: batches.free_slots(), held: batches.list_names(), problem: self.worker.problem() }
     }
 
     /// Prepares the next attempt, or stops the worker if no attempt can succeed.

@@ -13,6 +13,7 @@ use sorcha_text::api_address::ApiAddress;
 use sorcha_text::{error_chain, parse_host_port};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::endpoint::Endpoint;
@@ -24,6 +25,8 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
 const BODY_SILENCE_MIN: Duration = Duration::from_secs(8);
 /// Bytes of a response in JSON: above a batch of 1,000 bodies of 64 KiB in base64.
 const JSON_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// The length of [`PeerRequest::beginning`]: enough for the name of a batch.
+const BEGINNING_BYTES: usize = 64;
 
 /// One request.
 #[derive(Debug)]
@@ -34,12 +37,14 @@ pub(super) struct PeerRequest {
     /// JSON, or empty.
     pub(super) body: Bytes,
     pub(super) response_bytes_max: usize,
+    /// Gets the first bytes of the response's body, while the rest still arrives.
+    pub(super) beginning: Option<oneshot::Sender<Bytes>>,
 }
 
 impl PeerRequest {
     /// A request whose response is JSON.
     pub(super) fn new(method: Method, path: String) -> Self {
-        Self { method, path, body: Bytes::new(), response_bytes_max: JSON_BYTES_MAX }
+        Self { method, path, body: Bytes::new(), response_bytes_max: JSON_BYTES_MAX, beginning: None }
     }
 }
 
@@ -113,9 +118,13 @@ impl Channel {
         let bytes_max = if head.status.is_success() { request.response_bytes_max } else { JSON_BYTES_MAX };
         let silence = silence.max(BODY_SILENCE_MIN);
         let mut body = BytesMut::new();
+        let mut beginning = request.beginning;
         while let Some(frame) = timeout(silence, parts.frame()).await.map_err(|_| timed_out(address))? {
             let frame = frame.map_err(|error| unreachable_peer(address, &error))?;
             body.extend_from_slice(&frame.into_data().unwrap_or_default());
+            if let Some(listener) = beginning.take_if(|_| body.len() >= BEGINNING_BYTES) {
+                drop(listener.send(Bytes::copy_from_slice(&body[..BEGINNING_BYTES])));
+            }
             if body.len() > bytes_max {
                 return Err(RequestError::Unreachable(format!(
                     "{address} sends more than {bytes_max} bytes"

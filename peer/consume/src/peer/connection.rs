@@ -53,6 +53,12 @@ impl Connection {
         }
     }
 
+    /// Another connection to the same peer. It is slow to time out, because it may have to open on a line
+    /// that this one fills.
+    pub(super) fn duplicate(&self) -> Self {
+        Self { route: self.route.duplicate(), silence: SILENCE_MAX, ..Self::new(Arc::clone(&self.endpoint)) }
+    }
+
     /// Where the next request goes.
     pub(crate) fn address(&self) -> &str {
         self.route.address()

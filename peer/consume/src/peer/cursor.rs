@@ -7,8 +7,10 @@ use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::json;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::arriving_batch::ArrivingBatch;
 use super::channel::PeerRequest;
 use super::connection::Connection;
 use super::endpoint::Endpoint;
@@ -36,8 +38,8 @@ type Parameters = Vec<(&'static str, String)>;
 pub(crate) struct WorkerLoad {
     /// Slots in which no handler runs.
     pub(crate) free: usize,
-    /// Batches that the worker holds, without one that the request ends.
-    pub(crate) held: usize,
+    /// The names of the batches that the worker holds, without one that the request ends.
+    pub(crate) held: Vec<String>,
     /// Why the worker cannot begin any work.
     pub(crate) problem: Option<String>,
 }
@@ -167,8 +169,18 @@ impl CursorClient {
             parameters.extend(describe_results("done", report));
         }
         self.last_request = if take.wait.is_some() { RequestKind::Take } else { RequestKind::Report };
-        let request = self.build_request("take", &parameters);
-        self.connection.call(request, wait).await
+        let (listener, beginning) = oneshot::channel();
+        let request = PeerRequest { beginning: Some(listener), ..self.build_request("take", &parameters) };
+        let arriving = ArrivingBatch {
+            connection: self.connection.duplicate(),
+            cursor_path: &self.path,
+            lease: self.lease,
+            held: &load.held,
+        };
+        tokio::select! {
+            answer = self.connection.call::<TakeAnswer>(request, wait) => answer,
+            never = Box::pin(arriving.extend_leases(beginning)) => match never {},
+        }
     }
 
     /// Saves the progress of a batch. Returns whether the peer has extended its lease.
@@ -203,7 +215,7 @@ impl CursorClient {
                 ("worker", self.worker_name.clone()),
                 ("slots", self.slots.to_string()),
                 ("free", load.free.to_string()),
-                ("held", load.held.to_string()),
+                ("held", load.held.len().to_string()),
             ]);
             parameters
                 .extend(load.problem.as_deref().map(|problem| ("problem", shorten(problem, TEXT_CHARS_MAX))));

@@ -1,6 +1,7 @@
 //! The REST client of a cursor, with the failover of the client libraries (docs/guides/failover.md, "Write
 //! your own client").
 
+mod arriving_batch;
 mod channel;
 mod connection;
 mod cursor;

@@ -71,6 +71,15 @@ impl Route {
         }
     }
 
+    /// A route that begins at the current peer of this one.
+    pub(super) fn duplicate(&self) -> Self {
+        Self {
+            index: self.index,
+            redirect: self.redirect.clone(),
+            ..Self::new(self.addresses.clone(), self.can_fail_over)
+        }
+    }
+
     /// Where the next request goes.
     pub(super) fn address(&self) -> &str {
         self.redirect.as_deref().unwrap_or(&self.addresses[self.index])
