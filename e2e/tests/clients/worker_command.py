@@ -8,7 +8,7 @@ import os
 import sys
 
 # A handler has a process group of its own, so it ends by itself when a test has killed its worker.
-HANDLER = """body=$(cat)
+HANDLER = """body=$(cut -c -100)
 case " $SLOW " in
 *" $body "*)
     echo "begun $body $SORCHA_ATTEMPT"

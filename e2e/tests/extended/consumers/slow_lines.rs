@@ -13,6 +13,7 @@ use crate::consumers::client::{Client, await_while, printed};
 use crate::consumers::once::administer;
 use crate::consumers::pool::Pool;
 use crate::consumers::submitting::submit_body;
+use crate::consumers::workers::read_only_cursor;
 
 /// Runs a case with one peer on a host of its own, whose loopback is the line.
 fn run_on_host(
@@ -81,25 +82,45 @@ pub(crate) fn a_peer_that_dies_during_a_slow_upload_is_noticed(client: &Client) 
     })
 }
 
-pub(crate) fn a_batch_whose_download_outlasts_its_lease_comes_once(client: &Client) -> anyhow::Result<()> {
+/// Lets a worker take these transactions as one batch, and watches its lease of 12 s during the download.
+fn download_batch(client: &Client, count: usize, body_bytes: usize) -> anyhow::Result<()> {
     run_on_host(client.test, |host, pool| {
         let peer = &pool.peers[0];
-        // 26 s of this line, because the peer notices the end of a lease only with its next periodic check.
-        for _ in 0..13 {
-            administer(peer, "POST", "/v1/transactions?register=events", &"x".repeat(45_000))?;
+        for _ in 0..count {
+            administer(peer, "POST", "/v1/transactions?register=events", &"x".repeat(body_bytes))?;
         }
         throttle(host, 256)?;
-        let mut workers = [pool.connect(client, 0).handle("env", &json!({"lease": 12}))?];
-        await_while(&mut workers, "the batch has arrived", |workers| !printed(workers, "done").is_empty())?;
-        await_while(&mut workers, "the batch is acknowledged or lost", |workers| {
-            workers[0].errors().contains("is lost")
-                || administer(peer, "GET", "/v1/cursors", "")
-                    .is_ok_and(|listed| listed.json()["cursors"][0]["behind"] == 0)
+        // The first batch of a worker has one transaction for each slot.
+        let options = json!({"lease": 12, "concurrency": count});
+        let mut workers = [pool.connect(client, 0).handle("env", &options)?];
+        await_while(&mut workers, "the whole batch is leased", |_| {
+            read_only_cursor(peer)["leases"][0]["events"] == count
         })?;
+        let mut has_expired = false;
+        await_while(&mut workers, "the batch has arrived", |workers| {
+            let is_free = read_only_cursor(peer)["leases"][0].is_null();
+            let has_arrived = !printed(workers, "done").is_empty();
+            has_expired = is_free && !has_arrived;
+            is_free || has_arrived
+        })?;
+        ensure!(!has_expired, "the lease has expired during the download: {}", workers[0].errors());
+        await_while(&mut workers, "the batch is acknowledged", |_| read_only_cursor(peer)["behind"] == 0)?;
         ensure!(!workers[0].errors().contains("is lost"), "{}", workers[0].errors());
-        assert_eq!(printed(&workers, "done").len(), 13);
+        assert_eq!(printed(&workers, "done").len(), count);
         Ok(())
     })
+}
+
+pub(crate) fn a_batch_whose_download_outlasts_its_lease_comes_once(client: &Client) -> anyhow::Result<()> {
+    // 26 s of this line.
+    download_batch(client, 13, 45_000)
+}
+
+pub(crate) fn a_large_body_whose_download_outlasts_its_lease_comes_once(
+    client: &Client,
+) -> anyhow::Result<()> {
+    // 20 s of this line.
+    download_batch(client, 1, 600_000)
 }
 
 #[test]

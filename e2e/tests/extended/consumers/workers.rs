@@ -31,7 +31,7 @@ fn submit_together(peer: &Solo, count: u32) -> anyhow::Result<Value> {
 }
 
 /// The state of the peer's only cursor; null while there is none.
-fn read_only_cursor(peer: &Solo) -> Value {
+pub(crate) fn read_only_cursor(peer: &Solo) -> Value {
     let listed = administer(peer, "GET", "/v1/cursors", "");
     listed.map(|answer| answer.json()["cursors"][0].clone()).unwrap_or_default()
 }
