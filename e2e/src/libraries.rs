@@ -54,7 +54,7 @@ const PYTHON: Recipe = Recipe {
     fetch: r#"cd ..; python=python3
         python3 -c 'import pip' || { python3 -m venv venv; python=venv/bin/python; }
         "$python" -m pip install --quiet --no-compile --target packages psycopg==3.2.12 \
-            asyncpg==0.32.0 django==5.2.20 gevent==26.9.0 sqlalchemy==2.1.10"#,
+            asyncpg==0.32.0 django==5.2.20 gevent==26.9.0 'gunicorn[gevent]==27.0.1' sqlalchemy==2.1.10"#,
     // The interpreter itself, because a version manager's wrapper takes longer to start than the worker.
     compile: r#"cp -R "$LIBRARY/python/src" "$WORKER"/*.py .
         ln -s "$(python3 -c 'import sys; print(sys.executable)')" python3"#,

@@ -13,6 +13,7 @@ mod erasures;
 mod failover;
 mod fetching;
 mod forwarding;
+mod gaps;
 mod handlers;
 mod headers;
 mod installing;
@@ -213,6 +214,8 @@ suite! { [command: Python] {
     command_line::the_worker_leaves_a_serving_peer_that_is_cut_off,
     command_line::the_worker_leaves_a_serving_peer_that_is_frozen,
     command_line::a_wrong_root_or_token_ends_the_worker,
+    slow_lines::a_batch_whose_download_outlasts_its_lease_comes_once,
+    slow_lines::a_large_body_whose_download_outlasts_its_lease_comes_once,
     cursors::a_worker_goes_on_when_its_failing_transaction_is_dropped,
     handlers::the_order_survives_a_killed_worker,
     routing::a_standby_takes_a_cursor_over_only_when_it_is_no_longer_in_use,
@@ -226,7 +229,7 @@ suite! { [command: Python] {
 
 suite! { [only_python: Python] {
     postgres::frameworks_commit_each_transaction_once,
-    tls::a_client_from_before_the_patches_of_gevent_works,
+    tls::process_pools_and_gunicorn_with_gevent_work,
     handlers::a_handler_that_cannot_run_acknowledges_nothing,
     mistakes::a_key_or_register_that_is_no_text_is_converted_or_refused,
 }}
@@ -263,6 +266,8 @@ side_by_side! {
     once::a_duplicate_is_dropped_and_a_reused_key_is_not,
     postgres::once_survives_a_race_for_its_tables_and_failures_and_drops_duplicates,
     postgres::a_missing_database_is_reported_and_a_restart_is_outlasted,
+    postgres::the_peer_gets_the_error_of_a_database_without_passwords,
+    gaps::a_gap_survives_a_new_disk_of_the_serving_peer,
     leases::a_handler_that_takes_longer_than_the_lease_keeps_its_batch,
     leases::progress_within_a_batch_survives_a_kill,
     leases::a_lost_lease_is_reported_and_its_rest_is_left,

@@ -30,6 +30,16 @@ const RIVAL: [&str; 5] = [
     "DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) LOOP PERFORM pg_sleep(0.02); END LOOP; END $$",
     "COMMIT",
 ];
+/// Connection strings, each with what the peer may show of it.
+const CONNECTION_STRINGS: [(&str, &str); 7] = [
+    ("postgres://shop:s3cr3t@db1:5432/shop", "postgres://shop:***@db1:5432/shop"),
+    ("postgresql+psycopg://shop:/s3@:cr3t@db2/shop", "postgresql+psycopg://shop:***@db2/shop"),
+    ("postgres://db3/shop?password=s3cr3t&user=shop", "postgres://db3/shop?password=***"),
+    ("host=db4 password=s3cr3t user=shop", "host=db4 password=*** user=shop"),
+    ("host=db5 password = 's3 cr3t' user=shop", "host=db5 password = *** user=shop"),
+    ("Host=db6;Password=s3cr3t;Username=shop", "Host=db6;Password=***"),
+    ("Server=db7;Pwd=\"s3; cr3t\";Uid=shop", "Server=db7;Pwd=***;Uid=shop"),
+];
 
 /// A server in a temporary directory.
 struct Postgres {
@@ -276,5 +286,38 @@ pub(crate) fn a_missing_database_is_reported_and_a_restart_is_outlasted(
     let mut lines: Vec<String> = workers[0].output().lines().map(str::to_owned).collect();
     lines.sort();
     assert_eq!(lines, ["done event-0 1", "done event-1 1", "done event-2 1"]);
+    Ok(())
+}
+
+/// Few errors of a driver quote its connection string, so the test lets the server's error quote them.
+pub(crate) fn the_peer_gets_the_error_of_a_database_without_passwords(client: &Client) -> anyhow::Result<()> {
+    let Some(programs) = Postgres::find() else {
+        skip!(client.test, "PostgreSQL is missing: run `cargo xtask test --install`");
+    };
+    let postgres = Postgres::start(programs)?;
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    postgres.query("CREATE TABLE handled (event TEXT)")?;
+    submit_events(&peer, 0..1)?;
+    let mut workers = [client.handle(&peer.api(), &json!({"database": postgres.url, "backoff": 0.2}))?];
+    await_while(&mut workers, "the tables are in use", |_| read_cursor(&peer)["behind"] == 0)?;
+    postgres.query(
+        "CREATE TABLE remote (location TEXT); INSERT INTO remote VALUES ('nothing');
+         CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql
+             AS $$ BEGIN RAISE 'cannot reach %', (SELECT location FROM remote); END $$;
+         CREATE TRIGGER refuse BEFORE INSERT ON sorcha_processed FOR EACH ROW EXECUTE FUNCTION refuse()",
+    )?;
+    submit_events(&peer, 1..2)?;
+    for (number, (given, masked)) in (1..).zip(CONNECTION_STRINGS) {
+        postgres.query(&format!("UPDATE remote SET location = $${given}$$"))?;
+        let host = format!("db{number}");
+        await_while(&mut workers, &format!("the cursor names {host}"), |_| {
+            let stuck = read_cursor(&peer)["stuck"].to_string();
+            stuck.split_once("cannot reach").is_some_and(|(_, location)| location.contains(&host))
+        })?;
+        let shown = peer.cli(&["cursors", "show", "main"])?.ok()?.text();
+        let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
+        ensure!(words.contains(masked) && !words.contains("cr3t"), "{given}: {shown}");
+    }
     Ok(())
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 use sorcha_e2e::wait;
 
 use crate::consumers::STEP_MAX;
-use crate::consumers::client::{Client, await_while, printed};
+use crate::consumers::client::{Client, await_while, printed, repository};
 use crate::consumers::mock::{Mock, answer};
 use crate::consumers::once::{administer, submit_events};
 use crate::consumers::pool::{Pool, TOKEN};
@@ -143,15 +143,10 @@ pub(crate) fn a_running_worker_follows_a_rotated_token(client: &Client) -> anyho
     })
 }
 
-/// `gunicorn --preload --worker-class gevent` imports the application first, and patches `ssl` afterwards.
-pub(crate) fn a_client_from_before_the_patches_of_gevent_works(client: &Client) -> anyhow::Result<()> {
-    const SCRIPT: &str = r#""$PROGRAM" -S -c 'import sorcha, gevent.monkey
-peer = sorcha.Peer.from_env()
-gevent.monkey.patch_all()
-print(gevent.spawn(peer.submit, "order").get())'"#;
-    let root = Root::new()?;
-    let directory = tempfile::tempdir()?;
-    let mock = TlsMock::start(&root, |_, socket| reply(socket, "200 OK", SUBMITTED))?;
-    assert_eq!(root.connect(client, &[&mock]).run_script(SCRIPT, directory.path())?.ok()?.text(), "9f\n");
+pub(crate) fn process_pools_and_gunicorn_with_gevent_work(client: &Client) -> anyhow::Result<()> {
+    let pool = Pool::prepare(1)?;
+    let _running = pool.start()?;
+    let tests = repository().join("clients/python/tests");
+    pool.connect(client, 0).run_script(r#""$PROGRAM" -B -S -m unittest processes"#, &tests)?.ok()?;
     Ok(())
 }
