@@ -19,7 +19,8 @@
 //! | `session` | tracks what the current subscriber has acknowledged, and stores it |
 //! | `hidden_registers` | protects the private registers that are missing from this peer's copy of a filter |
 //! | `reader`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
-//! | `group`, `read_ahead`, `lease`, `work_queue`, `parking` | lease batches to the consumers of a cursor, count attempts, and park what keeps failing |
+//! | `group`, `batch_sender`, `lease` | answer the consumers of a cursor, and lease batches to them |
+//! | `pending_events`, `read_ahead`, `work_queue`, `parking` | hold what they have not acknowledged, count attempts, and park what keeps failing |
 //! | `workers` | divides the work between the consumers that have named themselves |
 //! | `resumption`, `awaited_workers` | let such a worker keep what it is running, also at the next keeper |
 //! | `diagnosis`, `setbacks` | tell an administrator why a cursor does not advance |
@@ -29,6 +30,7 @@
 //! | [`ledger`] | a state machine of its own, which tells what the whole peer has missed |
 
 mod awaited_workers;
+mod batch_sender;
 mod diagnosis;
 mod effects;
 mod erasures;
@@ -45,6 +47,7 @@ pub mod ledger;
 mod limits;
 mod new_disks;
 mod parking;
+mod pending_events;
 mod queued_event;
 mod read_ahead;
 mod reader;

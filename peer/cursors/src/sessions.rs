@@ -81,13 +81,13 @@ impl Sessions {
     /// The current or last session of a cursor.
     pub(crate) fn get(&self, name: &str) -> Option<&Session> {
         let of_stream = self.streams.get(name).map(|stream| &stream.session);
-        let open = of_stream.or_else(|| self.groups.get(name).map(|group| &group.session));
+        let open = of_stream.or_else(|| self.groups.get(name).map(|group| &group.pending.session));
         open.or_else(|| self.ended.get(name).map(|ended| &ended.session))
     }
 
     pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Session> {
         let of_stream = self.streams.get_mut(name).map(|stream| &mut stream.session);
-        let open = of_stream.or_else(|| self.groups.get_mut(name).map(|group| &mut group.session));
+        let open = of_stream.or_else(|| self.groups.get_mut(name).map(|group| &mut group.pending.session));
         open.or_else(|| self.ended.get_mut(name).map(|ended| &mut ended.session))
     }
 
@@ -108,7 +108,7 @@ impl Sessions {
     pub(crate) fn end(&mut self, cx: &mut Context<'_>, name: &Arc<str>, error: Option<CursorError>) {
         let session = if let Some(mut group) = self.groups.remove(name) {
             group.refuse_waiters(cx, &error.unwrap_or_else(|| CursorError::ClaimEnded(Arc::clone(name))));
-            group.session
+            group.pending.session
         } else if let Some(stream) = self.streams.remove(name) {
             cx.effects.outputs.extend(error.map(|error| Output::EndStream(stream.id, error)));
             stream.session
@@ -140,7 +140,7 @@ impl Sessions {
         for (name, group) in
             self.groups.iter_mut().filter(|(name, group)| fails_over(name) && group.has_waiters())
         {
-            if keeper.hand_over != HandOver::NotBegun || has_lost(&group.session) {
+            if keeper.hand_over != HandOver::NotBegun || has_lost(&group.pending.session) {
                 let error = keeper.explain_lost_claim(cx, name);
                 group.refuse_waiters(cx, &error);
             }
@@ -187,7 +187,7 @@ impl Sessions {
         let mut idle = Vec::new();
         for (name, group) in &mut self.groups {
             if keeper.hand_over.accepts_progress() || !fails_over(name) {
-                group.expire(cx);
+                group.pending.expire(cx);
             }
             idle.extend(group.idle_until().filter(|until| *until <= now).map(|_| Arc::clone(name)));
         }
@@ -206,7 +206,7 @@ impl Sessions {
 
     /// Whether a consumer works on a batch of a cursor that fails over.
     pub(crate) fn has_failover_leases(&self) -> bool {
-        self.groups.iter().any(|(name, group)| fails_over(name) && group.has_leases())
+        self.groups.iter().any(|(name, group)| fails_over(name) && group.pending.has_leases())
     }
 
     /// Whether the cursor's last claim is that of a session at this peer, even of one that has ended.
@@ -219,7 +219,7 @@ impl Sessions {
     pub(crate) fn list_workers(&self, cx: &Context<'_>, accepts_workers: bool) -> Vec<u64> {
         let groups = self.groups.iter().filter(|(name, _)| fails_over(name)).map(|(_, group)| group);
         let list = |group: &ConsumerGroup| {
-            group.list_workers(accepts_workers && group.session.is_current(cx.store), cx.now.time)
+            group.list_workers(accepts_workers && group.pending.session.is_current(cx.store), cx.now.time)
         };
         groups.flat_map(list).collect()
     }
