@@ -1,7 +1,11 @@
 //! Notices that the consumers of a cursor achieve nothing, although they keep taking batches.
 //!
-//! A *setback* is a batch in which nothing was processed: its consumer has reported only failures, has
-//! returned it untouched, or has let its lease expire.
+//! A *setback* is a batch in which nothing was processed, and a transaction has failed at its last attempt or
+//! later. Earlier failures are part of the retries that the consumer has asked for.
+//!
+//! It is also a setback if a *worker*, a consumer that has named itself, returns a batch untouched or lets
+//! its lease expire. An anonymous consumer may do both while it is healthy: it may only look at a batch, and
+//! need not renew its lease.
 
 use std::time::Duration;
 

@@ -41,6 +41,13 @@ pub struct RetryPolicy {
     pub backoff: Duration,
 }
 
+impl RetryPolicy {
+    /// Whether a job has used up its attempts if the current one fails.
+    fn is_last_attempt<T>(&self, job: &Job<T>) -> bool {
+        self.park_after > 0 && job.failures >= self.park_after - 1
+    }
+}
+
 /// The deliveries of one cursor that are with a consumer, or wait to be delivered again.
 #[derive(Debug)]
 pub(crate) struct WorkQueue<T> {
@@ -199,7 +206,7 @@ impl<T> WorkQueue<T> {
     ) -> Option<Vec<T>> {
         let mut lease = self.leases.remove(&batch)?;
         let report = lease.take_results(results);
-        if lease.settled == 0 && !lease.jobs.is_empty() {
+        if lease.holder.is_some() && lease.settled == 0 && !lease.jobs.is_empty() {
             self.setbacks.note_batch(now);
         }
         self.give_back(lease.into_jobs());
@@ -226,7 +233,7 @@ impl<T> WorkQueue<T> {
         }
         if !report.processed.is_empty() {
             self.setbacks.clear();
-        } else if !report.failed.is_empty() {
+        } else if report.failed.iter().any(|job| self.policy.is_last_attempt(job)) {
             self.setbacks.note_batch(now);
         }
         self.fail(report.failed, report.tried, reason, now);
@@ -241,11 +248,12 @@ impl<T> WorkQueue<T> {
             let makes_suspects = lease.holder.as_ref().is_some_and(|holder| !holder.is_ordered);
             let tried =
                 if makes_suspects && !lease.is_trial() { Tried::BesideOthers } else { Tried::Together };
+            let is_worker = lease.holder.is_some();
             let mut jobs = lease.into_jobs();
             for job in &mut jobs {
                 job.is_suspect |= makes_suspects && job.is_transaction();
             }
-            if !jobs.is_empty() {
+            if jobs.iter().any(|job| is_worker || self.policy.is_last_attempt(job)) {
                 self.setbacks.note_expiry(now);
             }
             self.fail(jobs, tried, "its lease ended: the consumer has crashed or hangs", now);

@@ -167,3 +167,38 @@ fn a_parked_transaction_that_fails_again_does_not_block_a_cursor_that_parks_noth
     queue.finish(batch, &counts(0, 1), "still unreadable", at(0));
     assert_eq!((&*queue.take_parked()[0].reason, queue.unfinished()), ("still unreadable", 0));
 }
+
+/// Delivers three transactions once a minute, and returns the first round after which the setbacks last.
+/// `results` is `None` for a consumer that lets its lease expire.
+fn count_rounds_until_stuck(park_after: u32, is_worker: bool, results: Option<&BatchResults>) -> Option<u64> {
+    let policy = RetryPolicy { park_after, backoff: Duration::ZERO };
+    let mut queue = WorkQueue { policy, ..WorkQueue::default() };
+    queue.give_back((1..=3_u32).map(|item| Job::new(item, JobKind::Transaction)).collect());
+    (1..=40).find(|round| {
+        let now = at(60 * round);
+        let jobs = queue.remove_waiting(|_| true);
+        let holder = is_worker.then(|| Holder { name: "worker".into(), is_ordered: false });
+        let batch = queue.grant(jobs, holder, Duration::from_secs(30), now);
+        match results {
+            Some(results) => assert_eq!(queue.finish(batch, results, "", now), Some(vec![])),
+            None => queue.expire(now + MINUTE / 2),
+        }
+        queue.setbacks.are_lasting()
+    })
+}
+
+#[test]
+fn an_anonymous_consumer_may_return_batches_and_let_leases_expire() {
+    assert_eq!(count_rounds_until_stuck(5, false, Some(&BatchResults::NONE)), None);
+    assert_eq!(count_rounds_until_stuck(0, false, None), None);
+    assert_eq!(count_rounds_until_stuck(5, true, Some(&BatchResults::NONE)), Some(10));
+    assert_eq!(count_rounds_until_stuck(0, true, None), Some(3));
+}
+
+#[test]
+fn failures_are_setbacks_from_the_last_attempt_on() {
+    assert_eq!(count_rounds_until_stuck(5, false, None), Some(7));
+    for is_worker in [false, true] {
+        assert_eq!(count_rounds_until_stuck(20, is_worker, Some(&counts(0, 3))), Some(29));
+    }
+}
