@@ -30,3 +30,7 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// The HTTP header or gRPC metadata in which a caller may state its user, for the log of administrative
 /// actions.
 pub const USER_HEADER: &str = "sorcha-user";
+
+/// How long before its time of publication a transaction may arrive, with a margin: a peer accepts those that
+/// are dated up to 5 minutes ahead of its clock. A search and an export start reading this much earlier.
+pub const EARLY_ARRIVAL_MS: u64 = 10 * 60 * 1000;

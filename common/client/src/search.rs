@@ -35,17 +35,17 @@ pub struct SearchArgs {
     /// Find only transactions that have this header, with exactly this value if one is given
     #[arg(long = "header", value_name = "NAME[:VALUE]")]
     pub headers: Vec<String>,
-    /// Search only what arrived at this time (2026-01-31T12:00:00Z) or later. A duration such as 15m means 15
-    /// minutes ago
+    /// Search only what was published at this time or later. Give a day in UTC (2027-01-01), a time
+    /// (2027-01-01T08:00+01:00), or a duration (15m means 15 minutes ago)
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub from: Option<u64>,
-    /// Search only what arrived before this time, written as for `--from`
+    /// Search only what was published before this time
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub until: Option<u64>,
     /// Exit after this many matches
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
-    /// Begin with the oldest transaction instead of the newest
+    /// Begin with the transaction that arrived first instead of last
     #[arg(long)]
     pub oldest_first: bool,
 }
@@ -150,10 +150,10 @@ fn print_step(
     Ok(console.out.flush()?)
 }
 
-/// Prints a line as `tail` does, but with the time of arrival, by which a search selects and sorts.
+/// Prints a line as `tail` does, but with the part of the body that was found.
 fn print_match(console: &mut Console<'_>, own_uri: &str, found: &SearchMatch) -> Result<(), Failure> {
     let Some(transaction) = &found.transaction else { return Ok(()) };
-    let time = console.tone(Tone::Dim, &text::time(transaction.received_unix_ms));
+    let time = console.tone(Tone::Dim, &text::time(transaction.published_unix_ms));
     let origin = escape::text(peer_name(&transaction.origin, own_uri));
     let register = escape::text(if transaction.register.is_empty() { "-" } else { &transaction.register });
     let bytes = text::bytes(transaction.body_bytes);

@@ -11,6 +11,7 @@ use std::io::{BufWriter, Write as _};
 use clap::Args;
 use sorcha_cli::text::count;
 use sorcha_cli::{Console, Failure};
+use sorcha_proto::EARLY_ARRIVAL_MS;
 use sorcha_proto::v1::SubscribeOpen;
 use sorcha_proto::v1::subscribe_open::Start;
 
@@ -25,9 +26,6 @@ use crate::tail_warnings::{warn_of_empty_registers, warn_of_unknown_registers};
 
 /// Bytes that are written at a time: the size of a pipe's buffer on Linux.
 const OUTPUT_BYTES: usize = 64 * 1024;
-/// How long before `--from` the subscription starts. A subscription starts by the time of arrival, and a peer
-/// accepts transactions that are dated up to 5 minutes ahead of its clock.
-const EARLY_ARRIVAL_MS: u64 = 10 * 60 * 1000;
 
 /// `export`.
 #[derive(Debug, Clone, Args)]

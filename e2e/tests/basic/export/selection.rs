@@ -34,6 +34,11 @@ fn times_are_those_of_publication_also_at_a_peer_that_has_received_everything_la
     for peer in [office, late] {
         assert_eq!(export_texts(peer, "--from 30m")?, ["new"]);
         assert_eq!(export_texts(peer, "--from 2020-01-01 --until 30m")?, ["old"]);
+        for (period, found, left_out) in [("--from", "  new\n", "  old\n"), ("--until", "  old\n", "  new\n")]
+        {
+            let matches = peer.cli(&["search", period, "30m"])?.ok()?.text();
+            ensure!(matches.contains(found) && !matches.contains(left_out), "{period}: {matches}");
+        }
     }
     ensure_ends(office, "sorcha-peer export --from 2027", 2, "write a day")?;
     ensure_ends(office, "sorcha-peer export --from 2027-01-01 --until 2027-01-01", 2, "the next day")

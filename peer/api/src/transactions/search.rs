@@ -1,4 +1,4 @@
-//! Searches stored transactions by text, header and time of arrival, for REST and gRPC.
+//! Searches stored transactions by text, header and time of publication, for REST and gRPC.
 //!
 //! A search is a scan of the log in *steps*. Each request runs one short step, and returns the position (the
 //! place in the order of arrival) at which the next one starts. The peer keeps nothing between steps. A
@@ -11,7 +11,7 @@ use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_cursors::RegisterRule as _;
 use sorcha_peer_store::{Direction, Run, ScannedTransaction, Store};
-use sorcha_proto::v1;
+use sorcha_proto::{EARLY_ARRIVAL_MS, v1};
 use sorcha_text::excerpt;
 use tokio::sync::Mutex;
 
@@ -172,7 +172,7 @@ impl<'a> Step<'a> {
         let direction = if self.request.oldest_first { Direction::Ascending } else { Direction::Descending };
         let filter = self.registers.for_store();
         let mut response = v1::SearchResponse::default();
-        let Some(whole) = self.find_time_range()? else { return Ok(response) };
+        let Some(whole) = self.find_positions()? else { return Ok(response) };
         response.total = self.store.count_in(whole)?;
         let start = self.request.start;
         let mut rest = if start == 0 { Some(whole) } else { continue_at(whole, start, direction) };
@@ -201,20 +201,22 @@ impl<'a> Step<'a> {
         Ok(response)
     }
 
-    /// The positions that arrived in the request's range of time, if there are any.
-    fn find_time_range(&self) -> Result<Option<Run>, StoreFault> {
+    /// The positions that may have been published in the request's range of time, if there are any. They
+    /// reach to the end of the log, because a transaction can arrive any time after its publication.
+    fn find_positions(&self) -> Result<Option<Run>, StoreFault> {
         let head = *self.store.head().borrow();
-        let before = |unix_ms: u64| position_before_time(self.store, unix_ms, head);
-        let first = if self.request.from_unix_ms == 0 { 1 } else { before(self.request.from_unix_ms)? + 1 };
-        let last = self.request.until_unix_ms.map_or(Ok(head), before)?;
-        Ok((first <= last).then_some((first, last)))
+        let earliest = self.request.from_unix_ms.saturating_sub(EARLY_ARRIVAL_MS);
+        let first = if earliest == 0 { 1 } else { position_before_time(self.store, earliest, head)? + 1 };
+        Ok((first <= head).then_some((first, head)))
     }
 
-    /// Whether the caller has asked for the transaction's register, and may read it. Nothing else of a
+    /// Whether the caller has asked for the transaction's register and time, and may read it. Nothing else of a
     /// transaction is looked at before this is known.
     fn is_selected(&self, scanned: &ScannedTransaction) -> bool {
         let header = &scanned.header;
+        let period = self.request.from_unix_ms..self.request.until_unix_ms.unwrap_or(u64::MAX);
         self.registers.matches(&header.register, header.private.is_some(), scanned.received())
+            && period.contains(&header.published.as_unix_ms())
     }
 
     /// Describes the transaction if it matches.

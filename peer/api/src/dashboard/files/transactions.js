@@ -76,7 +76,7 @@ function describeHeaders({ transaction }, words) {
 /** @type {(words: () => string[]) => import("./table.js").Column<Match>[]} */
 const columns = (words) => [
   { name: "Transaction", cell: ({ key }) => key.slice(0, 16), link: ({ key }) => `#transactions/${key}` },
-  { name: "Arrived", cell: ({ transaction }) => when(transaction.receivedUnixMs) },
+  { name: "Published", cell: ({ transaction }) => when(transaction.publishedUnixMs) },
   { name: "Register", long: true, cell: ({ transaction: one }) => (one.private ? `${one.register} (private)` : one.register && registerName(one.register)) },
   { name: "Origin", long: true, cell: ({ transaction }) => peerName(transaction.origin) },
   { name: "Size", number: true, cell: ({ transaction }) => bytes(transaction.bodyBytes) },

@@ -26,11 +26,11 @@ const HEADER: Parameter = Parameter::query("header", TERM)
     .description("`NAME:VALUE` for a header with exactly this value, or `NAME` for one with any value")
     .repeated(TERMS_MAX);
 const FROM: Parameter = Parameter::query("from", TEXT)
-    .description("Only transactions that arrived at this time or later (RFC 3339)");
-const UNTIL: Parameter =
-    Parameter::query("until", TEXT).description("Only transactions that arrived before this time (RFC 3339)");
+    .description("Only transactions that were published at this time or later (RFC 3339)");
+const UNTIL: Parameter = Parameter::query("until", TEXT)
+    .description("Only transactions that were published before this time (RFC 3339)");
 const OLDEST_FIRST: Parameter = Parameter::query("oldestFirst", ValueType::Boolean { default: false })
-    .description("By default the newest come first");
+    .description("By default those that arrived last come first");
 const START: Parameter = Parameter::query("start", number(0, u64::MAX, Some(0)))
     .description("`next` of the previous response; 0: begin the search");
 const LIMIT: Parameter =
