@@ -32,6 +32,7 @@ fn an_order_is_found_and_shown_with_its_numbers_unchanged_and_its_cursors() -> a
 
     browser.open(&format!("http://{}/dashboard/#transactions", peer.admin()))?;
     browser.until("the latest", NOTICED, &page_contains("binary data"))?;
+    browser.until("their latency", NOTICED, &element_contains("latest", "Latency"))?;
     search(&browser, "text", "1001")?;
     browser.until("both", NOTICED, &page_contains("2 found. Searched 3 transactions."))?;
     search(&browser, "header", "type:order")?;

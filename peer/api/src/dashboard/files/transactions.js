@@ -2,7 +2,7 @@
 // @ts-check
 
 import { peerName, registerName } from "./names.js";
-import { $, bytes, count, counted, el, onSubmit, say, when } from "./page.js";
+import { $, bytes, count, counted, el, onSubmit, say, span, when } from "./page.js";
 import { Search } from "./search.js";
 import { json } from "./source.js";
 import { Rows } from "./table.js";
@@ -80,6 +80,7 @@ const columns = (words) => [
   { name: "Register", long: true, cell: ({ transaction: one }) => (one.private ? `${one.register} (private)` : one.register && registerName(one.register)) },
   { name: "Origin", long: true, cell: ({ transaction }) => peerName(transaction.origin) },
   { name: "Size", number: true, cell: ({ transaction }) => bytes(transaction.bodyBytes) },
+  { name: "Latency", number: true, cell: ({ transaction: one }) => span(Math.max(0, one.receivedUnixMs - one.publishedUnixMs)) },
   { name: "Headers", long: true, optional: true, marks: words, cell: (match) => describeHeaders(match, words()) },
   { name: "Body", long: true, marks: words, cell: (match) => describeBody(match, words()) },
 ];
