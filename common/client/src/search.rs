@@ -15,7 +15,7 @@ use tonic::Code;
 use crate::client::{Client, PeerConnector};
 use crate::headers;
 use crate::period::{check_period, parse_time};
-use crate::tail_warnings::{warn_of_empty_registers, warn_of_unknown_registers};
+use crate::tail_warnings::{ScriptWarning, warn_of_empty_registers, warn_of_unknown_registers};
 
 /// The most matches that a peer returns for one request.
 const MATCHES_MAX: u64 = 1_000;
@@ -26,7 +26,7 @@ pub struct SearchArgs {
     /// Texts that must all occur in the body or in the value of a header, in any letter case
     #[arg(value_name = "TEXT")]
     pub texts: Vec<String>,
-    /// Search only these registers
+    /// Register to search. Can be repeated [default: all registers that you may read]
     #[arg(long = "register", value_name = "R")]
     pub registers: Vec<String>,
     /// Search only the registers that match, and those of `--register`. `*` stands for any text
@@ -110,11 +110,11 @@ pub async fn search(
     }
     bar.finish_and_clear();
     let seconds = began.elapsed().as_secs_f64();
-    if (totals.searched == 0 || args.registers.len() > 1) && !is_warned {
-        let has_warned = warn_of_unknown_registers(&client, &args.registers, console).await?;
-        if !has_warned {
-            warn_of_empty_registers(&client, &args.registers, true, console).await;
+    if totals.searched == 0 || args.registers.len() + args.register_patterns.len() > 1 {
+        if !is_warned {
+            warn_of_unknown_registers(&client, &args.registers, console).await?;
         }
+        warn_of_empty_registers(&client, &args.registers, ScriptWarning::Always, console).await;
     }
     let stopped = if request.start == 0 { "" } else { "; stopped at --count" };
     Ok(writeln!(console.err, "{}, {seconds:.1} s{stopped}", totals.describe())?)

@@ -31,7 +31,8 @@ use tonic::{Code, Streaming};
 use crate::client::{Client, PeerConnector};
 use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer, refuse_stray_words};
 use crate::tail_warnings::{
-    warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_pipe, warn_of_unknown_registers,
+    ScriptWarning, warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_pipe,
+    warn_of_unknown_registers,
 };
 use crate::{cursor_effects, headers, wait_until};
 
@@ -231,12 +232,10 @@ async fn print_transactions(
             Ok(Progress::CaughtUp) => {
                 // Only now, because the check may be slow and must not delay the stored transactions.
                 if !are_names_checked && (printed.count == 0 || args.registers.len() > 1) {
-                    let check = warn_of_empty_registers(
-                        &tail.client,
-                        &args.registers,
-                        args.waits_for_more(),
-                        console,
-                    );
+                    // Scripts often subscribe before the first submission.
+                    let for_scripts =
+                        if args.waits_for_more() { ScriptWarning::IfMistyped } else { ScriptWarning::Never };
+                    let check = warn_of_empty_registers(&tail.client, &args.registers, for_scripts, console);
                     wait_until(end, check).await;
                 }
                 are_names_checked = true;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::time::Duration;
 
 use sorcha_cli::{Console, Failure, escape};
-use sorcha_proto::v1::CheckLabelsRequest;
+use sorcha_proto::v1::{CheckLabelsRequest, SearchRequest};
 
 use crate::client::{Client, PeerConnector};
 use crate::links;
@@ -31,9 +31,8 @@ pub async fn warn_of_mistyped_registers(
         let Ok(client) = connector.connect().await else { return };
         // The peer warns the worker itself of a `*` in a name.
         let names: Vec<String> = registers.iter().filter(|name| !name.contains('*')).cloned().collect();
-        let has_warned = warn_of_unknown_registers(&client, &names, console).await.unwrap_or(true);
-        if !has_warned {
-            warn_of_empty_registers(&client, &names, true, console).await;
+        if warn_of_unknown_registers(&client, &names, console).await.is_ok() {
+            warn_of_empty_registers(&client, &names, ScriptWarning::Always, console).await;
         }
     };
     let _timed_out = tokio::time::timeout(NAME_CHECK_TIMEOUT, Box::pin(checking)).await;
@@ -72,32 +71,55 @@ pub(crate) async fn warn_of_unknown_registers(
     Ok(!warnings.is_empty())
 }
 
-/// Warns of open registers of which the peer holds nothing. Scripts often subscribe before the first
-/// submission, so they are warned only with `warns_scripts`, and if a similar name exists.
+/// When a script, as opposed to a person at a terminal, is told that a register is empty.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScriptWarning {
+    Never,
+    /// Only if the peer has a register of a similar name.
+    IfMistyped,
+    Always,
+}
+
+/// Warns of open registers of which the peer holds nothing.
 pub(crate) async fn warn_of_empty_registers(
     client: &Client,
     registers: &[String],
-    warns_scripts: bool,
+    for_scripts: ScriptWarning,
     console: &mut Console<'_>,
 ) {
-    let is_terminal = console.err_width.is_some();
-    if registers.is_empty() || !(is_terminal || warns_scripts) {
+    let when = if console.err_width.is_some() { ScriptWarning::Always } else { for_scripts };
+    if registers.is_empty() || when == ScriptWarning::Never {
         return;
     }
     let listed = list_open_briefly(client, "").await;
-    let Some(open) = listed.filter(|open| !open.incomplete) else { return };
-    let names = || open.open_registers.iter().map(|register| register.name.as_str());
+    let is_complete = listed.as_ref().is_some_and(|open| !open.incomplete);
+    let open = listed.unwrap_or_default().open_registers;
+    let names = || open.iter().map(|register| register.name.as_str());
     for given in registers {
-        if names().any(|name| name == given) || is_private(client, given).await {
+        if names().any(|name| name == given)
+            || is_private(client, given).await
+            || !(is_complete || has_no_transaction(client, given).await)
+        {
             continue;
         }
         let advice = match sorcha_text::nearest(given, names().map(|name| (name, name))) {
+            None if when == ScriptWarning::IfMistyped => continue,
+            _ if given.contains(',') => {
+                "a comma is part of the name, so repeat --register for each register".to_owned()
+            }
             Some(name) => format!("did you mean {}?", quote_name(name)),
-            None if is_terminal => "`register list` shows its registers".to_owned(),
-            None => continue,
+            None => "`register list` shows its registers".to_owned(),
         };
         console.warn(&format!("this peer has no transaction in register {}: {advice}", quote_name(given)));
     }
+}
+
+/// Asks about one register, because the peer's list of all is slow or too long. `false` if it does not say.
+async fn has_no_transaction(client: &Client, register: &str) -> bool {
+    let request =
+        SearchRequest { registers: vec![register.to_owned()], limit: 1, ..SearchRequest::default() };
+    let answer = client.answer_within(client.timeout(), client.node().search_transactions(request)).await;
+    answer.is_ok_and(|step| step.get_ref().matches.is_empty() && step.get_ref().next == 0)
 }
 
 /// Warns of origins that no peer can have, and of names that a partner's peer has: a name selects only within

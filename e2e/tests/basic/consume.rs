@@ -168,8 +168,12 @@ fn a_worker_warns_of_a_mistyped_register() -> anyhow::Result<()> {
     let _running = peer.start()?;
     submit(&peer, "orders", b"order")?;
     peer.cli(&["register", "create", "wages", "--members", "office"])?.ok()?;
-    for (register, advice) in [("ordrs", "did you mean orders?"), ("wages", "did you mean solo.test/wages?")]
-    {
+    for (register, advice) in [
+        ("ordrs", "did you mean orders?"),
+        ("wages", "did you mean solo.test/wages?"),
+        ("orders,prices", "repeat --register"),
+        ("payroll", "no transaction in register payroll"),
+    ] {
         let worker = consume(&peer, "cat", &["--register", register])?;
         await_output(&worker, advice)?;
     }

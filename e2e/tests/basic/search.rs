@@ -57,6 +57,29 @@ fn a_search_names_a_mistyped_register_or_time() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_search_and_an_export_name_every_register_that_the_peer_lacks() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"1001")?;
+    submit(&peer, "north,south", b"1002")?;
+    let mistakes: [(&[&str], &str); 4] = [
+        (&["--register", "orders,prices"], "repeat --register"),
+        (&["--register", "payroll"], "no transaction in register payroll"),
+        (&["--register", "payroll", "--register-pattern", "ord*"], "no transaction in register payroll"),
+        (&["--register", "payroll", "--register", "solo.test/wages"], "no transaction in register payroll"),
+    ];
+    for command in ["search", "export"] {
+        for (options, warning) in mistakes {
+            let output = peer.cli(&[&[command][..], options].concat())?.ok()?;
+            ensure!(output.err.contains(warning), "{command} {options:?}: {}", output.err);
+        }
+        let output = peer.cli(&[command, "--register", "north,south"])?.ok()?;
+        ensure!(output.text().contains("1002") && !output.err.contains("warning"), "{output:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_private_body_is_found_only_at_members_and_until_it_is_erased() -> anyhow::Result<()> {
     const WAGES: &str = "solo.test/wages";
     let [owner, member, other] = &network(["owner", "member", "other"])?;

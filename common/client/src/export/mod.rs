@@ -22,7 +22,7 @@ use crate::meter::Meter;
 use crate::patterns::{check_patterns, refuse_stray_words};
 use crate::period::{check_period, parse_time};
 use crate::reconnect::{Retries, StreamError, reword};
-use crate::tail_warnings::{warn_of_empty_registers, warn_of_unknown_registers};
+use crate::tail_warnings::{ScriptWarning, warn_of_empty_registers, warn_of_unknown_registers};
 
 /// Bytes that are written at a time: the size of a pipe's buffer on Linux.
 const OUTPUT_BYTES: usize = 64 * 1024;
@@ -86,7 +86,7 @@ async fn export_transactions(
     for warning in check_patterns(&client, &args.register_patterns).await? {
         console.warn(&warning);
     }
-    let has_warned = warn_of_unknown_registers(&client, &args.registers, console).await?;
+    warn_of_unknown_registers(&client, &args.registers, console).await?;
     let request = args.to_request();
     let status = client.status().await?;
     let doubts = list_doubts(&client, &status, &request).await;
@@ -129,8 +129,8 @@ async fn export_transactions(
         }
         Ok(()) => {}
     }
-    if !has_warned && (written == 0 || args.registers.len() > 1) {
-        warn_of_empty_registers(&client, &args.registers, true, console).await;
+    if written == 0 || args.registers.len() + args.register_patterns.len() > 1 {
+        warn_of_empty_registers(&client, &args.registers, ScriptWarning::Always, console).await;
     }
     for warning in doubts.iter().chain(&download.omissions().describe()) {
         console.warn(warning);
