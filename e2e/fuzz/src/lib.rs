@@ -10,6 +10,7 @@ mod attackers;
 mod corpora;
 mod declarations;
 mod disk;
+mod ingest;
 mod mutations;
 mod script;
 mod seeds;
@@ -72,6 +73,7 @@ pub const TARGETS: &[Target] = &[
     of("journal", disk::journal, 4000),
     of("rows", disk::rows, 4000),
     of("api", api::api, 4000),
+    of("ingest", ingest::ingest, 400),
 ];
 
 const fn of(name: &'static str, run: fn(&[u8]), bytes_per_byte: usize) -> Target {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use sorcha_peer_api::fuzzing::list_operations;
 use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::erasure::{
     Confirmation, Confirmations, Erasure, ErasureMessage, ErasureSummary, SignedErasure,
@@ -17,6 +18,7 @@ use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_proto::v1;
 
 use crate::attackers::step;
+use crate::ingest;
 use crate::script::Writer;
 use crate::vectors::{FRAMES, GROUP, ODD, PACKED, RECORD, REGISTERS, SIGNATURES, TRANSACTION, bytes, list};
 use crate::wire::pack_pushes;
@@ -45,6 +47,7 @@ pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
         "journal" => journals(),
         "rows" => rows(),
         "api" => requests(),
+        "ingest" => ingest::list_seeds(),
         "carried" => calls(),
         "stun" => stun(),
         "beacon" => vec![vec![0; 64]],
@@ -335,12 +338,33 @@ fn requests() -> Vec<Vec<u8>> {
     let query = format!(
         "register=r&ack=2&wait=5&after=0&limit=9&who=bob&reason=x&duration=7&cursor=c&position=1&from=2&id={id}&origin=bob"
     );
-    let each = (0..80).map(|operation| of(operation, &id, "", &[]));
+    let operations: Vec<(u8, &str)> = (0..=u8::MAX).zip(list_operations()).collect();
+    let find = |wanted: &str| operations.iter().find(|(_, name)| *name == wanted).expect("it exists").0;
+    let each = operations.iter().map(|(operation, _)| of(*operation, &id, "", &[]));
+    let search = v1::SearchRequest {
+        texts: vec!["Zo\u{eb}".to_owned()],
+        headers: vec!["type:order".to_owned()],
+        register_patterns: vec!["shop-*".to_owned()],
+        until_unix_ms: Some(9),
+        ..Default::default()
+    };
+    let take = v1::TakeRequest {
+        open: Some(v1::SubscribeOpen { cursor: "c".to_owned(), ..Default::default() }),
+        worker: Some(v1::Worker { name: "w".to_owned(), slots: 2, ..Default::default() }),
+        ..Default::default()
+    };
+    let batches = vec![v1::HeldBatch { batch: "1-1".to_owned(), ids: vec![id.clone()] }];
+    let resume = v1::ResumeLeasesRequest { take: Some(take), batches };
+    let filled = [
+        of(find("searchTransactions"), "", "text=1001&header=type:order&from=2027-01-01T08:00:00Z", b""),
+        of(find("SearchTransactions"), "", "", &search.encode_to_vec()),
+        of(find("ResumeLeases"), "", "", &resume.encode_to_vec()),
+    ];
     let names =
         ["register=r&ack=2&wait=5", "after=0&limit=9", "who=bob&reason=it%20floods&duration=3600000", &query];
     let asked =
         names.iter().flat_map(|query| (0..28).step_by(3).map(|operation| of(operation, "name", query, b"")));
-    each.chain(asked).collect()
+    each.chain(asked).chain(filled).collect()
 }
 
 /// Calls that carry parts of a stream: in order, overlapping, with a gap, and the end.
@@ -389,6 +413,7 @@ fn routers() -> Vec<Vec<u8>> {
 mod tests {
     use sorcha_config::{Mode, Surroundings};
 
+    use crate::ingest;
     use crate::script::Script;
 
     #[test]

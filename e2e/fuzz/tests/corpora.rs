@@ -18,7 +18,7 @@ fn count_mutations(target: &str) -> usize {
         "frames" | "signed" | "batches" | "packed" | "proxy" | "control" | "stun" => 180_000,
         "carried" | "routers" => 100_000,
         "requests" | "signatures" => 50_000,
-        "pushes" | "declarations" | "certificates" | "denied" => 20_000,
+        "pushes" | "declarations" | "certificates" | "denied" | "ingest" => 20_000,
         "trees" | "pem" => 7_000,
         "configuration" | "api" => 2_000,
         "manifest" | "segment" => 100,

@@ -20,8 +20,10 @@ use crate::state::LocalApi;
 use crate::testing::TestPeer;
 use crate::{grpc, rest};
 
-/// Methods of `Node` without `SubmitStream`.
-const METHODS: [&str; 42] = [
+pub use crate::ingest::fuzzing::count_ingested;
+
+/// Methods of `Node`, without the streams of submissions. Inputs select them by index, so add to the end.
+const METHODS: [&str; 53] = [
     "Submit",
     "Subscribe",
     "Take",
@@ -64,6 +66,17 @@ const METHODS: [&str; 42] = [
     "ParkFailing",
     "DropFailing",
     "MoveCursor",
+    "ResumeLeases",
+    "SearchTransactions",
+    "ListProblems",
+    "MuteProblem",
+    "UnmuteProblem",
+    "ListAdminEvents",
+    "AcceptLoss",
+    "ListOpenRegisters",
+    "PreviewRegisterChange",
+    "Erase",
+    "ListErasures",
 ];
 /// A body that the test peer refuses as busy: accepted transactions would fill the store.
 const REFUSED_BODY: &[u8] = b"busy";
@@ -86,6 +99,11 @@ pub struct Request<'a> {
     pub key: &'a [u8],
     /// The body; for gRPC one message.
     pub body: &'a [u8],
+}
+
+/// The names of all routes and methods, in the order of [`Request::operation`].
+pub fn list_operations() -> Vec<&'static str> {
+    rest::routes::all().iter().map(|route| route.id).chain(METHODS).collect()
 }
 
 /// The handlers and their test peer.

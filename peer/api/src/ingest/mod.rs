@@ -3,6 +3,8 @@
 //! The whole request is checked before its first message is submitted, so a malformed request stores nothing.
 
 mod cloud_event;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 pub(crate) mod gzip;
 mod json_lines;
 mod posted;
