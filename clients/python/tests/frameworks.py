@@ -7,12 +7,14 @@ With these packages, psycopg, and `sorcha-peer` on the PATH, in this folder:
 
 import asyncio
 import contextlib
+import json
 import logging
 import os
 import subprocess
 import tempfile
 import unittest
 import urllib.parse
+import urllib.request
 import uuid
 
 import asyncpg
@@ -240,6 +242,20 @@ class FrameworkTest(unittest.TestCase):
             concurrency=3,
         )
         self.assert_billed_once(invoices.values_list("item", flat=True))
+
+    def test_the_peer_gets_no_password_from_a_url_that_psycopg_quotes(self):
+        problems = []
+
+        def connect():
+            with urllib.request.urlopen(f"http://{address}/v1/cursors/{self.name}") as answer:
+                problems.extend(worker["problem"] for worker in json.load(answer)["workers"] if worker["problem"])
+            if problems:
+                self.peer.close()
+            # Only SQLAlchemy knows this scheme.
+            return psycopg.connect(f"postgresql+psycopg://shop:secret@{URL.hostname}/shop")
+
+        self.peer.consume(self.name, self.name, handler=print, database=connect, backoff=0.01)
+        self.assertIn(f"postgresql+psycopg://shop:***@{URL.hostname}/shop", problems[0])
 
     def test_what_would_not_commit_the_work_with_its_record_is_refused(self):
         def consume(database):

@@ -1,8 +1,9 @@
-"""Extends the lease of a batch during its download, which on a slow line can take longer than the lease."""
+"""Extends the leases of a consumer while a batch arrives, which on a slow line can take longer than a lease."""
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import re
 
 from sorcha.connection import Connection
@@ -19,8 +20,10 @@ EXTENSIONS_PER_LEASE = 10
 class ArrivingBatch:
     """Uses a second connection, because the download occupies that of the consumer."""
 
-    def __init__(self, connection: Connection, cursor: str, lease: float) -> None:
+    def __init__(self, connection: Connection, cursor: str, lease: float, held: list[str]) -> None:
         self._connection, self._cursor, self._lease = connection, cursor, lease
+        #: The names of the consumer's other batches.
+        self._held = held
         self._head, self._stop = b"", Stop(connection.stop)
 
     def note_part(self, part: bytes) -> None:
@@ -32,11 +35,12 @@ class ArrivingBatch:
     def close(self) -> None:
         self._stop.set()
 
-    async def _extend(self, batch: str) -> None:
-        target = f"POST {cursor_path(self._cursor)}/extend?batch={batch}&lease={round(self._lease * 1000)}"
+    async def _extend(self, arriving: str) -> None:
         second = self._connection.duplicate(self._stop)
         # The consumer learns of a lost lease with its own next request.
         with contextlib.closing(second), contextlib.suppress(ValueError, *REQUEST_ERRORS):
             while True:
                 await pause(second.runtime, self._lease / EXTENSIONS_PER_LEASE, self._stop)
-                await second.retry(self._lease, lambda: second.json(target, "extended"), stays=True)
+                for batch in (arriving, *self._held):
+                    target = f"POST {cursor_path(self._cursor)}/extend?batch={batch}&lease={round(self._lease * 1000)}"
+                    await second.retry(self._lease, functools.partial(second.json, target, "extended"), stays=True)

@@ -227,8 +227,10 @@ class Consumer:
             target += "&" + urlencode(lease.encode_end(self.supports("results")), errors="replace")
         if size and self.connection.route.takes_over:
             target += "&takeOver=true"
+        held = [each.batch for each in self._list_held() if each is not lease]
+        batch = ArrivingBatch(self.connection, self.options.cursor, self.options.lease, held)
         try:
-            with contextlib.closing(ArrivingBatch(self.connection, self.options.cursor, self.options.lease)) as batch:
+            with contextlib.closing(batch):
                 return await self.connection.json(
                     target, "events", wait=wait, is_long_poll=size > 0, on_part=batch.note_part
                 )
@@ -242,6 +244,10 @@ class Consumer:
     def _encode_demand(self, ending: Lease | None, size: int) -> str:
         """The parameters from which the peer decides the size of the next batch."""
         return f"&max={size}"
+
+    def _list_held(self) -> list[Lease]:
+        """The batches that this consumer keeps during a take. Only a `Worker` works on several at once."""
+        return []
 
     def _note_outage(self, error: Exception) -> None:
         """An extension has got no answer. An anonymous consumer just waits for the time of the next one."""

@@ -32,6 +32,8 @@ class WorkQueue:
         self._idle: list[Signal] = []
         self._running = 0
         self._is_exclusive = False
+        #: The events whose handlers have ended.
+        self.finished_count = 0
 
     def add(self, batch: QueuedBatch) -> None:
         with self._lock:
@@ -92,6 +94,7 @@ class WorkQueue:
     def _end_event(self, batch: QueuedBatch) -> None:
         self._running -= 1
         batch.running -= 1
+        self.finished_count += 1
         if self._is_exclusive:
             self._is_exclusive = False
             self._wake_workers(self.concurrency)

@@ -16,6 +16,7 @@ import time
 from typing import Any
 from urllib.parse import urlencode
 
+from sorcha.batch_sizer import BatchSizer
 from sorcha.connection import Connection
 from sorcha.consumer import LEAVE_PATIENCE, Consumer, Options
 from sorcha.cursor import cursor_path
@@ -30,11 +31,12 @@ RESUMED_IDS_MAX = 16_000
 HOST_NAME_CHARS_MAX = 60
 # How often a batch is resumed for results that the peer still does not accept. Guess.
 RESUMES_MAX = 3
-# The smallest `max` of an unordered worker at a peer before 0.4.0, which does not choose the size of a batch. Guess.
-FIXED_SIZE = 32
 
-# The error of a database driver may quote its connection string.
-_PASSWORD = re.compile(r"(?<=:)[^\s:/]\S*(?=@)|(?<=password=)\S+", re.IGNORECASE)
+# A password in a URL or a connection string, which a driver's error may quote. The groups are the text before it.
+_PASSWORD = re.compile(
+    r"""(://[^\s:/]*:|:(?!//))\S+(?=@)|((?:password|pwd)\s*=\s*)(?:(?:'(?:\\.|[^'\\])*'|"[^"]*"|\{[^}]*\})+|\S+)""",
+    re.IGNORECASE,
+)
 
 
 class Worker(Consumer):
@@ -44,6 +46,7 @@ class Worker(Consumer):
         is_ordered = queue.concurrency == 1 and not options.park_after
         super().__init__(connection, options, stop, is_ordered, conflict_patience=math.inf)
         self._queue = queue
+        self._sizer = BatchSizer(queue)
         self._name = f"{socket.gethostname()[:HOST_NAME_CHARS_MAX]}-{os.getpid()}-{secrets.token_hex(3)}"
         #: The batches on which handlers still work.
         self.running: list[Lease] = []
@@ -101,12 +104,14 @@ class Worker(Consumer):
             self._note_outage(error)
             raise
         self.needs_resume |= bool(answer.get("resume"))
+        if answer["events"]:
+            self._sizer.note_batch()
         return answer
 
     def _encode_demand(self, ending: Lease | None, size: int) -> str:
         if self.supports("worker"):
             return f"{self._encode_worker(sum(lease is not ending for lease in self._list_held()))}&max={size}"
-        return f"&max={size if self.is_ordered else min(size, max(FIXED_SIZE, 2 * self._queue.concurrency))}"
+        return f"&max={min(size, self._sizer.choose_size()) if size else 0}"
 
     def _encode_worker(self, held: int) -> str:
         # An older peer names the first parameter that it does not know, so `worker` comes first.
@@ -117,7 +122,7 @@ class Worker(Consumer):
             "held": held,
         }
         if problem := self.problem:
-            query["problem"] = _PASSWORD.sub("***", " ".join(problem.split()))[:REASON_CHARS_MAX]
+            query["problem"] = _PASSWORD.sub(r"\1\2***", " ".join(problem.split()))[:REASON_CHARS_MAX]
         return "&" + urlencode(query, errors="replace")
 
     def _list_held(self) -> list[Lease]:
