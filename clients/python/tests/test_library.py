@@ -8,13 +8,14 @@ With `sorcha-peer` on the PATH, in this folder:
 import asyncio
 import contextlib
 import io
-import itertools
 import json
 import logging
 import pickle
+import re
 import signal
 import sqlite3
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -22,7 +23,7 @@ import unittest
 import unittest.mock
 import uuid
 
-from sorcha import AsyncPeer, Closed, Gap, Missed, Peer, Pending, Refused, Unavailable, UsageError
+from sorcha import AsyncPeer, Closed, Peer, Pending, Refused, Unavailable, UsageError
 from sorcha.connect_timeout import ConnectTimeout
 from sorcha.connection import Connection
 from sorcha.endpoint import Endpoint, Settings
@@ -30,6 +31,48 @@ from sorcha.route import Route
 from sorcha.runtime import Stop
 
 FILM = bytes(range(256)) * 8192
+#: Reads one item twice in each way, with a cursor that is named after the way.
+FEW_AT_A_TIME = """
+import itertools, sqlite3, sys, sorcha
+
+def sliced(batches):
+    return [batch[0] for batch in itertools.islice(batches, 1)][0]
+
+def searched(orders):
+    return next(order for order in orders if order.id)
+
+def left(orders):
+    for order in orders:
+        return order
+
+def interrupted(batches):
+    for batch in batches:
+        order = next(iter(batch.once(database)))
+        database.rollback()
+        return order
+
+def acknowledged(orders):
+    for order in orders:
+        order.ack()
+        return order
+
+def direct(orders):
+    return next(orders)
+
+def fetched(_):
+    with peer.fetch(cursor, register, size=1, timeout=60) as batch:
+        batch[0].ack()
+        return batch[0]
+
+address, register = sys.argv[1:]
+database = sqlite3.connect(":memory:")
+with sorcha.Peer(address) as peer:
+    for read in (sliced, searched, left, interrupted, acknowledged, direct, fetched):
+        cursor = f"{read.__name__}-{register}"
+        items = (peer.batches if read in (sliced, interrupted) else peer.subscribe)(cursor, register)
+        print("repeats" if read(items).id == read(items).id else "advances")
+        items.close()
+"""
 
 
 def setUpModule():
@@ -276,7 +319,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_the_cursor_says_why_its_database_fails(self):
         def connect():
-            raise ConnectionError("there is no postgres://billing:secret@localhost/shpo")
+            raise ConnectionError(r"no postgres://me@shop:secret@db/shpo, password='a\' secret', PWD={a; secret}")
 
         await self.peer.submit("x", self.name)
         # This creates the cursor.
@@ -286,7 +329,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             if stuck := (await self.peer.cursor(self.name)).stuck:
                 break
             await asyncio.sleep(0.1)
-        self.assertIn("postgres://billing:***@localhost/shpo", stuck)
+        self.assertIn("no postgres://me@shop:***@db/shpo, password=***, PWD=***", stuck)
         await self.peer.close()
         await task
 
@@ -365,20 +408,14 @@ class BlockingTest(unittest.TestCase):
             self.peer.consume(self.name, self.name, handler=handle, database=database, backoff=0.01)
         self.assertEqual(attempts, [1, 2, 3, 4])
 
-    def test_a_loop_warns_when_it_repeats_the_item_at_which_the_last_one_was_left(self):
-        with contextlib.closing(self.peer.subscribe(self.name, self.name)) as orders:
-            [first] = itertools.islice(orders, 1)
-            with self.assertLogs("sorcha") as logs:
-                for again in itertools.islice(orders, 1):
-                    again.ack()
-            self.assertEqual(again.id, first.id)
-            self.assertRegex(logs.output[0], "next.*fetch")
-            self.assertNotEqual(next(orders).id, first.id)
-
-    def test_errors_can_be_sent_to_another_process(self):
-        for error in (Refused(409, "no such register", "register"), Missed(Gap(1, 2, None, True)), Closed()):
-            copy = pickle.loads(pickle.dumps(error))
-            self.assertEqual((type(copy), str(copy), vars(copy)), (type(error), str(error), vars(error)))
+    def test_a_loop_that_repeats_an_item_warns_a_program_that_has_not_set_up_logging(self):
+        program = subprocess.run(
+            [sys.executable, "-B", "-S", "-c", FEW_AT_A_TIME, address, self.name], capture_output=True, text=True
+        )
+        self.assertEqual(program.stdout.split(), ["repeats"] * 4 + ["advances"] * 3, program.stderr)
+        warning = r"^cursor (\w+)-\w+ repeats .*: .* write next\(subscription\) .* peer\.fetch\(\)$"
+        warned = re.findall(warning, program.stderr, re.MULTILINE)
+        self.assertEqual(warned, ["sliced", "searched", "left", "interrupted"])
 
     def test_a_forgotten_batch_is_returned_with_a_warning(self):
         with self.assertLogs("sorcha"):

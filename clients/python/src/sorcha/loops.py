@@ -20,9 +20,10 @@ from sorcha.runtime import Stop, pause, run_blocking
 from sorcha.transaction import Batch, Transaction
 
 _LEFT = "the consumer has left its loop"
+_LEFT_ONCE = "the consumer has left its loop over once"
 _REPEATS = (
-    "cursor {} repeats the item at which the last loop was left, as by break, islice or an exception:"
-    " to go on after that item, call next() on the subscription itself, or use fetch"
+    "cursor {} repeats the item at which the last loop was left, by break, islice, a generator expression or an"
+    " exception: to read a few items at a time, write next(subscription) in place of the loop, or use peer.fetch()"
 )
 
 
@@ -45,7 +46,7 @@ class _RunDelivery(Delivery):
         while self.onces:
             once = self.onces.pop()
             if once.is_interrupted() and self.failure is None:
-                self.failure = "the consumer has left its loop over once"
+                self.failure = _LEFT_ONCE
             once.finish(has_left)
         # An erased transaction is processed whatever the program reports: no attempt can succeed.
         if self.is_skipped() or (self.failure is None and not has_left):
@@ -89,7 +90,7 @@ class RunReader:
                 if lease is not None:
                     yield from _read_batch(self._pool, consumer, lease, self._run_max)
         finally:
-            self._will_repeat = lease is not None and _LEFT in lease.reasons.values()
+            self._will_repeat = lease is not None and not {_LEFT, _LEFT_ONCE}.isdisjoint(lease.reasons.values())
             run_blocking(consumer.leave())
             consumer.connection.close()
 
