@@ -413,7 +413,6 @@ fn routers() -> Vec<Vec<u8>> {
 mod tests {
     use sorcha_config::{Mode, Surroundings};
 
-    use crate::ingest;
     use crate::script::Script;
 
     #[test]
