@@ -357,7 +357,10 @@ impl<'a> Player<'a> {
         self.await_recovered(false)?;
         self.await_copies()?;
         self.machines.iter_mut().for_each(Machine::back_up_installation);
-        saved.lines().try_for_each(|docket| self.submit_saved(&serde_json::from_str(docket)?))
+        saved.lines().try_for_each(|docket| self.submit_saved(&serde_json::from_str(docket)?))?;
+        // These transactions stay promised, and the next step may be a restore, which removes any docket that
+        // the bridge has not published yet.
+        self.await_copies()
     }
 
     /// Submits the transactions of a saved docket that the home lacks, each where it came from, and waits for
