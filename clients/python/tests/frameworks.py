@@ -7,6 +7,7 @@ With these packages, psycopg, and `sorcha-peer` on the PATH, in this folder:
 
 import asyncio
 import contextlib
+import itertools
 import json
 import logging
 import os
@@ -244,18 +245,18 @@ class FrameworkTest(unittest.TestCase):
         self.assert_billed_once(invoices.values_list("item", flat=True))
 
     def test_the_peer_gets_no_password_from_a_url_that_psycopg_quotes(self):
-        problems = []
+        problems, attempts = [], itertools.count(1)
 
         def connect():
-            with urllib.request.urlopen(f"http://{address}/v1/cursors/{self.name}") as answer:
-                problems.extend(worker["problem"] for worker in json.load(answer)["workers"] if worker["problem"])
-            if problems:
+            if next(attempts) == 3:
                 self.peer.close()
+            with urllib.request.urlopen(f"{address}/v1/cursors/{self.name}") as answer:
+                problems.append(json.load(answer)["workers"][0]["problem"])
             # Only SQLAlchemy knows this scheme.
             return psycopg.connect(f"postgresql+psycopg://shop:secret@{URL.hostname}/shop")
 
         self.peer.consume(self.name, self.name, handler=print, database=connect, backoff=0.01)
-        self.assertIn(f"postgresql+psycopg://shop:***@{URL.hostname}/shop", problems[0])
+        self.assertIn(f"postgresql+psycopg://shop:***@{URL.hostname}/shop", problems[-1])
 
     def test_what_would_not_commit_the_work_with_its_record_is_refused(self):
         def consume(database):
