@@ -19,18 +19,18 @@ var batchName = regexp.MustCompile(`^\{"batch":"([\w-]+)"`)
 // arrivingBatch extends the lease of a batch during its download, which on a slow line can take longer than the lease.
 type arrivingBatch struct {
 	// ctx ends with the download.
-	ctx      context.Context
-	consumer *consumer
-	// held names the other batches of the consumer, which are extended too.
-	held []string
-	head []byte
+	ctx    context.Context
+	client *cursorClient
+	// others are the other batches of the consumer, which are extended too.
+	others []*lease
+	head   []byte
 }
 
 func (batch *arrivingBatch) Write(part []byte) (int, error) {
 	if len(batch.head) < batchHeadBytes {
 		batch.head = append(batch.head, part[:min(len(part), batchHeadBytes)]...)
 		if match := batchName.FindSubmatch(batch.head); match != nil && len(batch.head) >= batchHeadBytes {
-			go batch.extend(string(match[1]), batch.consumer.connection.address())
+			go batch.extend(string(match[1]), batch.client.connection.address())
 		}
 	}
 	return len(part), nil
@@ -38,14 +38,17 @@ func (batch *arrivingBatch) Write(part []byte) (int, error) {
 
 // extend uses a second connection, because the download occupies that of the consumer.
 func (batch *arrivingBatch) extend(arriving, address string) {
-	lease := batch.consumer.options.Lease
-	second := newConnection(batch.consumer.connection.client)
+	names := []string{arriving}
+	for _, other := range batch.others {
+		names = append(names, other.Batch)
+	}
+	lease := batch.client.options.Lease
+	second := newConnection(batch.client.connection.client)
 	second.redirect = address
 	defer second.close()
 	for sleep(batch.ctx, max(lease/extensionsPerLease, time.Millisecond)) == nil {
-		for _, name := range append([]string{arriving}, batch.held...) {
-			path := cursorPath(batch.consumer.cursor) + "/extend?batch=" + name + "&lease=" + milliseconds(lease)
-			post := request{method: http.MethodPost, path: path}
+		for _, name := range names {
+			post := request{method: http.MethodPost, path: batch.client.formatExtension(name)}
 			if second.retry(batch.ctx, lease, func() error { return second.call(batch.ctx, post, &struct{}{}) }) != nil {
 				// The consumer learns of a lost lease with its own next request.
 				return

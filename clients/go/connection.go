@@ -15,7 +15,6 @@ import (
 	"os"
 	"regexp"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -47,12 +46,10 @@ const (
 var hostAndPort = regexp.MustCompile(`^[\w.:\[\]-]+$`)
 
 // connection sends one request at a time to one peer, and chooses the next peer when that one fails. It has a transport of its own,
-// because each TCP connection to one address may lead to another peer.
+// because each TCP connection to one address may lead to another peer. One goroutine uses it at a time.
 type connection struct {
 	client *Client
-	// mutex is held for each attempt, because a consumer shares the connection with the extensions of its leases.
-	mutex sync.Mutex
-	http  *http.Client
+	http   *http.Client
 	// index is that of the configured address.
 	index int
 	// redirect is the address of the peer that serves the cursor, if another one has named it.
@@ -295,14 +292,6 @@ func readJSON(body io.Reader, parsed any) error {
 // retry repeats an attempt while its error is temporary, for at most patience. If a peer is unfit, it tries the other addresses.
 func (connection *connection) retry(ctx context.Context, patience time.Duration, attempt func() error) error {
 	var refusals refusalRound
-	step := func() (time.Duration, bool, error) {
-		connection.mutex.Lock()
-		defer connection.mutex.Unlock()
-		if ctx.Err() != nil {
-			return 0, false, contextError(ctx)
-		}
-		return connection.chooseNext(attempt(), &refusals)
-	}
 	for began := time.Now(); ; {
 		if afterMove := connection.afterMove; afterMove != nil && connection.hasMoved {
 			connection.afterMove = nil
@@ -311,7 +300,10 @@ func (connection *connection) retry(ctx context.Context, patience time.Duration,
 				return err
 			}
 		}
-		pause, goesOn, err := step()
+		if ctx.Err() != nil {
+			return contextError(ctx)
+		}
+		pause, goesOn, err := connection.chooseNext(attempt(), &refusals)
 		left := patience - time.Since(began)
 		if !goesOn || left <= 0 {
 			return err
@@ -435,21 +427,16 @@ func (connection *connection) advance() {
 
 // leaveLonePeer moves to a linked peer if this one is alone. Before it moves, it calls beforeLeaving unless that is nil.
 func (connection *connection) leaveLonePeer(ctx context.Context, beforeLeaving func()) {
-	connection.mutex.Lock()
-	wantsToLeave, lone := connection.wantsToLeave(), connection.address()
-	connection.mutex.Unlock()
-	if !wantsToLeave {
+	if !connection.wantsToLeave() {
 		return
 	}
-	linked := connection.client.linkedPeers.connect(ctx, connection.client, lone)
+	linked := connection.client.linkedPeers.connect(ctx, connection.client, connection.address())
 	if linked == nil {
 		return
 	}
 	if beforeLeaving != nil {
 		beforeLeaving()
 	}
-	connection.mutex.Lock()
-	defer connection.mutex.Unlock()
 	connection.close()
 	connection.http, connection.index, connection.redirect = linked.http, linked.index, ""
 	connection.stay = min(max(2*connection.stay, stayMin), stayMax)

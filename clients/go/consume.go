@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"runtime/debug"
 	"time"
 )
 
@@ -66,87 +64,12 @@ func (client *Client) Consume(ctx context.Context, cursor string, handler Handle
 		Start: options.Start, OnMissed: options.OnMissed, OnErasure: options.OnErasure,
 		Lease: cmp.Or(options.Lease, defaultLease), Size: cmp.Or(options.Size, defaultSize), WorkMax: options.WorkMax,
 		ParkAfter: options.ParkAfter, Backoff: options.Backoff,
-	})
+	}, newWorker(max(options.Concurrency, 1)))
 	defer consumer.connection.close()
-	worker := startWorker(ctx, consumer, make(semaphore, max(options.Concurrency, 1)))
-	defer worker.close()
-	if options.Concurrency > 1 {
-		return ignoreCancellation(ctx, newHandlerPool(worker, handler).run(ctx))
-	}
-	return ignoreCancellation(ctx, handleOneByOne(ctx, worker, handler))
-}
-
-func ignoreCancellation(ctx context.Context, err error) error {
+	defer consumer.leave(ctx)
+	err := newDispatcher(consumer, handler).run(ctx)
 	if errors.Is(err, ctx.Err()) || errors.Is(err, contextError(ctx)) {
 		return nil
 	}
 	return err
-}
-
-// handleOneByOne runs the handlers on the caller's goroutine, and reports each batch with the take of the next.
-func handleOneByOne(ctx context.Context, worker *worker, handler Handler) error {
-	batch, err := worker.take(nil)
-	for ; err == nil; batch, err = worker.take(batch) {
-		if err := handleInOrder(ctx, worker, handler, batch); err != nil {
-			return err
-		}
-	}
-	return err
-}
-
-// handleInOrder works on a batch up to its first failure.
-func handleInOrder(ctx context.Context, worker *worker, handler Handler, batch *heldBatch) error {
-	consumer, results := worker.consumer, batch.lease.results
-	for index, event := range batch.answer.Events {
-		if ctx.Err() != nil || !batch.begin(index) {
-			break
-		}
-		if !event.isTransaction() {
-			if err := consumer.notify(batch.answer, batch.lease, index); err != nil {
-				return err
-			}
-			continue
-		}
-		results.beginRun(index, 1)
-		result, reason := handler.call(ctx, worker, batch, index)
-		if result == unsettled {
-			results.endRun(unsettled)
-			return sleep(ctx, consumer.options.Backoff)
-		}
-		if results.settleInRun(index, result, reason); result == failed {
-			return consumer.backOff(ctx)
-		}
-	}
-	return nil
-}
-
-// call runs the handler for an event of a batch, and logs its failure. A postponed transaction stays unsettled.
-func (handler Handler) call(ctx context.Context, worker *worker, batch *heldBatch, index int) (result outcome, reason string) {
-	run := worker.consumer.newDelivery(batch.answer, batch.lease)
-	run.onDatabaseReady = func() { worker.setProblem("") }
-	transaction := batch.answer.Events[index].transaction(run, index)
-	defer func() {
-		if cause := recover(); cause != nil {
-			result, reason = failed, fmt.Sprint("panic: ", cause)
-			slog.Error("a handler has panicked", "cursor", run.cursor, "stack", string(debug.Stack()))
-		}
-		if run.isErased.Load() {
-			// An erased transaction is processed whatever the handler reports: no attempt can succeed.
-			result, reason = acknowledged, ""
-		} else if result == failed {
-			logFailure(run.cursor, Batch{transaction}, reason)
-		}
-	}()
-	if err := handler(context.WithoutCancel(ctx), transaction); errors.As(err, &postponedError{}) {
-		run.client.warnRarely("the database cannot be used, so transactions wait: "+err.Error(), "cursor", run.cursor)
-		worker.setProblem("the database fails: " + err.Error())
-		batch.postpone(index)
-		return unsettled, ""
-	} else if err != nil {
-		return failed, err.Error()
-	}
-	if reason := run.failure.Load(); reason != nil {
-		return failed, *reason
-	}
-	return acknowledged, ""
 }

@@ -5,8 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/url"
-	"strconv"
+	"slices"
 	"time"
 )
 
@@ -15,234 +14,299 @@ const (
 	defaultSize = 100
 	// defaultLease is that of Consume and Fetch.
 	defaultLease = 30 * time.Second
-	// takeWait is how long a peer without failover waits for the first transaction of a batch. Some proxies give up after 15 s.
-	takeWait = 10 * time.Second
-	// leavePatience is how long a consumer that ends tries to return its batch.
+	// leavePatience is how long a consumer that ends tries to return its batches.
 	leavePatience = time.Second
+	// leaveTimeout is how long it waits for a silent peer then. Guess: far more than a write to a busy disk.
+	leaveTimeout = 10 * time.Second
+	// workerGrace is the time that a worker's take has even if it is cancelled. A batch whose answer is cut off stays leased. Guess.
+	workerGrace = time.Second
 	// conflictPatience is twice the time after which the peer forgets the filter of consumers that have gone.
 	conflictPatience = 10 * time.Second
 	conflictPause    = 500 * time.Millisecond
+	// resumptionsMax is how often a batch is resumed in vain before it counts as lost.
+	resumptionsMax = 3
 )
 
 // errStandby ends a take whose time is over while the cursor is in use at a peer that the consumer cannot reach.
 var errStandby = errors.New("the cursor is in use at a peer that this consumer cannot reach")
 
-// consumer takes the batches of a cursor and reports their results. It uses one connection, because behind a Service a second
-// one may lead to a peer that does not know the leases.
+// consumer takes the batches of a cursor, extends their leases and reports their results. It uses one connection, because behind a
+// Service a second one may lead to a peer that does not know the leases. The connection and the fields belong to take and leave
+// while they run, and between them to the keeper.
 type consumer struct {
-	connection *connection
-	cursor     string
-	options    SubscribeOptions
-	// query has the parameters that all takes share.
-	query string
-	// repeats counts the events that come again because the peer could not take a result for each. The connection's mutex guards it.
-	repeats int
+	*cursorClient
+	// held has the batches whose final results the peer has not got yet.
+	held []*lease
+	// mustResume says that the peer may not know the batches of a worker.
+	mustResume bool
+	keeper     keeper
 }
 
-type takeRequest struct {
-	// size is 0 to take nothing.
-	size int
-	// isConcurrent says that the transactions of the batch will end in any order.
-	isConcurrent bool
-	// done is a lease that is no longer extended and whose results are reported, or nil.
-	done *lease
-	// until ends the wait for the first event, unless it is zero.
-	until    time.Time
-	patience time.Duration
-	// parameters are further ones, each with a leading &.
-	parameters string
-	// held names the other batches of the connection, whose extensions a slow download would hold up.
-	held []string
+// newConsumer returns an anonymous consumer if worker is nil. The caller must call leave in the end.
+func newConsumer(connection *connection, cursor string, options SubscribeOptions, worker *worker) *consumer {
+	consumer := &consumer{cursorClient: newCursorClient(connection, cursor, options, worker)}
+	consumer.keeper = keeper{measureIdleTime: consumer.measureIdleTime, send: consumer.keep, wakeUps: make(chan struct{}, 1)}
+	return consumer
 }
 
-func newConsumer(connection *connection, cursor string, options SubscribeOptions) *consumer {
-	options.Lease, options.WorkMax = cmp.Or(options.Lease, time.Minute), cmp.Or(options.WorkMax, time.Hour)
-	options.Backoff = cmp.Or(options.Backoff, time.Second)
-	query := url.Values{
-		"register": options.Registers, "registerPattern": options.RegisterPatterns,
-		"from": {cmp.Or(options.Start, "earliest")}, "lease": {milliseconds(options.Lease)},
+// take returns the next batch, or nil if none has come by the deadline. With a zero deadline, it waits through any outage.
+// An anonymous consumer holds one batch at a time, so this finishes its previous one.
+func (consumer *consumer) take(ctx context.Context, deadline time.Time) (*lease, error) {
+	if ctx.Err() != nil {
+		return nil, contextError(ctx)
 	}
-	if options.ParkAfter != 0 {
-		query.Set("parkAfter", strconv.Itoa(options.ParkAfter))
-		query.Set("backoff", milliseconds(options.Backoff))
-	}
-	if options.OnErasure != nil {
-		query.Set("erasures", "true")
-	}
-	return &consumer{connection: connection, cursor: cursor, options: options, query: query.Encode()}
-}
-
-// run passes one batch after another to process until that returns false, and reports the results of each with the next take.
-func (consumer *consumer) run(ctx context.Context, process func(*taken, *lease) (bool, error)) error {
-	var last *lease
-	finishLast := func() {
-		if last != nil {
-			_ = consumer.finish(ctx, last)
-			last = nil
+	consumer.keeper.stop(ctx)
+	defer func() {
+		if slices.ContainsFunc(consumer.held, func(lease *lease) bool { return !lease.isFinished.Load() }) {
+			consumer.keeper.start(ctx)
 		}
+	}()
+	if consumer.worker == nil {
+		consumer.finishAll()
 	}
-	defer finishLast()
-	for ctx.Err() == nil {
-		consumer.connection.leaveLonePeer(ctx, finishLast)
-		answer, lease, err := consumer.take(ctx, takeRequest{size: consumer.options.Size, done: last, patience: forever})
-		if err != nil {
-			if last != nil && ctx.Err() != nil {
-				// The peer has probably got the acknowledgement, and will refuse a second one.
-				last.isReported.Store(true)
+	var conflictSince time.Time
+	for {
+		consumer.leaveLonePeer(ctx)
+		lease, err := consumer.poll(ctx, deadline)
+		if err == nil {
+			if lease != nil || hasPassed(deadline) {
+				return lease, nil
 			}
-			return err
-		}
-		if last = lease; lease == nil {
+			conflictSince = time.Time{}
 			continue
 		}
-		if goesOn, err := process(answer, lease); err != nil || !goesOn {
-			return err
+		if ctx.Err() != nil {
+			return nil, contextError(ctx)
 		}
-		lease.stop()
-	}
-	return contextError(ctx)
-}
-
-// take returns the next batch and its running lease, which is nil if the batch is empty.
-func (consumer *consumer) take(ctx context.Context, what takeRequest) (answer *taken, lease *lease, err error) {
-	connection := consumer.connection
-	attempt := func() (err error) {
-		if answer, err = consumer.sendTake(ctx, what); err != nil {
-			if !what.until.IsZero() && time.Now().After(what.until) && connection.isStandby() {
-				connection.client.warnRarely(errStandby.Error(), "peer", connection.last.servedBy)
-				return errStandby
-			}
-			return err
+		conflictSince = cmp.Or(conflictSince, time.Now())
+		if !isFilterConflict(err) || consumer.worker == nil && time.Since(conflictSince) > conflictPatience {
+			return nil, explainOldPeer(err)
 		}
-		if what.patience == forever {
-			connection.isEstablished = true
-		}
-		if what.size > 0 && len(answer.Events) > 0 {
-			lease = newLease(connection, consumer.cursor, answer, consumer.options)
-			lease.keepAlive(ctx)
-		}
-		return nil
-	}
-	err = connection.retry(ctx, what.patience, attempt)
-	for began := time.Now(); what.size > 0 && isFilterConflict(err) && time.Since(began) < conflictPatience; {
-		if err = consumer.awaitFilter(ctx, err); err == nil {
-			err = connection.retry(ctx, what.patience, attempt)
+		// The finished batches stay, because a take for no events may succeed where one for events is refused.
+		consumer.giveUp(false)
+		consumer.connection.client.warnRarely("the consumer waits until those with another filter have gone", "cursor", consumer.cursor, "error", err)
+		if err := sleep(ctx, conflictPause); err != nil {
+			return nil, err
 		}
 	}
-	if err != nil {
-		return nil, nil, explainOldPeer(err)
-	}
-	if what.done != nil && !answer.Acknowledged {
-		what.done.reportLoss()
-	}
-	return answer, lease, nil
 }
 
-// awaitFilter is the pause after a take that was refused because other consumers use the cursor with another filter.
-func (consumer *consumer) awaitFilter(ctx context.Context, conflict error) error {
-	client := consumer.connection.client
-	client.warnRarely("the consumer waits until those with another filter have gone", "cursor", consumer.cursor, "error", conflict)
-	return sleep(ctx, conflictPause)
-}
-
-// explainOldPeer asks for an upgrade if the peer is too old for an option. It returns any other error as it is.
-func explainOldPeer(err error) error {
-	if isUnknownParameter(err, "erasures") {
-		refusalOf(err).Reason = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
-	}
-	if isUnknownParameter(err, "registerPattern") {
-		refusalOf(err).Reason = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer"
-	}
-	return err
-}
-
-// sendTake makes one attempt. It needs the mutex of the connection.
-func (consumer *consumer) sendTake(ctx context.Context, what takeRequest) (*taken, error) {
-	connection, wait := consumer.connection, consumer.chooseWait(what)
-	if what.isConcurrent && consumer.repeats > 0 {
-		// At a peer up to 0.2.0, a failing transaction would otherwise bring the rest of its batch back every time.
-		what.size, consumer.repeats = 1, consumer.repeats-1
-	}
-	path := cursorPath(consumer.cursor) + "/take?" + consumer.query + what.parameters + "&wait=" + milliseconds(wait) + "&max=" + strconv.Itoa(what.size)
-	if what.done != nil {
-		parameters, isComplete := what.done.done()
-		if path += parameters; !isComplete {
-			consumer.repeats += len(what.done.results.events)
-			connection.client.warnRarely("this peer is of version 0.2.0 or older and takes acknowledgements only from the start of a batch, " +
-				"so processed transactions come again: upgrade the peer")
-		}
-	}
-	if what.size > 0 && connection.takesOver {
-		path += "&takeOver=true"
-	}
-	downloading, endDownload := context.WithCancel(ctx)
-	defer endDownload()
-	observer := &arrivingBatch{ctx: downloading, consumer: consumer, held: what.held}
-	var answer taken
-	switch err := connection.call(ctx, request{method: http.MethodPost, path: path, wait: wait, observer: observer}, &answer); {
-	case connection.learnLack(err, "results"):
-		return consumer.sendTake(ctx, what)
-	case err != nil:
-		return nil, cmp.Or(contextError(ctx), err)
-	case answer.Events == nil:
-		return nil, &UnavailableError{Reason: "the answer has no events: check that the address is that of a peer"}
-	}
-	if answer.Warning != "" {
-		connection.client.warnRarely(answer.Warning)
-	}
-	return &answer, nil
-}
-
-func (consumer *consumer) chooseWait(what takeRequest) time.Duration {
-	wait := takeWait
-	switch {
-	case what.size == 0:
-		wait = 0
-	case consumer.connection.client.tls != nil:
-		wait = failoverWait
-	}
-	if !what.until.IsZero() {
-		wait = min(wait, max(time.Until(what.until), 0))
-	}
-	return wait
-}
-
-// finish reports the results of a batch even after ctx has ended. What is not processed goes to another consumer at once.
-func (consumer *consumer) finish(ctx context.Context, lease *lease) error {
-	lease.stop()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reportTimeout)
+// leave reports the results of all batches, even after ctx has ended. What is not processed goes to another consumer at once.
+func (consumer *consumer) leave(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
-	answer, _, err := consumer.take(ctx, takeRequest{done: lease, patience: leavePatience})
-	if err != nil {
-		lease.reportLoss()
-		return err
-	}
-	if !answer.Acknowledged {
-		return ErrLeaseLost
+	consumer.keeper.stop(ctx)
+	consumer.finishAll()
+	for len(consumer.held) > 0 {
+		if err := consumer.connection.retry(ctx, leavePatience, func() error { return consumer.sendDue(ctx) }); err != nil {
+			consumer.giveUp(true)
+			return err
+		}
 	}
 	return nil
 }
 
-func (consumer *consumer) newDelivery(answer *taken, lease *lease) *delivery {
-	return &delivery{
-		client: consumer.connection.client, address: lease.address,
-		cursor: cmp.Or(answer.Cursor, consumer.cursor), duplicateWindowMs: answer.DuplicateWindowMs,
+// poll asks for a batch until a peer has answered.
+func (consumer *consumer) poll(ctx context.Context, deadline time.Time) (lease *lease, err error) {
+	connection, patience := consumer.connection, forever
+	if !deadline.IsZero() {
+		if patience = max(time.Until(deadline), 0); connection.client.tls != nil {
+			patience += failoverPeriod
+		}
+	}
+	var grace time.Duration
+	if consumer.worker != nil {
+		grace = workerGrace
+	}
+	err = connection.retry(ctx, patience, func() (err error) {
+		ctx, end := withGrace(ctx, grace)
+		defer end()
+		lease, err = consumer.attempt(ctx, takeRequest{size: consumer.options.Size, deadline: deadline})
+		if err != nil && hasPassed(deadline) && connection.isStandby() {
+			connection.client.warnRarely(errStandby.Error(), "peer", connection.last.servedBy)
+			return errStandby
+		}
+		return err
+	})
+	connection.isEstablished = connection.isEstablished || err == nil && deadline.IsZero()
+	return lease, err
+}
+
+// leaveLonePeer moves to a linked peer if this one is alone. A worker takes its batches along, and another consumer returns them.
+func (consumer *consumer) leaveLonePeer(ctx context.Context) {
+	consumer.connection.leaveLonePeer(ctx, func() {
+		if consumer.worker != nil {
+			consumer.mustResume = true
+		} else {
+			_ = consumer.leave(ctx)
+		}
+	})
+}
+
+func (consumer *consumer) measureIdleTime() time.Duration {
+	if consumer.mustResume || consumer.worker.hasSolvedProblem() {
+		return 0
+	}
+	idle := forever
+	for _, lease := range consumer.held {
+		idle = min(idle, lease.timeToRequest())
+	}
+	return idle
+}
+
+// keep sends the requests that are due. Only a worker retries at once, because the next peer waits just briefly for it to resume.
+func (consumer *consumer) keep(pauses, requests context.Context) {
+	connection := consumer.connection
+	attempt := func() error { return consumer.sendDue(requests) }
+	if consumer.worker != nil {
+		consumer.leaveLonePeer(requests)
+		if connection.retry(pauses, forever, attempt) != nil && pauses.Err() == nil {
+			consumer.giveUp(true)
+		}
+		return
+	}
+	_ = connection.retry(pauses, 0, attempt)
+	if client := connection.client; connection.wantsToLeave() && client.linkedPeers.poll(client, connection.address()) {
+		// The other peers give the rest of the batch to another consumer.
+		for _, lease := range consumer.held {
+			lease.close()
+		}
 	}
 }
 
-// notify passes a gap or an erasure to its callback, and then acknowledges it.
-func (consumer *consumer) notify(answer *taken, lease *lease, index int) error {
-	err := answer.Events[index].notify(consumer.options)
-	if err == nil {
-		lease.results.settle(index, acknowledged, "")
+// sendDue is an attempt that takes no events.
+func (consumer *consumer) sendDue(ctx context.Context) error {
+	_, err := consumer.attempt(ctx, takeRequest{})
+	return err
+}
+
+// attempt sends the requests that are due, and then the wanted take. It returns early if a batch must be resumed first.
+func (consumer *consumer) attempt(ctx context.Context, wanted takeRequest) (_ *lease, err error) {
+	defer func() {
+		var unavailable *UnavailableError
+		if consumer.worker != nil && errors.As(err, &unavailable) && consumer.connection.last.status != http.StatusTooManyRequests {
+			consumer.mustResume = true
+		}
+	}()
+	if err := consumer.resume(ctx); err != nil {
+		return nil, err
+	}
+	for _, lease := range slices.Clone(consumer.held) {
+		switch {
+		case lease.isFinished.Load() && wanted.done == nil:
+			// A take reports one batch.
+			wanted.done = lease
+		case lease.isFinished.Load():
+			_, err = consumer.exchange(ctx, takeRequest{done: lease})
+		case lease.timeToRequest() <= 0:
+			err = consumer.extend(ctx, lease)
+		}
+		if err != nil || consumer.mustResume {
+			return nil, err
+		}
+	}
+	if wanted.size == 0 && wanted.done == nil && !consumer.worker.hasSolvedProblem() {
+		return nil, nil
+	}
+	return consumer.exchange(ctx, wanted)
+}
+
+// resume tells the peer which transactions the worker has begun, so that no other worker gets them.
+func (consumer *consumer) resume(ctx context.Context) error {
+	if consumer.mustResume && consumer.canResume() {
+		lost, err := consumer.sendResume(ctx, consumer.listClaimed(nil))
+		if err != nil {
+			return err
+		}
+		for _, lease := range lost {
+			consumer.lose(lease)
+		}
+	}
+	consumer.mustResume = false
+	return nil
+}
+
+func (consumer *consumer) extend(ctx context.Context, lease *lease) error {
+	isHeld, err := lease.extend(ctx)
+	if isHeld {
+		lease.refusals = 0
+	} else if err == nil {
+		consumer.noteRefusal(lease)
 	}
 	return err
 }
 
-// backOff waits before a failure is reported, because without parking the peer repeats the transaction at once.
-func (consumer *consumer) backOff(ctx context.Context) error {
-	if consumer.options.ParkAfter != 0 {
-		return nil
+// exchange sends one take, and returns the batch that it has leased, if any.
+func (consumer *consumer) exchange(ctx context.Context, what takeRequest) (*lease, error) {
+	what.others = consumer.listClaimed(what.done)
+	answer, err := consumer.sendTake(ctx, what)
+	if err != nil {
+		if what.done != nil && what.size > 0 && (ctx.Err() != nil || isFilterConflict(err)) {
+			// The peer has probably got the acknowledgement, and will refuse a second one.
+			what.done.isReported = true
+		}
+		return nil, err
 	}
-	return sleep(ctx, consumer.options.Backoff)
+	if what.done != nil && answer.Acknowledged {
+		what.done.isAccepted = true
+		consumer.forget(what.done)
+	}
+	if what.done != nil && !answer.Acknowledged {
+		consumer.noteRefusal(what.done)
+	} else if answer.Resume {
+		for _, lease := range what.others {
+			consumer.noteRefusal(lease)
+		}
+	}
+	if what.size == 0 || len(answer.Events) == 0 {
+		return nil, nil
+	}
+	lease := newLease(consumer.cursorClient, answer)
+	consumer.held = append(consumer.held, lease)
+	return lease, nil
 }
+
+// listClaimed returns the batches that the peer should keep for this consumer, except for one.
+func (consumer *consumer) listClaimed(except *lease) []*lease {
+	return slices.DeleteFunc(slices.Clone(consumer.held), func(lease *lease) bool { return lease == except || !lease.isClaimed() })
+}
+
+func (consumer *consumer) finishAll() {
+	for _, lease := range consumer.held {
+		lease.isFinished.Store(true)
+	}
+}
+
+// noteRefusal is called when the peer does not know a batch.
+func (consumer *consumer) noteRefusal(lease *lease) {
+	lease.refusals++
+	if consumer.canResume() && lease.refusals <= resumptionsMax && !lease.isReported {
+		consumer.mustResume = true
+	} else {
+		consumer.lose(lease)
+	}
+}
+
+// giveUp loses all batches if they could not be resumed, and otherwise perhaps the finished ones.
+func (consumer *consumer) giveUp(includesFinished bool) {
+	for _, lease := range slices.Clone(consumer.held) {
+		if consumer.mustResume || includesFinished && lease.isFinished.Load() {
+			consumer.lose(lease)
+		}
+	}
+	consumer.mustResume = false
+}
+
+// lose keeps an unfinished batch for one attempt to report it, because a peer may accept results after it has refused an extension.
+func (consumer *consumer) lose(lease *lease) {
+	lease.reportLoss()
+	if lease.isFinished.Load() {
+		consumer.forget(lease)
+	}
+}
+
+func (consumer *consumer) forget(ended *lease) {
+	consumer.held = slices.DeleteFunc(consumer.held, func(lease *lease) bool { return lease == ended })
+}
+
+func hasPassed(deadline time.Time) bool { return !deadline.IsZero() && !time.Now().Before(deadline) }

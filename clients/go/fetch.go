@@ -67,74 +67,61 @@ func (client *Client) Fetch(ctx context.Context, cursor string, options FetchOpt
 	consumer := newConsumer(client.acquire(), cursor, SubscribeOptions{
 		Registers: options.Registers, RegisterPatterns: options.RegisterPatterns,
 		Start: options.Start, OnMissed: options.OnMissed, OnErasure: options.OnErasure,
-		Lease: cmp.Or(options.Lease, defaultLease), WorkMax: options.WorkMax, ParkAfter: options.ParkAfter, Backoff: options.Backoff,
-	})
+		Lease: cmp.Or(options.Lease, defaultLease), Size: cmp.Or(options.Size, defaultSize), WorkMax: options.WorkMax,
+		ParkAfter: options.ParkAfter, Backoff: options.Backoff,
+	}, nil)
+	leave := func() error {
+		defer client.release(consumer.connection)
+		return consumer.leave(ctx)
+	}
 	defer func() {
 		// A batch with transactions keeps the connection until it is closed.
 		if fetched == nil || fetched.finish == nil {
-			client.release(consumer.connection)
+			_ = leave()
 		}
 	}()
-	what := takeRequest{size: cmp.Or(options.Size, defaultSize), until: time.Now().Add(cmp.Or(options.Timeout, defaultFetchTimeout))}
-	for {
-		if what.patience = time.Until(what.until); client.tls != nil {
-			what.patience = max(what.patience, 0) + failoverPeriod
-		}
-		consumer.connection.leaveLonePeer(ctx, nil)
-		answer, lease, err := consumer.take(ctx, what)
-		if err == errStandby {
-			return &FetchedBatch{}, nil
-		}
-		if lease != nil {
-			fetched, err = openBatch(ctx, consumer, answer, lease)
-		}
-		if fetched != nil || err != nil {
-			return fetched, err
-		}
-		if !time.Now().Before(what.until) {
-			return &FetchedBatch{}, nil
-		}
-	}
-}
-
-// openBatch handles the gaps and erasures at the start of a batch, and returns the transactions up to the next one.
-// If it returns none, it has ended the lease.
-func openBatch(ctx context.Context, consumer *consumer, answer *taken, lease *lease) (fetched *FetchedBatch, err error) {
-	defer func() {
-		if fetched == nil {
-			_ = consumer.finish(ctx, lease)
-		}
-	}()
-	for index, event := range answer.Events {
-		if event.isTransaction() {
-			return newFetchedBatch(ctx, consumer, answer, lease, index), nil
-		}
-		if err := consumer.notify(answer, lease, index); err != nil {
+	for deadline := time.Now().Add(cmp.Or(options.Timeout, defaultFetchTimeout)); ; {
+		lease, err := consumer.take(ctx, deadline)
+		if err != nil && err != errStandby {
 			return nil, err
 		}
+		// The gaps and erasures at the start of a batch are handled here.
+		for index := 0; lease != nil && index < len(lease.Events); index++ {
+			if lease.Events[index].isTransaction() {
+				return newFetchedBatch(lease, index, leave), nil
+			}
+			if err := lease.notify(index); err != nil {
+				return nil, err
+			}
+		}
+		if hasPassed(deadline) {
+			return &FetchedBatch{}, nil
+		}
 	}
-	return nil, nil
 }
 
-func newFetchedBatch(ctx context.Context, consumer *consumer, answer *taken, lease *lease, first int) *FetchedBatch {
+// newFetchedBatch has the transactions from first up to the next gap or erasure.
+func newFetchedBatch(lease *lease, first int, leave func() error) *FetchedBatch {
 	var (
 		isClosed atomic.Bool
 		left     atomic.Int64
 	)
 	finish := sync.OnceValue(func() error {
 		isClosed.Store(true)
-		defer consumer.connection.client.release(consumer.connection)
-		return consumer.finish(ctx, lease)
+		if err := leave(); err != nil || lease.isAccepted {
+			return err
+		}
+		return ErrLeaseLost
 	})
-	run := consumer.newDelivery(answer, lease)
+	run := lease.newDelivery()
 	run.isFetched = true
-	batch := answer.transactions(run, first, len(answer.Events))
+	batch := lease.transactions(run, first, len(lease.Events))
 	left.Store(int64(len(batch)))
 	run.settle = func(index int, result outcome, reason string) {
 		switch {
 		case !lease.results.settle(index, result, reason):
 		case isClosed.Load():
-			run.client.warnRarely("Ack or Fail was called after the batch was closed, so the transaction comes again", "cursor", consumer.cursor)
+			run.client.warnRarely("Ack or Fail was called after the batch was closed, so the transaction comes again", "cursor", lease.client.cursor)
 		case left.Add(-1) == 0:
 			_ = finish()
 		}
@@ -144,6 +131,6 @@ func newFetchedBatch(ctx context.Context, consumer *consumer, answer *taken, lea
 			slog.Warn("a fetched batch was not closed, which has held up its transactions: call Close", "cursor", cursor)
 			go finish()
 		}
-	}, consumer.cursor)
+	}, lease.client.cursor)
 	return &FetchedBatch{Transactions: batch, delivery: run, finish: finish}
 }

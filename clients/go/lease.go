@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -11,183 +12,204 @@ import (
 	"time"
 )
 
-const (
-	// extendPauseMax bounds the work that is repeated after a crash, because each extension saves the progress.
-	extendPauseMax = 2 * time.Second
-	// reportTimeout is how long a silent peer can hold up the end of a batch. Guess: far more than a write to a busy disk.
-	reportTimeout = 10 * time.Second
-)
+// extendPauseMax bounds the work that is repeated after a crash, because each extension saves the progress.
+const extendPauseMax = 2 * time.Second
 
-// lease is a batch that a consumer works on. Either keepAlive or a worker extends it.
+// lease is a batch that a consumer holds: which of its events have begun, their results, and how long the peer reserves it.
 type lease struct {
-	connection    *connection
-	cursor, batch string
+	*taken
+	client *cursorClient
 	// address is that of the peer that gave the batch.
-	address           string
-	duration, workMax time.Duration
-	results           *batchResults
-	// stop ends the extensions of keepAlive, and waits for the last one.
-	stop func()
+	address string
+	results *batchResults
+	// isFinished says that no event runs or will begin, so the results can be reported.
+	isFinished atomic.Bool
 
-	// countsAttempts says that the peer accepts failed and reason; peers before 0.2.0 refuse them.
-	countsAttempts bool
-	// isRenewed ends when the work makes no progress, or the peer turns out to be too old for extensions.
-	isRenewed bool
-	// extensionDue is the time of the next extension. Like isRenewed, it belongs to the goroutine that extends the lease.
+	// These fields belong to the goroutine that has the connection.
 	extensionDue time.Time
-	// isReported says that no warning of its loss is due any more.
-	isReported atomic.Bool
-	// isAbandoned says that the lease is lost, or that its peer is alone while a linked one answers.
-	isAbandoned atomic.Bool
-	extended    atomic.Pointer[time.Time]
+	// isRenewed ends when the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions.
+	isRenewed bool
+	// refusals counts how often in a row a peer has not known the batch.
+	refusals int
+	// isAccepted says that the peer has the final results.
+	isAccepted bool
+	isLost     bool
+	// isReported says that no warning of its loss is due any more, and that it is not resumed.
+	isReported bool
+
+	// mutex guards the remaining fields.
+	mutex    sync.Mutex
+	extended time.Time
+	hasBegun []bool
+	isClosed bool
 }
 
-// newLease needs the mutex of the connection.
-func newLease(connection *connection, cursor string, answer *taken, options SubscribeOptions) *lease {
+func newLease(client *cursorClient, answer *taken) *lease {
 	lease := &lease{
-		connection: connection, cursor: cursor, batch: answer.Batch, address: connection.address(),
-		duration: options.Lease, workMax: options.WorkMax, isRenewed: true,
-		results:        newBatchResults(len(answer.Events)),
-		countsAttempts: slices.ContainsFunc(answer.Events, func(each event) bool { return each.Attempt > 0 }),
+		taken: answer, client: client, address: client.connection.address(), results: newBatchResults(len(answer.Events)),
+		isRenewed: true, extended: time.Now(), hasBegun: make([]bool, len(answer.Events)),
 	}
-	now := time.Now()
-	lease.extended.Store(&now)
 	lease.scheduleExtension()
 	return lease
 }
 
-func (lease *lease) scheduleExtension() {
-	lease.extensionDue = time.Now().Add(min(lease.duration/3, extendPauseMax))
+// begin returns whether an event may begin, and then counts it as begun. Once half of the lease has passed without an extension,
+// another consumer may soon get the batch, so its rest is asked for again.
+func (lease *lease) begin(index int) bool {
+	lease.mutex.Lock()
+	defer lease.mutex.Unlock()
+	lease.hasBegun[index] = !lease.isClosed && (index == 0 || time.Since(lease.extended) <= lease.client.options.Lease/2)
+	return lease.hasBegun[index]
 }
 
-// keepAlive extends the lease in the background until stop is called.
-func (lease *lease) keepAlive(ctx context.Context) {
-	// A program may finish its work after ctx has ended.
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stopping, stopped := make(chan struct{}), make(chan struct{})
-	lease.stop = sync.OnceFunc(func() {
-		defer cancel()
-		defer time.AfterFunc(reportTimeout, cancel).Stop()
-		close(stopping)
-		<-stopped
-	})
-	go func() {
-		defer close(stopped)
-		for {
-			select {
-			case <-stopping:
-				if lease.hasSeveralReasons() {
-					lease.extendInBackground(ctx)
-				}
-				return
-			case <-time.After(time.Until(lease.extensionDue)):
-			}
-			if !lease.extendInBackground(ctx) {
-				return
-			}
+// close lets no further event begin. The rest comes again from the peer.
+func (lease *lease) close() {
+	lease.mutex.Lock()
+	defer lease.mutex.Unlock()
+	lease.isClosed = true
+}
+
+// postpone takes back the beginning of an event, and closes the batch.
+func (lease *lease) postpone(index int) {
+	lease.mutex.Lock()
+	defer lease.mutex.Unlock()
+	lease.hasBegun[index] = false
+	lease.isClosed = true
+}
+
+// listBegunIDs returns, for each event, the id of a begun transaction or an empty string.
+func (lease *lease) listBegunIDs() []string {
+	lease.mutex.Lock()
+	defer lease.mutex.Unlock()
+	ids := make([]string, len(lease.Events))
+	for index, event := range lease.Events {
+		// A failure that a peer has accepted must not count twice.
+		if event.isTransaction() && lease.hasBegun[index] && !lease.results.isFailureSent(index) {
+			ids[index] = event.ID
 		}
-	}()
+	}
+	return ids
+}
+
+func (lease *lease) newDelivery() *delivery {
+	return &delivery{
+		client: lease.client.connection.client, address: lease.address,
+		cursor: cmp.Or(lease.Cursor, lease.client.cursor), duplicateWindowMs: lease.DuplicateWindowMs,
+	}
+}
+
+// notify passes a gap or an erasure to its callback, and then acknowledges it.
+func (lease *lease) notify(index int) error {
+	err := lease.Events[index].notify(lease.client.options)
+	if err == nil {
+		lease.results.settle(index, acknowledged, "")
+	}
+	return err
+}
+
+// backOff waits before a failure is reported, because without parking the peer repeats the transaction at once.
+func (lease *lease) backOff(ctx context.Context) error {
+	if lease.client.options.ParkAfter != 0 {
+		return nil
+	}
+	return sleep(ctx, lease.client.options.Backoff)
+}
+
+// isClaimed is false for a lost batch, and for one without progress, which is left to other workers until it is finished.
+func (lease *lease) isClaimed() bool {
+	return lease.isRenewed || lease.isFinished.Load() && !lease.isLost
+}
+
+// timeToRequest returns the time until the batch must be extended or reported.
+func (lease *lease) timeToRequest() time.Duration {
+	switch {
+	case lease.isFinished.Load():
+		return 0
+	case lease.isRenewed:
+		return time.Until(lease.extensionDue)
+	}
+	return forever
+}
+
+func (lease *lease) scheduleExtension() {
+	lease.extensionDue = time.Now().Add(min(lease.client.options.Lease/3, extendPauseMax))
 }
 
 // hasSeveralReasons says that an extension must precede the take that ends the batch, because a take carries only one reason.
 func (lease *lease) hasSeveralReasons() bool { return lease.results.report(false).isPartial }
 
-// extendInBackground returns whether to extend again.
-func (lease *lease) extendInBackground(ctx context.Context) bool {
-	connection := lease.connection
-	connection.mutex.Lock()
-	defer connection.mutex.Unlock()
-	err := lease.extend(ctx)
-	if _, isTemporary := connection.prepareRetry(err); isTemporary || ctx.Err() != nil {
-		return isTemporary
-	}
-	if err != nil {
-		lease.reportLoss()
-		return false
-	}
-	if client := connection.client; connection.wantsToLeave() && client.linkedPeers.poll(client, connection.address()) {
-		lease.isAbandoned.Store(true)
-	}
-	return lease.isRenewed
-}
-
-// extend makes one attempt, and returns ErrLeaseLost if the peer does not know the batch. It needs the mutex of the connection.
-func (lease *lease) extend(ctx context.Context) error {
+// extend makes one attempt. It returns false without an error if the peer does not know the batch.
+func (lease *lease) extend(ctx context.Context) (isHeld bool, err error) {
 	defer lease.scheduleExtension()
-	if stalled := lease.results.sinceProgress(); stalled > lease.workMax {
-		slog.Warn("the lease is no longer extended, because the work makes no progress", "cursor", lease.cursor, "for", stalled)
+	if stalled := lease.results.sinceProgress(); stalled > lease.client.options.WorkMax {
+		slog.Warn("the lease is no longer extended, because the work makes no progress", "cursor", lease.client.cursor, "for", stalled)
 		lease.isRenewed = false
-		return nil
+		return true, nil
 	}
 	began := time.Now()
-	err := lease.sendProgress(ctx)
-	switch status := refusalOf(err).Status; {
-	case err == nil:
-		lease.extended.Store(&began)
-	case status == http.StatusUnauthorized:
-		// The token may be renewed.
-	case status == http.StatusNotFound:
-		// At a peer before 0.2.0, the lease runs to its end.
-		lease.isRenewed = false
-	case status != 0:
-		return ErrLeaseLost
-	default:
-		return err
+	isHeld, err = lease.sendProgress(ctx)
+	if status := refusalOf(err).Status; status != 0 {
+		// After a 401, the token may be renewed. A peer before 0.2.0 answers 404, and lets the lease run to its end.
+		lease.isRenewed = lease.isRenewed && status != http.StatusNotFound
+		return status == http.StatusUnauthorized || status == http.StatusNotFound, nil
 	}
-	return nil
+	if isHeld {
+		lease.mutex.Lock()
+		defer lease.mutex.Unlock()
+		lease.extended = began
+	}
+	return isHeld, err
 }
 
 // sendProgress extends the lease with the results so far, in one request for each reason.
-func (lease *lease) sendProgress(ctx context.Context) error {
+func (lease *lease) sendProgress(ctx context.Context) (isExtended bool, err error) {
+	connection := lease.client.connection
 	for {
 		report := lease.results.report(false)
-		path := fmt.Sprintf("%s/extend?batch=%s&lease=%s", cursorPath(lease.cursor), lease.batch, milliseconds(lease.duration))
-		hasOutcomes := report.needsOutcomes && !lease.connection.lacks("results")
+		path := lease.client.formatExtension(lease.Batch)
+		hasOutcomes := report.needsOutcomes && !connection.lacks("results")
 		if hasOutcomes {
 			path += "&results=" + report.outcomes + report.reasonParameter()
 		} else {
 			path += fmt.Sprintf("&processed=%d", report.processed)
 		}
 		var answer struct{ Extended *bool }
-		switch err := lease.connection.call(ctx, request{method: http.MethodPost, path: path}, &answer); {
-		case lease.connection.learnLack(err, "results"):
+		switch err := connection.call(ctx, request{method: http.MethodPost, path: path}, &answer); {
+		case connection.learnLack(err, "results"):
 			continue
 		case err != nil:
-			return err
+			return false, err
 		case answer.Extended == nil:
-			return &UnavailableError{Reason: "the answer has no extended: check that the address is that of a peer"}
-		case !*answer.Extended:
-			return ErrLeaseLost
-		case !hasOutcomes:
-			return nil
+			return false, &UnavailableError{Reason: "the answer has no extended: check that the address is that of a peer"}
+		case !*answer.Extended || !hasOutcomes:
+			return *answer.Extended, nil
 		}
 		if lease.results.noteSent(report); !report.isPartial {
-			return nil
+			return true, nil
 		}
 	}
-}
-
-// isAtRisk says that another consumer may get the rest of the batch.
-func (lease *lease) isAtRisk() bool {
-	return lease.isAbandoned.Load() || time.Since(*lease.extended.Load()) > lease.duration/2
 }
 
 // reportLoss gives the lease up, with a warning.
 func (lease *lease) reportLoss() {
-	lease.isAbandoned.Store(true)
-	if !lease.isReported.Swap(true) {
-		slog.Warn(ErrLeaseLost.Error(), "cursor", lease.cursor, "batch", lease.batch)
+	lease.close()
+	if !lease.isReported {
+		slog.Warn(ErrLeaseLost.Error(), "cursor", lease.client.cursor, "batch", lease.Batch)
 	}
+	lease.isRenewed = false
+	lease.isLost = true
+	lease.isReported = true
 }
 
-// done returns the parameters of a take that end the batch, and whether they tell all results. It needs the mutex of the connection.
-func (lease *lease) done() (string, bool) {
+// formatDone returns the parameters of a take that end the batch, and whether they tell all results.
+func (lease *lease) formatDone() (string, bool) {
 	report := lease.results.report(true)
-	if report.needsOutcomes && !lease.connection.lacks("results") {
-		return "&done=" + lease.batch + "&results=" + report.outcomes + report.reasonParameter(), true
+	if report.needsOutcomes && !lease.client.connection.lacks("results") {
+		return "&done=" + lease.Batch + "&results=" + report.outcomes + report.reasonParameter(), true
 	}
-	parameters := fmt.Sprintf("&done=%s&processed=%d", lease.batch, report.processed)
-	if lease.countsAttempts {
+	parameters := fmt.Sprintf("&done=%s&processed=%d", lease.Batch, report.processed)
+	// Peers before 0.2.0 count no attempts, and refuse failed and reason.
+	if slices.ContainsFunc(lease.Events, func(each event) bool { return each.Attempt > 0 }) {
 		parameters += fmt.Sprintf("&failed=%d", report.failed)
 		if report.failed > 0 {
 			parameters += report.reasonParameter()

@@ -38,7 +38,7 @@ type SubscribeOptions struct {
 func (client *Client) Subscribe(ctx context.Context, cursor string, options SubscribeOptions) iter.Seq2[*Transaction, error] {
 	options.Size = cmp.Or(options.Size, defaultSize)
 	return func(yield func(*Transaction, error) bool) {
-		if err := iterate(ctx, newConsumer(newConnection(client), cursor, options), 1, func(run Batch) bool { return yield(run[0], nil) }); err != nil {
+		if err := client.iterate(ctx, cursor, options, 1, func(run Batch) bool { return yield(run[0], nil) }); err != nil {
 			yield(nil, err)
 		}
 	}
@@ -49,55 +49,67 @@ func (client *Client) Subscribe(ctx context.Context, cursor string, options Subs
 func (client *Client) Batches(ctx context.Context, cursor string, options SubscribeOptions) iter.Seq2[Batch, error] {
 	options.Size = cmp.Or(options.Size, 1000)
 	return func(yield func(Batch, error) bool) {
-		if err := iterate(ctx, newConsumer(newConnection(client), cursor, options), options.Size, func(run Batch) bool { return yield(run, nil) }); err != nil {
+		if err := client.iterate(ctx, cursor, options, options.Size, func(run Batch) bool { return yield(run, nil) }); err != nil {
 			yield(nil, err)
 		}
 	}
 }
 
 // iterate passes runs of at most runMax transactions to yield, until that returns false.
-func iterate(ctx context.Context, consumer *consumer, runMax int, yield func(Batch) bool) error {
-	ctx, end := consumer.connection.client.calls.begin(ctx)
+func (client *Client) iterate(ctx context.Context, cursor string, options SubscribeOptions, runMax int, yield func(Batch) bool) error {
+	ctx, end := client.calls.begin(ctx)
 	defer end()
+	consumer := newConsumer(newConnection(client), cursor, options, nil)
 	defer consumer.connection.close()
-	return consumer.run(ctx, func(answer *taken, lease *lease) (bool, error) {
-		// The rest of a lease that is at risk is asked for again, so that two consumers do not work on it.
-		for index := 0; index < len(answer.Events) && (index == 0 || !lease.isAtRisk()); {
-			if contextError(ctx) == ErrShutdown {
-				return false, ErrShutdown
-			}
-			run := consumer.newDelivery(answer, lease)
-			run.settle = lease.results.settleInRun
-			batch := answer.transactions(run, index, runMax)
-			if len(batch) == 0 {
-				if err := consumer.notify(answer, lease, index); err != nil {
-					return false, err
-				}
-				index++
-				continue
-			}
-			lease.results.beginRun(index, len(batch))
-			goesOn, reason := yield(batch), run.failure.Load()
-			switch {
-			case run.isErased.Load() && len(batch) == 1:
-				// An erased transaction is processed whatever the caller reports: no attempt can succeed.
-				lease.results.endRun(acknowledged)
-				return goesOn, nil
-			case reason != nil:
-				logFailure(consumer.cursor, batch, *reason)
-				if goesOn {
-					return true, consumer.backOff(ctx)
-				}
-				return false, nil
-			case !goesOn:
-				if ctx.Err() != nil {
-					lease.results.endRun(unsettled)
-				}
-				return false, nil
-			}
-			lease.results.endRun(acknowledged)
-			index += len(batch)
+	defer consumer.leave(ctx)
+	for {
+		lease, err := consumer.take(ctx, time.Time{})
+		if err != nil {
+			return err
 		}
-		return true, nil
-	})
+		if goesOn, err := yieldRuns(ctx, lease, runMax, yield); err != nil || !goesOn {
+			return err
+		}
+	}
+}
+
+// yieldRuns works on a batch up to its first failure, and returns whether the caller's loop goes on.
+func yieldRuns(ctx context.Context, lease *lease, runMax int, yield func(Batch) bool) (bool, error) {
+	for index := 0; index < len(lease.Events) && lease.begin(index); {
+		if contextError(ctx) == ErrShutdown {
+			return false, ErrShutdown
+		}
+		run := lease.newDelivery()
+		run.settle = lease.results.settleInRun
+		batch := lease.transactions(run, index, runMax)
+		if len(batch) == 0 {
+			if err := lease.notify(index); err != nil {
+				return false, err
+			}
+			index++
+			continue
+		}
+		lease.results.beginRun(index, len(batch))
+		goesOn, reason := yield(batch), run.failure.Load()
+		switch {
+		case run.isErased.Load() && len(batch) == 1:
+			// An erased transaction is processed whatever the caller reports: no attempt can succeed.
+			lease.results.endRun(acknowledged)
+			return goesOn, nil
+		case reason != nil:
+			logFailure(lease.client.cursor, batch, *reason)
+			if goesOn {
+				return true, lease.backOff(ctx)
+			}
+			return false, nil
+		case !goesOn:
+			if ctx.Err() != nil {
+				lease.results.endRun(unsettled)
+			}
+			return false, nil
+		}
+		lease.results.endRun(acknowledged)
+		index += len(batch)
+	}
+	return true, nil
 }
