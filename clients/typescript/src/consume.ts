@@ -2,15 +2,17 @@
 
 import { setImmediate } from "node:timers/promises";
 import { Connection } from "./connection.js";
+import { Consumer } from "./consumer.js";
+import { BACKOFF_MS, BATCH_SIZE, CursorClient, LEASE_MS, type SubscribeOptions } from "./cursor-client.js";
 import { type ConnectionOf, Database, type DatabaseSource } from "./database.js";
 import type { Endpoint } from "./endpoint.js";
 import { checkCount } from "./errors.js";
 import { reportEvent, warnOfFailure } from "./events.js";
 import { HandlerRunner } from "./handler.js";
+import type { Lease } from "./lease.js";
 import { LinkedController, pause } from "./signals.js";
-import { BACKOFF_MS, BATCH_SIZE, LEASE_MS, type SubscribeOptions, Taker } from "./take.js";
 import { type Delivery, Transaction, type TransactionFields } from "./transaction.js";
-import { type HeldBatch, Worker } from "./worker.js";
+import { Worker } from "./worker.js";
 
 /** How long synchronous handlers may follow each other before timers and signals get a turn. Guess. */
 const TURN_MS = 10;
@@ -30,22 +32,13 @@ export interface ConsumeOptions<Source extends DatabaseSource | undefined = unde
   size?: number;
 }
 
-/** A batch whose handlers have been started in part or in full. */
-interface BatchWork {
-  batch: HeldBatch;
-  running: Set<Promise<void>>;
-  hasFailure: boolean;
-}
-
 export class Dispatcher<Source extends DatabaseSource | undefined> {
   readonly #runner: HandlerRunner;
-  readonly #options: SubscribeOptions;
+  readonly #size: number;
   readonly #stop: LinkedController;
   readonly #worker: Worker;
-  /** Earlier batches whose last handlers are running. */
-  readonly #finishing = new Set<Promise<void>>();
+  readonly #consumer: Consumer;
   readonly #errors: unknown[] = [];
-  #running = 0;
   #onHandlerEnd: (() => void) | undefined;
 
   constructor(
@@ -66,121 +59,109 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
     this.#runner = new HandlerRunner(options.handler, database);
     database?.tolerateIdleErrors();
     this.#stop = new LinkedController([options.signal, closed]);
-    this.#options = { ...options };
-    this.#worker = new Worker(new Taker(new Connection(endpoint), cursor, { ...options, leaseMs }), {
-      slots: concurrency,
-      size,
-      isOrdered: concurrency === 1 && !parkAfter,
-      countFreeSlots: () => concurrency - this.#running,
-      signal: this.#stop.signal,
-    });
+    this.#size = size;
+    this.#worker = new Worker(concurrency, concurrency === 1 && !parkAfter);
+    const terms = { ...options, leaseMs, signal: this.#stop.signal };
+    this.#consumer = new Consumer(new CursorClient(new Connection(endpoint), cursor, terms, this.#worker));
   }
 
   async run(): Promise<void> {
-    for (let batch = await this.#take(); batch; batch = await this.#take()) {
-      const work: BatchWork = { batch, running: new Set(), hasFailure: false };
-      await this.#dispatch(work).catch((error: unknown) => this.#abort(error));
-      await this.#awaitFewerThan(this.#worker.options.slots);
-      this.#finish(work);
+    for (let lease = await this.#take(); lease; lease = await this.#take()) {
+      await this.#dispatch(lease).catch((error: unknown) => this.#abort(error));
+      await this.#awaitFewerThan(this.#worker.slots);
+      this.#release(lease);
     }
-    await Promise.all(this.#finishing);
-    await this.#worker.close();
+    await this.#awaitFewerThan(1);
     this.#stop.release();
-    // Warnings are printed with the next tick, which an uncaught error of the caller would prevent.
-    await setImmediate();
+    await this.#consumer.close();
     if (this.#errors.length > 0) {
       throw this.#errors[0];
     }
   }
 
-  #take(): Promise<HeldBatch | undefined> {
-    return this.#worker.take().catch((error: unknown) => {
+  #take(): Promise<Lease | undefined> {
+    return this.#consumer.take(this.#size).catch((error: unknown) => {
       this.#abort(error);
       return undefined;
     });
   }
 
   /** Starts the handlers of a batch as slots become free. */
-  async #dispatch(work: BatchWork): Promise<void> {
-    const { batch } = work;
-    const { lease } = batch;
+  async #dispatch(lease: Lease): Promise<void> {
     let turnBeganMs = performance.now();
     for (const [index, event] of lease.events.entries()) {
-      await this.#awaitFewerThan(event.event === "transaction" ? this.#worker.options.slots : 1);
+      await this.#awaitFewerThan(event.event === "transaction" ? this.#worker.slots : 1);
       if (performance.now() - turnBeganMs > TURN_MS) {
         await setImmediate();
         turnBeganMs = performance.now();
       }
-      if (work.hasFailure && (this.#worker.options.isOrdered || !lease.connection.acceptsResults)) {
-        break;
-      }
-      if (batch.isClosed || this.#stop.signal.aborted || (index > 0 && lease.isAtRisk())) {
+      if (this.#stop.signal.aborted || !lease.mayBegin(index)) {
         break;
       }
       if (event.event === "transaction") {
-        this.#start(work, index, event);
+        this.#start(lease, index, event);
       } else {
-        await reportEvent(event, this.#options);
+        await reportEvent(event, this.#consumer.client.options);
         lease.results.acknowledge(index);
       }
     }
   }
 
-  #start(work: BatchWork, index: number, fields: TransactionFields): void {
-    this.#running += 1;
-    work.batch.begun.add(index);
-    const handling = this.#handle(work, index, fields)
+  #start(lease: Lease, index: number, fields: TransactionFields): void {
+    this.#worker.running += 1;
+    lease.users += 1;
+    lease.begun.add(index);
+    this.#handle(lease, index, fields)
       .catch((error: unknown) => this.#abort(error))
       .then(() => {
-        work.running.delete(handling);
-        this.#running -= 1;
+        this.#worker.running -= 1;
+        this.#release(lease);
         this.#onHandlerEnd?.();
       });
-    work.running.add(handling);
   }
 
-  async #handle(work: BatchWork, index: number, fields: TransactionFields): Promise<void> {
-    const { parkAfter, backoffMs = BACKOFF_MS } = this.#options;
-    const { batch } = work;
-    const delivery: Delivery = { ...batch.lease.delivery };
+  async #handle(lease: Lease, index: number, fields: TransactionFields): Promise<void> {
+    const { parkAfter, backoffMs = BACKOFF_MS } = this.#consumer.client.options;
+    const delivery: Delivery = { ...lease.delivery };
     const transaction = new Transaction(fields, delivery);
-    const outcome = await this.#runner.run(transaction, delivery, () => this.#worker.setProblem(""));
+    const outcome = await this.#runner.run(transaction, delivery, () => this.#endProblem());
     if (outcome.kind === "processed") {
       // Later transactions of the batch may be erased too.
-      batch.isClosed ||= !!delivery.isErased;
-      batch.lease.results.acknowledge(index);
+      lease.isClosed ||= !!delivery.isErased;
+      lease.results.acknowledge(index);
     } else if (outcome.kind === "postponed") {
-      batch.isClosed = true;
-      batch.begun.delete(index);
-      this.#worker.setProblem(`the database fails: ${outcome.reason}`);
+      lease.isClosed = true;
+      lease.begun.delete(index);
+      this.#worker.problem = `the database fails: ${outcome.reason}`;
       this.endpoint.warnRarely(`the database fails, and is tried again: ${outcome.reason}`);
       await pause(backoffMs, this.#stop.signal);
     } else {
-      work.hasFailure = true;
+      lease.isClosed ||= this.#worker.isOrdered || !lease.connection.acceptsResults;
       warnOfFailure(this.cursor, [transaction], outcome.reason);
       if (!parkAfter) {
         // Without parking, the peer repeats a transaction as soon as it learns of the failure.
         await pause(backoffMs, this.#stop.signal);
       }
-      batch.lease.results.fail(index, outcome.reason);
+      lease.results.fail(index, outcome.reason);
     }
   }
 
-  /** Hands a batch back to the worker when its last handler has ended. */
-  #finish({ batch, running }: BatchWork): void {
-    if (running.size === 0) {
-      this.#worker.finish(batch);
-      return;
+  #release(lease: Lease): void {
+    lease.users -= 1;
+    if (lease.isFinished) {
+      this.#consumer.wake();
     }
-    const finishing = Promise.all(running).then(() => {
-      this.#worker.finish(batch);
-      this.#finishing.delete(finishing);
-    });
-    this.#finishing.add(finishing);
+  }
+
+  #endProblem(): void {
+    this.#worker.problem = "";
+    if (this.#worker.hasSolvedProblem) {
+      this.#consumer.wake();
+    }
   }
 
   async #awaitFewerThan(handlers: number): Promise<void> {
-    while (this.#running >= handlers) {
+    while (this.#worker.running >= handlers) {
       await new Promise<void>((resolve) => {
         this.#onHandlerEnd = resolve;
       });

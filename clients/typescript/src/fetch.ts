@@ -1,12 +1,11 @@
 /** Takes a single batch, whose transactions the program acknowledges or fails one by one. */
 
-import { FAILOVER_PERIOD_MS } from "./connection.js";
 import { Consumer } from "./consumer.js";
+import { BATCH_SIZE, CursorClient, LEASE_MS, type SubscribeOptions } from "./cursor-client.js";
 import { checkCount } from "./errors.js";
 import { reportEvent } from "./events.js";
 import type { Lease } from "./lease.js";
 import type { Pool } from "./pool.js";
-import { BATCH_SIZE, LEASE_MS, type SubscribeOptions } from "./take.js";
 import { type Delivery, Transaction } from "./transaction.js";
 
 const TIMEOUT_MS = 5_000;
@@ -38,14 +37,12 @@ export async function fetchBatch(pool: Pool, cursor: string, options: FetchOptio
   const { size = BATCH_SIZE, timeoutMs = TIMEOUT_MS, leaseMs = LEASE_MS, signal } = options;
   checkCount("size", size);
   const connection = pool.acquire();
-  const consumer = new Consumer(connection, cursor, { ...options, leaseMs });
-  const finish = () => consumer.finishBatch().then(() => pool.release(connection));
+  const consumer = new Consumer(new CursorClient(connection, cursor, { ...options, leaseMs }));
+  const finish = () => consumer.leave().then(() => pool.release(connection));
   const untilMs = performance.now() + Number(timeoutMs);
-  const canRepeat = () => !connection.isStandby || performance.now() < untilMs;
   try {
     do {
-      const patienceMs = Math.max(untilMs - performance.now(), pool.endpoint.tls ? FAILOVER_PERIOD_MS : 0);
-      const lease = await consumer.take(size, untilMs, { patienceMs, canRepeat }).catch((error: unknown) => {
+      const lease = await consumer.take(size, untilMs).catch((error: unknown) => {
         return connection.isStandby ? undefined : Promise.reject(error);
       });
       signal?.throwIfAborted();

@@ -1,4 +1,4 @@
-/** A batch that a consumer works on, and the request that extends its lease. */
+/** A batch that a consumer holds: which of its events have begun, their results, and how long the peer reserves it. */
 
 import type { Connection } from "./connection.js";
 import { cursorPath } from "./cursor.js";
@@ -20,10 +20,19 @@ export interface Terms {
 /** The consumer that has taken the batch calls `extend` when that is due. */
 export class Lease {
   readonly results: Results;
-  /** No warning of its loss is due any more. */
+  /** The indexes of the transactions whose handlers have begun. */
+  readonly begun = new Set<number>();
+  /** No further event may begin. The rest comes again from the peer. */
+  isClosed = false;
+  /** Counts the loop that begins its events, and each running handler. */
+  users = 1;
+  /** How often in a row a peer has not known the batch. */
+  refusals = 0;
+  /** No warning of its loss is due any more, and it is not resumed. */
   isReported = false;
+  #isLost = false;
   /** False once the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions. */
-  isRenewed = true;
+  #isRenewed = true;
   /** Once an extension has used `results`, all later requests for this batch do. */
   #prefersCharacters = false;
   #extendedMs = performance.now();
@@ -40,10 +49,23 @@ export class Lease {
     this.results = new Results(events.length);
   }
 
-  get extensionDueMs(): number {
-    return this.isRenewed
-      ? this.#attemptedMs + Math.min(this.terms.leaseMs / 3, EXTEND_PAUSE_MS_MAX)
-      : Infinity;
+  /** No event runs or will begin, so the results can be reported. */
+  get isFinished(): boolean {
+    return this.users === 0;
+  }
+
+  /** The time until the batch must be extended or reported. */
+  get timeToRequestMs(): number {
+    if (this.isFinished) {
+      return 0;
+    }
+    const pauseMs = this.#isRenewed ? Math.min(this.terms.leaseMs / 3, EXTEND_PAUSE_MS_MAX) : Infinity;
+    return this.#attemptedMs + pauseMs - performance.now();
+  }
+
+  /** False for a lost batch, and for one without progress, which is left to other workers until it is finished. */
+  get isClaimed(): boolean {
+    return this.#isRenewed || (this.isFinished && !this.#isLost);
   }
 
   /** A take carries only one reason, so an extension must send failures with different reasons first. */
@@ -52,11 +74,23 @@ export class Lease {
   }
 
   /**
-   * Whether another consumer may get the same events: the lease is lost, was not extended in time, as when the program
-   * blocks the event loop, or is that of a peer which the other peers have lost.
+   * The rest of the batch is asked for again if another consumer may get it: the lease was not extended in time, as when the
+   * program blocks the event loop, or is that of a peer which the other peers have lost.
    */
-  isAtRisk(): boolean {
-    return performance.now() - this.#extendedMs > this.terms.leaseMs / 2 || this.connection.shouldMove;
+  mayBegin(index: number): boolean {
+    const isAtRisk =
+      performance.now() - this.#extendedMs > this.terms.leaseMs / 2 || this.connection.shouldMove;
+    return !this.isClosed && (index === 0 || !isAtRisk);
+  }
+
+  /** For each event, the id of a begun transaction or an empty string. A failure that a peer has accepted must not count twice. */
+  closeAndListBegun(): string[] {
+    this.isClosed = true;
+    return this.events.map((event, index) =>
+      event.event === "transaction" && this.begun.has(index) && !this.results.isFailureSent(index)
+        ? event.id
+        : "",
+    );
   }
 
   /** The parameters of a take that end the batch. */
@@ -80,8 +114,9 @@ export class Lease {
 
   /** Gives the lease up, with a warning. */
   reportLoss(): void {
-    this.isRenewed = false;
-    this.#extendedMs = Number.NEGATIVE_INFINITY;
+    this.#isRenewed = false;
+    this.#isLost = true;
+    this.isClosed = true;
     if (!this.isReported) {
       process.emitWarning(
         `the lease of a batch is lost, so its transactions may come again: cursor ${this.terms.cursor}`,
@@ -91,14 +126,14 @@ export class Lease {
   }
 
   /** Makes one attempt to extend the lease and to save the results so far. Returns false if the peer does not know the batch. */
-  async extend(signal?: AbortSignal): Promise<boolean> {
+  async extend(signal: AbortSignal | undefined): Promise<boolean> {
     const { cursor, workMaxMs } = this.terms;
     const beganMs = performance.now();
     if (beganMs - this.results.changedAtMs > workMaxMs) {
       process.emitWarning(
         `the lease is no longer extended, because the work makes no progress: cursor ${cursor}`,
       );
-      this.isRenewed = false;
+      this.#isRenewed = false;
       return true;
     }
     try {
@@ -106,11 +141,15 @@ export class Lease {
       this.#extendedMs = isExtended ? beganMs : Number.NEGATIVE_INFINITY;
       return isExtended;
     } catch (error) {
-      if (!(error instanceof Refused) || refusesParameter(error, "results")) {
+      if (this.connection.mayUse("results") && refusesParameter(error, "results")) {
+        this.connection.parameters.set("results", false);
+        return await this.extend(signal);
+      }
+      if (!(error instanceof Refused)) {
         throw error;
       }
       // After a 401, the token may be renewed. A peer before 0.2.0 answers 404, and lets the lease run to its end.
-      this.isRenewed &&= error.status !== 404;
+      this.#isRenewed &&= error.status !== 404;
       return error.status === 401 || error.status === 404;
     } finally {
       this.#attemptedMs = performance.now();

@@ -4,6 +4,7 @@ import type { CallOptions, Connection } from "./connection.js";
 import { type ConsumeOptions, Dispatcher } from "./consume.js";
 import type { Content } from "./content.js";
 import { type CursorInfo, moveCursor, readCursor, readRecordTerms } from "./cursor.js";
+import { BATCH_SIZE, type SubscribeOptions } from "./cursor-client.js";
 import { Database, type DatabaseSource } from "./database.js";
 import { Endpoint, type PeerOptions } from "./endpoint.js";
 import { Unavailable } from "./errors.js";
@@ -15,7 +16,6 @@ import { LinkedController, withEitherSignal } from "./signals.js";
 import { type AckOptions, type SubmitOptions, submit, toDraft } from "./submission.js";
 import { type Submission, type SubmissionResult, submitMany } from "./submit-many.js";
 import { readRuns, restartable } from "./subscription.js";
-import { BATCH_SIZE, type SubscribeOptions } from "./take.js";
 import type { Batch, Transaction } from "./transaction.js";
 
 /** How long a submission that is under way may still take after `shutdown`. Guess. */

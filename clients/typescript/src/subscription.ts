@@ -2,11 +2,11 @@
 
 import { Connection } from "./connection.js";
 import { Consumer } from "./consumer.js";
+import { BACKOFF_MS, CursorClient, type SubscribeOptions } from "./cursor-client.js";
 import type { Endpoint } from "./endpoint.js";
 import { reportEvent, warnOfFailure } from "./events.js";
 import type { Lease } from "./lease.js";
 import { LinkedController, pause } from "./signals.js";
-import { BACKOFF_MS, type SubscribeOptions } from "./take.js";
 import { Batch, type Delivery, Transaction } from "./transaction.js";
 
 const LOOP_LEASE_MS = 60_000;
@@ -22,17 +22,11 @@ export async function* readRuns(
 ): Items<Batch> {
   const stop = new LinkedController([options.signal, closed]);
   const { leaseMs = LOOP_LEASE_MS } = options;
-  const consumer = new Consumer(new Connection(endpoint), cursor, {
-    ...options,
-    leaseMs,
-    signal: stop.signal,
-  });
+  const terms = { ...options, leaseMs, signal: stop.signal };
+  const consumer = new Consumer(new CursorClient(new Connection(endpoint), cursor, terms));
   try {
-    while (!stop.signal.aborted) {
-      const lease = await consumer.take(size);
-      if (lease) {
-        yield* splitIntoRuns(lease, consumer.options, runMax);
-      }
+    for (let lease = await consumer.take(size); lease; lease = await consumer.take(size)) {
+      yield* splitIntoRuns(lease, terms, runMax);
     }
   } finally {
     stop.release();
@@ -42,7 +36,7 @@ export async function* readRuns(
 
 async function* splitIntoRuns(lease: Lease, options: SubscribeOptions, runMax: number): Items<Batch> {
   const { events, results } = lease;
-  for (let next = 0; next < events.length && !options.signal?.aborted; ) {
+  for (let next = 0; next < events.length && lease.mayBegin(next) && !options.signal?.aborted; ) {
     const delivery: Delivery = { ...lease.delivery, onces: [] };
     const run: Transaction[] = [];
     let event = events[next];
@@ -58,10 +52,6 @@ async function* splitIntoRuns(lease: Lease, options: SubscribeOptions, runMax: n
       results.acknowledge(next);
     }
     next += run.length || 1;
-    if (lease.isAtRisk()) {
-      // The rest is asked for again, so that two consumers do not work on it.
-      return;
-    }
   }
 }
 
