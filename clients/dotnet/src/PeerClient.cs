@@ -249,7 +249,7 @@ public sealed class PeerClient : IDisposable
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(size);
         using var call = LinkToClosing(cancellation);
         using var connection = new Connection(endpoint);
-        var loop = new SubscriptionLoop(new Consumer(connection, cursor, options ?? new()));
+        var loop = new SubscriptionLoop(connection, cursor, options ?? new());
         var runs = loop.RunAsync(size, runMax, call.Token).GetAsyncEnumerator(call.Token);
         await using var disposal = runs.ConfigureAwait(false);
         while (true)

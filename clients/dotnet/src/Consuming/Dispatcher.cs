@@ -19,6 +19,7 @@ internal sealed class Dispatcher : IDisposable
     private readonly Connection connection;
     private readonly Notices notices;
     private readonly Worker worker;
+    private readonly Consumer consumer;
     private readonly SemaphoreSlim slots;
 
     /// <summary>A task for each batch whose concurrent handlers may still run. These tasks never throw.</summary>
@@ -38,24 +39,21 @@ internal sealed class Dispatcher : IDisposable
         connection = new Connection(endpoint);
         notices = new Notices(endpoint, subscription);
         slots = new SemaphoreSlim(options.Concurrency);
-        var taker = new Taker(connection, cursor, subscription) { OnUnreported = RememberUnreported };
-        worker = new Worker(connection, cursor, options, taker, () => slots.CurrentCount);
+        worker = new Worker(options, () => slots.CurrentCount);
+        consumer = new Consumer(new CursorClient(connection, cursor, subscription, worker) { OnUnreported = RememberUnreported });
     }
 
     public void Dispose()
     {
-        worker.Dispose();
         connection.Dispose();
         slots.Dispose();
     }
 
     public async Task RunAsync()
     {
-        var exchanging = StopOnErrorAsync(Task.Run(() => worker.RunAsync(stopping.Token)));
         await StopOnErrorAsync(TakeBatchesAsync()).ConfigureAwait(false);
         await Task.WhenAll(finishing).ConfigureAwait(false);
-        worker.Close();
-        await exchanging.ConfigureAwait(false);
+        await consumer.LeaveAsync().ConfigureAwait(false);
         fatal?.Throw();
     }
 
@@ -77,25 +75,19 @@ internal sealed class Dispatcher : IDisposable
 
     private async Task TakeBatchesAsync()
     {
-        for (HeldBatch? last = null; ;)
+        while (await consumer.TakeAsync(options.Size, timeout: null, stopping.Token).ConfigureAwait(false) is { } lease)
         {
-            await WaitForSlotsAsync(1).ConfigureAwait(false);
-            await WaitForRoomAsync().ConfigureAwait(false);
-            var batch = await worker.TakeAsync(last).WaitAsync(stopping.Token).ConfigureAwait(false);
             List<Task> handlers = [];
             try
             {
-                await DispatchAsync(batch, handlers).ConfigureAwait(false);
+                await DispatchAsync(lease, handlers).ConfigureAwait(false);
             }
             finally
             {
-                // Without concurrency, the next take carries the results.
-                last = options.Concurrency == 1 ? batch : null;
-                if (last is null)
-                {
-                    finishing.Add(FinishAsync(batch, handlers));
-                }
+                finishing.Add(FinishAsync(lease, handlers));
             }
+            await WaitForSlotsAsync(1).ConfigureAwait(false);
+            await WaitForRoomAsync().ConfigureAwait(false);
         }
     }
 
@@ -110,13 +102,12 @@ internal sealed class Dispatcher : IDisposable
     }
 
     /// <summary>Adds the concurrent handlers that it starts to <paramref name="handlers"/>.</summary>
-    private async Task DispatchAsync(HeldBatch batch, List<Task> handlers)
+    private async Task DispatchAsync(Lease lease, List<Task> handlers)
     {
-        var lease = batch.Lease;
         foreach (var (index, fields) in lease.Events.Index())
         {
             await WaitForSlotsAsync(fields.IsTransaction ? 1 : options.Concurrency).ConfigureAwait(false);
-            if ((index > 0 && options.IsOrdered && !lease.Results.IsAcknowledged(index - 1)) || !batch.TryBegin(index))
+            if ((index > 0 && options.IsOrdered && !lease.Results.IsAcknowledged(index - 1)) || !lease.TryBegin(index))
             {
                 return;
             }
@@ -133,11 +124,11 @@ internal sealed class Dispatcher : IDisposable
                 await slots.WaitAsync(stopping.Token).ConfigureAwait(false);
                 if (options.Concurrency == 1)
                 {
-                    await HandleAsync(batch, index).ConfigureAwait(false);
+                    await HandleAsync(lease, index).ConfigureAwait(false);
                 }
                 else
                 {
-                    handlers.Add(StopOnErrorAsync(Task.Run(() => HandleAsync(batch, index))));
+                    handlers.Add(StopOnErrorAsync(Task.Run(() => HandleAsync(lease, index))));
                 }
             }
         }
@@ -153,10 +144,9 @@ internal sealed class Dispatcher : IDisposable
         slots.Release(count);
     }
 
-    private async Task HandleAsync(HeldBatch batch, int index)
+    private async Task HandleAsync(Lease lease, int index)
     {
-        var lease = batch.Lease;
-        var delivery = new HandlerDelivery(lease, () => worker.SetProblem(""));
+        var delivery = new HandlerDelivery(lease, EndProblem);
         var transaction = new Transaction(delivery, index);
         try
         {
@@ -168,7 +158,7 @@ internal sealed class Dispatcher : IDisposable
         {
             if (delivery.IsPreparing)
             {
-                batch.Postpone(index);
+                lease.Postpone(index);
                 worker.SetProblem($"the database fails: {error.Message}");
                 connection.Endpoint.WarnRarely($"transactions wait, because the database fails: cursor {cursor}", $", reason: {error.Message}");
                 await Task.Delay(options.Backoff, stopping.Token).ConfigureAwait(false);
@@ -191,10 +181,24 @@ internal sealed class Dispatcher : IDisposable
         lease.Results.Settle(index, failure);
     }
 
-    private async Task FinishAsync(HeldBatch batch, List<Task> handlers)
+    private async Task FinishAsync(Lease lease, List<Task> handlers)
     {
         await Task.WhenAll(handlers).ConfigureAwait(false);
-        worker.Finish(batch);
+        lease.IsFinished = true;
+        // Without concurrency, the next take carries the results.
+        if (options.Concurrency > 1)
+        {
+            consumer.Wake();
+        }
+    }
+
+    private void EndProblem()
+    {
+        worker.SetProblem("");
+        if (worker.HasSolvedProblem)
+        {
+            consumer.Wake();
+        }
     }
 
     private void RememberUnreported(string id)

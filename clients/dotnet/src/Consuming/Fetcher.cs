@@ -10,10 +10,11 @@ internal sealed class Fetcher(Pool pool, string cursor, FetchOptions options, Ca
         var timeout = options.Timeout == Timeout.InfiniteTimeSpan ? TimeSpan.MaxValue : options.Timeout;
         ArgumentOutOfRangeException.ThrowIfLessThan(timeout, TimeSpan.Zero);
         var subscription = options.ToSubscribeOptions();
-        var consumer = new Consumer(pool.Acquire(), cursor, subscription);
+        var consumer = new Consumer(new CursorClient(pool.Acquire(), cursor, subscription));
+        var notices = new Notices(consumer.Connection.Endpoint, subscription);
         try
         {
-            if (await PollAsync(consumer, timeout, cancellation).ConfigureAwait(false) is var (lease, start))
+            if (await PollAsync(consumer, notices, timeout, cancellation).ConfigureAwait(false) is var (lease, start))
             {
                 return new FetchedBatch(new FetchDelivery(lease, start, () => CloseAsync(consumer, isUsable: true), clientClosed));
             }
@@ -32,27 +33,21 @@ internal sealed class Fetcher(Pool pool, string cursor, FetchOptions options, Ca
     }
 
     /// <summary>Returns a lease and the index of its first transaction, after it has handled the gaps and erasures before that.</summary>
-    private async Task<(Lease Lease, int Start)?> PollAsync(Consumer consumer, TimeSpan timeout, CancellationToken cancellation)
+    private async Task<(Lease Lease, int Start)?> PollAsync(Consumer consumer, Notices notices, TimeSpan timeout, CancellationToken cancellation)
     {
-        // Even a short fetch must find the peer that serves its cursor.
-        var patienceMin = consumer.Connection.Endpoint.IsSecure ? Route.FailoverPeriod : TimeSpan.Zero;
-        var (began, left) = (Stopwatch.GetTimestamp(), timeout);
-        Lease? lease;
-        do
+        var began = Stopwatch.GetTimestamp();
+        while (await consumer.TakeAsync(options.Size, timeout - Stopwatch.GetElapsedTime(began), cancellation).ConfigureAwait(false) is { } lease)
         {
-            lease = await consumer.PollAsync(options.Size, left, left > patienceMin ? left : patienceMin, cancellation).ConfigureAwait(false);
-            for (var index = 0; index < lease?.Events.Length; index++)
+            for (var index = 0; index < lease.Events.Length; index++)
             {
                 cancellation.ThrowIfCancellationRequested();
                 if (lease.Events[index].IsTransaction)
                 {
                     return (lease, index);
                 }
-                await consumer.Notices.NotifyAsync(lease, index, cancellation).ConfigureAwait(false);
+                await notices.NotifyAsync(lease, index, cancellation).ConfigureAwait(false);
             }
-            left = timeout - Stopwatch.GetElapsedTime(began);
         }
-        while (left > TimeSpan.Zero || lease is not null);
         return null;
     }
 

@@ -2,13 +2,21 @@ using System.Diagnostics;
 
 namespace Sorcha.PeerNetwork;
 
-/// <summary>A batch that a consumer works on. A <see cref="LeaseKeeper"/> or a <see cref="Worker"/> extends it.</summary>
+/// <summary>A batch that a consumer holds: which of its events have begun, their results, and how long the peer reserves it.</summary>
 internal sealed class Lease(Connection connection, string cursor, Taken taken, SubscribeOptions options)
 {
     /// <summary>It bounds the work that is repeated after a crash, because each extension saves the progress.</summary>
     private static readonly TimeSpan ExtendPauseMax = TimeSpan.FromSeconds(2);
 
-    private volatile bool isAbandoned;
+    /// <summary>Makes the closing of the batch and the beginning of an event exclude each other.</summary>
+    private readonly Lock guard = new();
+    private readonly bool[] hasBegun = new bool[taken.Events.Length];
+    private bool isClosed;
+    private volatile bool isFinished;
+    private bool isLost;
+
+    /// <summary>False once the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions.</summary>
+    private bool isRenewed = true;
     private long extended = Stopwatch.GetTimestamp();
 
     /// <summary>When the last extension ended, with or without success.</summary>
@@ -31,24 +39,59 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
 
     public BatchResults Results { get; } = new(taken.Events.Length, countsAttempts: taken.Events.Any(each => each.Attempt > 0));
 
-    /// <summary>No further warning about its loss is needed.</summary>
+    /// <summary>No event runs or will begin, so the results can be reported.</summary>
+    public bool IsFinished { get => isFinished; set => isFinished = value; }
+
+    /// <summary>No warning of its loss is due any more, and it is not resumed.</summary>
     public bool IsReported { get; set; }
 
-    /// <summary>False once the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions.</summary>
-    public bool IsRenewed { get; private set; } = true;
+    /// <summary>How often a peer has not known the batch since its last extension.</summary>
+    public int Refusals { get; set; }
 
-    /// <summary>The lease is lost, or its peer is alone while a linked one answers.</summary>
-    public bool IsAbandoned { get => isAbandoned; set => isAbandoned = value; }
+    /// <summary>False for a lost batch, and for one without progress, which is left to other workers until it is finished.</summary>
+    public bool IsClaimed => isRenewed || (IsFinished && !isLost);
 
-    /// <summary>Whether another consumer may get the batch: the lease is abandoned, or was not extended in time.</summary>
-    public bool IsAtRisk => isAbandoned || Stopwatch.GetElapsedTime(Volatile.Read(ref extended)) > options.Lease / 2;
-
-    public TimeSpan ExtendPause => options.Lease / 3 < ExtendPauseMax ? options.Lease / 3 : ExtendPauseMax;
-
-    public TimeSpan TimeToExtension => IsRenewed ? ExtendPause - Stopwatch.GetElapsedTime(attempted) : TimeSpan.MaxValue;
+    /// <summary>The time until the batch must be extended or reported.</summary>
+    public TimeSpan TimeToRequest => IsFinished ? TimeSpan.Zero : isRenewed ? ExtendPause - Stopwatch.GetElapsedTime(attempted) : TimeSpan.MaxValue;
 
     /// <summary>A request has room for one reason, and each parked transaction must get its own. An extension sends them all.</summary>
     public bool HasSeveralReasons => options.ParkAfter > 0 && !connection.Link.IsOld && Results.HasSeveralReasons;
+
+    private TimeSpan ExtendPause => options.Lease / 3 < ExtendPauseMax ? options.Lease / 3 : ExtendPauseMax;
+
+    /// <summary>Returns whether an event may begin, and then counts it as begun.</summary>
+    public bool TryBegin(int index)
+    {
+        lock (guard)
+        {
+            // Another consumer may soon get a batch that was not extended in time, so its rest is asked for again.
+            return hasBegun[index] = !isClosed && (index == 0 || Stopwatch.GetElapsedTime(Volatile.Read(ref extended)) <= options.Lease / 2);
+        }
+    }
+
+    /// <summary>Lets no further event begin. The rest comes again from the peer.</summary>
+    public void Close()
+    {
+        lock (guard)
+        {
+            isClosed = true;
+        }
+    }
+
+    /// <summary>Takes back the beginning of an event, and closes the batch.</summary>
+    public void Postpone(int index)
+    {
+        Close();
+        hasBegun[index] = false;
+    }
+
+    /// <summary>A failure that a peer has accepted is left out, because it must not count twice.</summary>
+    public BegunBatch CloseAndListBegun()
+    {
+        Close();
+        bool IsListed(int index) => hasBegun[index] && Events[index].IsTransaction && !Results.IsFailureSent(index);
+        return new BegunBatch(Name, [.. Events.Select((fields, index) => IsListed(index) ? fields.Id : "")]);
+    }
 
     /// <summary>The parameters of a take that end the batch.</summary>
     public string FormatDone(bool isOldPeer) => $"&done={taken.Batch}{Results.FormatFinal(isOldPeer)}";
@@ -68,8 +111,9 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
     /// <summary>Gives the lease up, with a warning.</summary>
     public void ReportLoss()
     {
-        IsAbandoned = true;
-        IsRenewed = false;
+        Close();
+        isLost = true;
+        isRenewed = false;
         if (!IsReported)
         {
             connection.Endpoint.Warn($"the lease of a batch is lost, so its transactions may come again: cursor {cursor}");
@@ -83,20 +127,24 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
         var began = Stopwatch.GetTimestamp();
         if (Results.IdleTime > options.WorkMax)
         {
-            IsRenewed = false;
+            isRenewed = false;
             connection.Endpoint.Warn($"the lease is no longer extended, because the work makes no progress: cursor {cursor}");
             return true;
         }
         try
         {
             var isHeld = await SendProgressAsync(cancellation).ConfigureAwait(false);
-            Volatile.Write(ref extended, isHeld ? began : extended);
+            if (isHeld)
+            {
+                Volatile.Write(ref extended, began);
+                Refusals = 0;
+            }
             return isHeld;
         }
         catch (RefusedException refused)
         {
             // After a 401, the token may be renewed. A peer before 0.2.0 answers 404, and lets the lease run to its end.
-            IsRenewed &= refused.Status != 404;
+            isRenewed &= refused.Status != 404;
             return refused.Status is 401 or 404;
         }
         finally

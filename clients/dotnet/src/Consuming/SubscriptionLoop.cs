@@ -3,16 +3,18 @@ using System.Runtime.CompilerServices;
 namespace Sorcha.PeerNetwork;
 
 /// <summary>Feeds the program's own loop. What the loop has got counts as processed when it asks for more.</summary>
-internal sealed class SubscriptionLoop(Consumer consumer)
+internal sealed class SubscriptionLoop(Connection connection, string cursor, SubscribeOptions options)
 {
+    private readonly Consumer consumer = new(new CursorClient(connection, cursor, options));
+    private readonly Notices notices = new(connection.Endpoint, options);
+
     /// <summary>Takes batches of at most <paramref name="size"/>, and yields runs of at most <paramref name="runMax"/> transactions.</summary>
     public async IAsyncEnumerable<Batch> RunAsync(int size, int runMax, [EnumeratorCancellation] CancellationToken cancellation)
     {
         try
         {
-            while (true)
+            while (await consumer.TakeAsync(size, timeout: null, cancellation).ConfigureAwait(false) is { } lease)
             {
-                var lease = await consumer.TakeAsync(size, cancellation).ConfigureAwait(false);
                 await foreach (var run in ProcessAsync(lease, runMax, cancellation).ConfigureAwait(false))
                 {
                     yield return run;
@@ -27,12 +29,11 @@ internal sealed class SubscriptionLoop(Consumer consumer)
 
     private async IAsyncEnumerable<Batch> ProcessAsync(Lease lease, int runMax, [EnumeratorCancellation] CancellationToken cancellation)
     {
-        // The rest of a batch at risk is asked for again, so that two consumers do not work on it.
-        for (var next = 0; next < lease.Events.Length && (next == 0 || !lease.IsAtRisk) && !cancellation.IsCancellationRequested;)
+        for (var next = 0; next < lease.Events.Length && lease.TryBegin(next) && !cancellation.IsCancellationRequested;)
         {
             if (!lease.Events[next].IsTransaction)
             {
-                await consumer.Notices.NotifyAsync(lease, next++, cancellation).ConfigureAwait(false);
+                await notices.NotifyAsync(lease, next++, cancellation).ConfigureAwait(false);
                 continue;
             }
             var delivery = new LoopDelivery(lease);
@@ -59,7 +60,7 @@ internal sealed class SubscriptionLoop(Consumer consumer)
             if (delivery.Failure is { } reason)
             {
                 lease.WarnOfFailure(run, reason);
-                await Task.Delay(consumer.Options.ParkAfter == 0 ? consumer.Options.Backoff : TimeSpan.Zero, cancellation).ConfigureAwait(false);
+                await Task.Delay(options.ParkAfter == 0 ? options.Backoff : TimeSpan.Zero, cancellation).ConfigureAwait(false);
                 yield break;
             }
             Array.ForEach(run, transaction => lease.Results.Ack(transaction.Index));
