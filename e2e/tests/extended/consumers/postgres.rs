@@ -18,7 +18,7 @@ use crate::consumers::installing::read_code_block;
 use crate::consumers::leases::read_cursor;
 use crate::consumers::mistakes::bill_with_failures;
 use crate::consumers::mock::{Mock, answer, batch, transaction};
-use crate::consumers::once::{consume_duplicates, submit_events};
+use crate::consumers::once::{administer, consume_duplicates, submit_events};
 
 /// The user `nobody`, because PostgreSQL does not run as root.
 const NOBODY: u32 = 65_534;
@@ -31,7 +31,7 @@ const RIVAL: [&str; 5] = [
     "COMMIT",
 ];
 /// Connection strings, each with what the peer may show of it.
-const CONNECTION_STRINGS: [(&str, &str); 7] = [
+const CONNECTION_STRINGS: [(&str, &str); 9] = [
     ("postgres://shop:s3cr3t@db1:5432/shop", "postgres://shop:***@db1:5432/shop"),
     ("postgresql+psycopg://shop:/s3@:cr3t@db2/shop", "postgresql+psycopg://shop:***@db2/shop"),
     ("postgres://db3/shop?password=s3cr3t&user=shop", "postgres://db3/shop?password=***"),
@@ -39,6 +39,8 @@ const CONNECTION_STRINGS: [(&str, &str); 7] = [
     ("host=db5 password = 's3 cr3t' user=shop", "host=db5 password = *** user=shop"),
     ("Host=db6;Password=s3cr3t;Username=shop", "Host=db6;Password=***"),
     ("Server=db7;Pwd=\"s3; cr3t\";Uid=shop", "Server=db7;Pwd=***;Uid=shop"),
+    (r"host=db8 password='s3\' cr3t' user=shop", "host=db8 password=*** user=shop"),
+    ("postgres://shop@azure:s3cr3t@db9/shop", "postgres://shop@azure:***@db9/shop"),
 ];
 
 /// A server in a temporary directory.
@@ -272,6 +274,12 @@ pub(crate) fn a_missing_database_is_reported_and_a_restart_is_outlasted(
     let mut workers = [client.handle(&peer.api(), &options)?];
     let is_reported = || read_cursor(&peer)["stuck"].to_string().contains("the database fails");
     await_while(&mut workers, "the cursor names the database", |_| is_reported())?;
+    await_while(&mut workers, "the peer lists the problem", |_| {
+        administer(&peer, "GET", "/v1/problems", "")
+            .is_ok_and(|listed| listed.json().to_string().contains("CursorStuck"))
+    })?;
+    let status = peer.cli(&["status"])?.text();
+    ensure!(status.contains("main cannot advance"), "{status}");
 
     postgres.query("CREATE TABLE handled (event TEXT)")?;
     postgres.query("CREATE DATABASE shop TEMPLATE postgres")?;
