@@ -16,6 +16,8 @@ use crate::client::{Client, PeerConnector};
 use crate::headers;
 use crate::period::{check_period, parse_time};
 use crate::tail_warnings::{ScriptWarning, warn_of_empty_registers, warn_of_unknown_registers};
+use crate::term_hints::{explain_no_match, warn_of_register_names};
+use crate::terms::TermArgs;
 
 /// The most matches that a peer returns for one request.
 const MATCHES_MAX: u64 = 1_000;
@@ -23,18 +25,15 @@ const MATCHES_MAX: u64 = 1_000;
 /// `search`.
 #[derive(Debug, Clone, Args)]
 pub struct SearchArgs {
-    /// Texts that must all occur in the body or in the value of a header, in any letter case
-    #[arg(value_name = "TEXT")]
-    pub texts: Vec<String>,
+    /// The texts and `--header`.
+    #[command(flatten)]
+    pub terms: TermArgs,
     /// Register to search. Can be repeated [default: all registers that you may read]
     #[arg(long = "register", value_name = "R")]
     pub registers: Vec<String>,
     /// Search only the registers that match, and those of `--register`. `*` stands for any text
     #[arg(long = "register-pattern", value_name = "PATTERN")]
     pub register_patterns: Vec<String>,
-    /// Find only transactions that have this header, with exactly this value if one is given
-    #[arg(long = "header", value_name = "NAME[:VALUE]")]
-    pub headers: Vec<String>,
     /// Search only what was published at this time or later. Give a day in UTC (2027-01-01), a time
     /// (2027-01-01T08:00+01:00), or a duration (15m means 15 minutes ago)
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -69,12 +68,13 @@ pub async fn search(
     args: &SearchArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
+    args.terms.refuse_expanded_pattern(&args.register_patterns)?;
     let period = check_period(args.from, args.until)?;
     let client = connector.connect().await?;
     let own_uri = client.own_uri().await?;
     let mut request = SearchRequest {
-        texts: args.texts.clone(),
-        headers: args.headers.clone(),
+        texts: args.terms.texts.clone(),
+        headers: args.terms.headers.clone(),
         registers: args.registers.clone(),
         register_patterns: args.register_patterns.clone(),
         from_unix_ms: period.start,
@@ -115,6 +115,10 @@ pub async fn search(
             warn_of_unknown_registers(&client, &args.registers, console).await?;
         }
         warn_of_empty_registers(&client, &args.registers, ScriptWarning::Always, console).await;
+    }
+    if totals.matches == 0 {
+        Box::pin(warn_of_register_names(&client, &args.terms, console)).await;
+        Box::pin(explain_no_match(connector, &client, &args.terms, console)).await;
     }
     let stopped = if request.start == 0 { "" } else { "; stopped at --count" };
     Ok(writeln!(console.err, "{}, {seconds:.1} s{stopped}", totals.describe())?)

@@ -102,7 +102,7 @@ pub(crate) async fn warn_of_empty_registers(
         {
             continue;
         }
-        let advice = match sorcha_text::nearest(given, names().map(|name| (name, name))) {
+        let advice = match suggest_register(given, names()) {
             None if when == ScriptWarning::IfMistyped => continue,
             _ if given.contains(',') => {
                 "a comma is part of the name, so repeat --register for each register".to_owned()
@@ -112,6 +112,14 @@ pub(crate) async fn warn_of_empty_registers(
         };
         console.warn(&format!("this peer has no transaction in register {}: {advice}", quote_name(given)));
     }
+}
+
+/// The most similar register. A mistyped name begins with every short name, such as the empty one, so a name
+/// of about the same length is preferred.
+fn suggest_register<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
+    names.sort_by_key(|name| name.len().abs_diff(given.len()));
+    sorcha_text::nearest(given, names.into_iter().map(|name| (name, name)))
 }
 
 /// Asks about one register, because the peer's list of all is slow or too long. `false` if it does not say.

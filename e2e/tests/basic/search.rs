@@ -42,7 +42,9 @@ fn a_search_names_a_mistyped_register_or_time() -> anyhow::Result<()> {
     let peer = Solo::prepare("alice")?;
     let _running = peer.start()?;
     submit(&peer, "orders", b"1001")?;
-    submit(&peer, "news", b"nothing")?;
+    for register in ["news", "", "o"] {
+        submit(&peer, register, b"nothing")?;
+    }
     let mistakes: [(&[&str], i32, &str); 4] = [
         (&["search", "1001", "--register", "ordrs"], 0, "did you mean orders?"),
         (&["search", "1001", "--register", "news", "--register", "ordrs"], 0, "did you mean orders?"),
@@ -52,6 +54,31 @@ fn a_search_names_a_mistyped_register_or_time() -> anyhow::Result<()> {
     for (arguments, code, message) in mistakes {
         let output = peer.cli(arguments)?;
         ensure!(output.code == Some(code) && output.err.contains(message), "{arguments:?}: {output:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_search_and_an_export_that_find_nothing_say_how_to_find_an_id_or_a_header() -> anyhow::Result<()> {
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    let id = submit(&peer, "orders&header=order-id:1001&header=batch:b1", b"tea")?;
+    let trace = format!("trace {}", &id[..8]);
+    let mistakes: [(&[&str], &str); 6] = [
+        (&[id.as_str()], trace.as_str()),
+        (&[&id[..8]], trace.as_str()),
+        (&["order-id: 1001"], "write --header order-id:1001"),
+        (&["order-id:", "1001"], "write --header order-id:1001"),
+        (&["--header", "order-id:1001, batch:b1"], "--header order-id:1001 --header batch:b1"),
+        (&["orders"], "write --register orders"),
+    ];
+    for command in ["search", "export"] {
+        for (terms, hint) in mistakes {
+            let output = peer.cli(&[&[command][..], terms].concat())?.ok()?;
+            ensure!(output.out.is_empty() && output.err.contains(hint), "{command} {terms:?}: {output:?}");
+        }
+        let output = peer.cli(&[command, "20270104"])?.ok()?;
+        ensure!(!output.err.contains("warning"), "{output:?}");
     }
     Ok(())
 }

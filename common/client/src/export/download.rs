@@ -10,6 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use sorcha_cli::Failure;
+use sorcha_content::export_line::write_line;
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_request::Request;
 use sorcha_proto::v1::{Delivery, SubscribeEvent, SubscribeOpen, SubscribeRequest, Transaction};
@@ -17,9 +18,9 @@ use tonic::Streaming;
 
 use super::omissions::Omissions;
 use crate::client::Client;
-use crate::export_line::write_line;
 use crate::meter::Meter;
 use crate::reconnect::StreamError;
+use crate::terms::TermFilter;
 
 /// A set of transactions, in constant memory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -44,13 +45,14 @@ pub(super) struct Download {
     request: SubscribeOpen,
     /// The times of publication to export, in milliseconds since 1970.
     period: Range<u64>,
+    filter: TermFilter,
     written: Checksum,
     omissions: Omissions,
 }
 
 impl Download {
-    pub(super) fn new(request: SubscribeOpen, period: Range<u64>) -> Self {
-        Self { request, period, written: Checksum::default(), omissions: Omissions::default() }
+    pub(super) fn new(request: SubscribeOpen, period: Range<u64>, filter: TermFilter) -> Self {
+        Self { request, period, filter, written: Checksum::default(), omissions: Omissions::default() }
     }
 
     /// The number of lines written.
@@ -94,6 +96,12 @@ impl Download {
             if !self.period.contains(&transaction.published_unix_ms) {
                 continue;
             }
+            if more {
+                transaction.body = read_whole_body(client, &mut events, &transaction).await?;
+            }
+            if !self.filter.matches(&transaction) {
+                continue;
+            }
             if to_skip > 0 {
                 to_skip -= 1;
                 skipped.add(&transaction.id);
@@ -101,9 +109,6 @@ impl Download {
                     return Err(cannot_continue());
                 }
                 continue;
-            }
-            if more {
-                transaction.body = read_whole_body(client, &mut events, &transaction).await?;
             }
             transaction.position = delivery.position;
             write_line(output, &transaction).map_err(Failure::from)?;

@@ -19,10 +19,12 @@ use self::download::Download;
 use self::omissions::list_doubts;
 use crate::client::PeerConnector;
 use crate::meter::Meter;
-use crate::patterns::{check_patterns, refuse_stray_words};
+use crate::patterns::check_patterns;
 use crate::period::{check_period, parse_time};
 use crate::reconnect::{Retries, StreamError, reword};
 use crate::tail_warnings::{ScriptWarning, warn_of_empty_registers, warn_of_unknown_registers};
+use crate::term_hints::{explain_no_match, warn_of_register_names};
+use crate::terms::{TermArgs, TermFilter};
 
 /// Bytes that are written at a time: the size of a pipe's buffer on Linux.
 const OUTPUT_BYTES: usize = 64 * 1024;
@@ -34,6 +36,9 @@ const OUTPUT_BYTES: usize = 64 * 1024;
                              `submit --import` reads the output."
 )]
 pub struct ExportArgs {
+    /// The texts and `--header`.
+    #[command(flatten)]
+    pub terms: TermArgs,
     /// Register to export. Can be repeated [default: all registers that you may read]
     #[arg(long = "register", value_name = "R")]
     pub registers: Vec<String>,
@@ -48,9 +53,6 @@ pub struct ExportArgs {
     /// Export only what was published before this time
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub until: Option<u64>,
-    /// Words that belong to no option, such as the files that a shell has put in the place of a pattern
-    #[arg(hide = true)]
-    pub stray_words: Vec<String>,
 }
 
 impl ExportArgs {
@@ -80,20 +82,24 @@ async fn export_transactions(
     args: &ExportArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    refuse_stray_words(&args.stray_words)?;
+    args.terms.refuse_expanded_pattern(&args.register_patterns)?;
     let period = check_period(args.from, args.until)?;
     let mut client = connector.connect().await?;
     for warning in check_patterns(&client, &args.register_patterns).await? {
         console.warn(&warning);
     }
     warn_of_unknown_registers(&client, &args.registers, console).await?;
+    args.terms.check_at_peer(&client).await?;
+    if args.registers.is_empty() && args.register_patterns.is_empty() {
+        warn_of_register_names(&client, &args.terms, console).await;
+    }
     let request = args.to_request();
     let status = client.status().await?;
     let doubts = list_doubts(&client, &status, &request).await;
 
     // On a terminal, the lines themselves show the progress.
     let meter = Meter::start(console.progress && console.out_width.is_none(), "transactions exported", None);
-    let mut download = Download::new(request, period);
+    let mut download = Download::new(request, period, TermFilter::new(&args.terms));
     let mut retries = Retries::default();
     let result = loop {
         let mut output = BufWriter::with_capacity(OUTPUT_BYTES, &mut *console.out);
@@ -131,6 +137,9 @@ async fn export_transactions(
     }
     if written == 0 || args.registers.len() + args.register_patterns.len() > 1 {
         warn_of_empty_registers(&client, &args.registers, ScriptWarning::Always, console).await;
+    }
+    if written == 0 {
+        explain_no_match(connector, &client, &args.terms, console).await;
     }
     for warning in doubts.iter().chain(&download.omissions().describe()) {
         console.warn(warning);

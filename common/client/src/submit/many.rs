@@ -6,19 +6,19 @@
 use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 
-use bytes::Bytes;
 use serde::Serialize;
-use sorcha_cli::confirm::{Decision, Effect};
+use sorcha_cli::confirm::{Decision, Effect, can_ask};
 use sorcha_cli::runtime::stop_signal;
 use sorcha_cli::text::count;
 use sorcha_cli::{Console, Failure, Format, escape};
-use sorcha_proto::v1::{GetTransactionRequest, ListErasuresRequest, ListRegistersRequest};
+use sorcha_proto::v1::{ListErasuresRequest, ListRegistersRequest};
 use tonic::Code;
 
 use super::args::SubmitArgs;
 use super::input::Input;
 use super::readers::{confirm_readers, doubt_bare_label};
-use super::records::{Record, RecordReader};
+use super::records::RecordReader;
+use super::second_copy::Samples;
 use super::upload::{Upload, UploadPlan};
 use crate::client::{Client, PeerConnector, is_before_0_3_0};
 use crate::headers;
@@ -38,7 +38,8 @@ struct Survey {
     erased_lines: HashSet<u64>,
     has_headers: bool,
     has_several_registers: bool,
-    first: Option<Record>,
+    first_register: Option<String>,
+    samples: Samples,
     digest: [u8; 32],
 }
 
@@ -167,9 +168,10 @@ async fn check_file(
         survey.transactions += 1;
         survey.private += u64::from(private_original.is_some() || args.private);
         survey.has_headers |= !record.headers.is_empty();
-        match &survey.first {
-            Some(first) => survey.has_several_registers |= first.register != record.register,
-            None => survey.first = Some(Record { body: Bytes::new(), ..record }),
+        survey.samples.note(&record);
+        match &survey.first_register {
+            Some(first) => survey.has_several_registers |= *first != record.register,
+            None => survey.first_register = Some(record.register),
         }
         meter.set(survey.transactions);
     }
@@ -212,31 +214,27 @@ async fn confirm(
     survey: &Survey,
     console: &mut Console<'_>,
 ) -> Result<Decision, Failure> {
-    let Some(first) = &survey.first else {
+    let Some(register) = &survey.first_register else {
         return args.confirm.confirm(console, &Effect::new("publish nothing"));
     };
-    let mut doubts = Vec::from_iter(doubt_second_copy(client, first).await);
+    let second_copy = survey.samples.doubt_second_copy(client).await;
+    // A script is not merely warned, because the duplicates cannot be removed.
+    if let Some(doubt) = &second_copy
+        && !(args.confirm.yes || args.confirm.dry_run || can_ask(console))
+    {
+        let doubt = escape::text(doubt);
+        return Err(Failure::Refused(format!(
+            "{doubt}\nNothing was submitted. If you want the duplicates, add --yes."
+        )));
+    }
+    let mut doubts = Vec::from_iter(second_copy);
     if survey.has_several_registers {
         let action =
             format!("publish {} to their original registers", count(survey.transactions, "transaction"));
         return args.confirm.confirm(console, &Effect::new(action).with_doubts(doubts));
     }
     if survey.private == 0 {
-        doubts.extend(doubt_bare_label(client, &first.register).await?);
+        doubts.extend(doubt_bare_label(client, register).await?);
     }
-    confirm_readers(client, args, &first.register, survey.transactions, doubts, console).await
-}
-
-/// The warning if a record would go to the very register in which the peer holds its original.
-async fn doubt_second_copy(client: &Client, record: &Record) -> Option<String> {
-    let id = hex::decode(&record.exported.as_ref()?.id).ok()?;
-    let request = GetTransactionRequest { id: id.into(), header_only: true };
-    let held = client.answer(client.node().get_transaction(request)).await.ok()?;
-    (held.register == record.register).then(|| {
-        format!(
-            "register {} has the transaction of line {} already, and would get it a second time: import into another register or network",
-            quote_name(&record.register),
-            record.line
-        )
-    })
+    confirm_readers(client, args, register, survey.transactions, doubts, console).await
 }

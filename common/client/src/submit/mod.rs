@@ -7,6 +7,7 @@ mod line_reader;
 mod many;
 mod readers;
 mod records;
+mod second_copy;
 mod single;
 mod upload;
 

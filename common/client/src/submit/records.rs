@@ -8,11 +8,11 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
 use sorcha_cli::Failure;
+use sorcha_content::export_line::ExportLine;
 
 use super::args::SubmitArgs;
 use super::input::Input;
 use super::line_reader::{LineError, LineReader};
-use crate::export_line::ExportLine;
 use crate::headers;
 
 /// The extensions of files in which each line must be JSON.
@@ -81,7 +81,7 @@ impl<'a> RecordReader<'a> {
 
     fn parse_body(&mut self, line: u64, text: String) -> Result<Record, String> {
         // As a body, an exported line would lose its headers and its mark as private.
-        if text.contains("spiffe://") && ExportLine::is_export(&text) {
+        if ExportLine::is_export(text.as_bytes()) {
             return Err("was written by `export`: use --import instead of --each-line".to_owned());
         }
         let is_json = *self.is_json.get_or_insert_with(|| looks_like_json(&self.name, &text));

@@ -3,15 +3,17 @@
 //! With `--ack`, the peer answers only once that many other peers have the transaction on disk (its holders),
 //! or when `--wait` has passed.
 
+use std::io::IsTerminal as _;
 use std::path::Path;
 
 use bytes::Bytes;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use sorcha_cli::progress;
 use sorcha_cli::{Console, Failure, Format, escape};
+use sorcha_content::export_line::{ExportKind, detect_export};
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
@@ -29,10 +31,18 @@ const PARTS_QUEUED_MAX: usize = 64;
 
 /// The source of a body.
 struct Source {
-    reader: Box<dyn AsyncRead + Unpin>,
+    reader: BufReader<Box<dyn AsyncRead + Unpin>>,
     /// 0 if unknown.
     bytes: u64,
     name: String,
+    /// Whether the user types the body, and should see any question first.
+    is_typed: bool,
+}
+
+impl Source {
+    fn new(reader: Box<dyn AsyncRead + Unpin>, bytes: u64, name: String) -> Self {
+        Self { reader: BufReader::with_capacity(READ_BYTES, reader), bytes, name, is_typed: false }
+    }
 }
 
 /// `submit` without `--each-line` and `--import`.
@@ -50,7 +60,8 @@ pub(super) async fn submit_one(
     let register = args.register_name();
     let doubt = if args.private { None } else { doubt_bare_label(&client, register).await? };
     let has_warned = doubt.is_some();
-    if confirm_readers(&client, args, register, 1, Vec::from_iter(doubt), console).await?.is_dry_run() {
+    let doubts = doubt_export(&client, &mut source).await?.into_iter().chain(doubt).collect();
+    if confirm_readers(&client, args, register, 1, doubts, console).await?.is_dry_run() {
         return Ok(());
     }
     let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
@@ -117,12 +128,13 @@ async fn open(args: &SubmitArgs) -> Result<Source, Failure> {
     if let Some(text) = &args.text {
         let bytes = text.len() as u64;
         let reader = Box::new(std::io::Cursor::new(text.clone().into_bytes()));
-        return Ok(Source { reader, bytes, name: "--text".to_owned() });
+        return Ok(Source::new(reader, bytes, "--text".to_owned()));
     }
     let path = args.file.as_deref().unwrap_or(Path::new("-"));
     if path.as_os_str() == "-" {
         let reader = Box::new(tokio::io::stdin());
-        return Ok(Source { reader, bytes: 0, name: "standard input".to_owned() });
+        let source = Source::new(reader, 0, "standard input".to_owned());
+        return Ok(Source { is_typed: std::io::stdin().is_terminal(), ..source });
     }
     let unreadable = |error: std::io::Error| {
         let path = path.display().to_string();
@@ -139,7 +151,31 @@ async fn open(args: &SubmitArgs) -> Result<Source, Failure> {
         return Err(Failure::Usage(format!("{} is a directory: name a file", path.display())));
     }
     let bytes = if found.is_file() { found.len() } else { 0 };
-    Ok(Source { reader: Box::new(file), bytes, name: path.display().to_string() })
+    Ok(Source::new(Box::new(file), bytes, path.display().to_string()))
+}
+
+/// The warning if the body is an export. A pipe that stays silent for the client's timeout is not checked.
+async fn doubt_export(client: &Client, source: &mut Source) -> Result<Option<String>, Failure> {
+    if source.is_typed {
+        return Ok(None);
+    }
+    let name = &source.name;
+    let Ok(start) = tokio::time::timeout(client.timeout(), source.reader.fill_buf()).await else {
+        return Ok(None);
+    };
+    let start = start.map_err(|error| describe_read_error(name, &error))?;
+    Ok(detect_export(start).map(|kind| match kind {
+        ExportKind::Private => format!(
+            "{name} is an export of a private register, and would become one body that all readers of the target can read: add --import, which keeps its transactions private"
+        ),
+        ExportKind::Open => format!(
+            "{name} is an export, and would become one body, with any private transactions in it: add --import to submit its transactions"
+        ),
+    }))
+}
+
+fn describe_read_error(name: &str, error: &std::io::Error) -> Failure {
+    Failure::Failed(format!("{name} cannot be read: {error}"))
 }
 
 async fn feed(
@@ -154,8 +190,7 @@ async fn feed(
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let read = source.reader.read(&mut buffer).await;
-        let read =
-            read.map_err(|error| Failure::Failed(format!("{} cannot be read: {error}", source.name)))?;
+        let read = read.map_err(|error| describe_read_error(&source.name, &error))?;
         if read == 0 {
             return send(client, &parts, Part::End(SubmitEnd {})).await;
         }

@@ -79,7 +79,7 @@ fn private_lines_reach_only_private_registers_and_erased_ones_stay_erased() -> a
 }
 
 #[test]
-fn an_import_names_a_bad_line_and_warns_of_a_second_copy() -> anyhow::Result<()> {
+fn an_import_names_a_bad_line_and_makes_a_second_copy_only_with_yes() -> anyhow::Result<()> {
     let peer = &Solo::prepare("office")?;
     let _running = peer.start()?;
     submit(peer, "orders", b"first")?;
@@ -87,6 +87,7 @@ fn an_import_names_a_bad_line_and_warns_of_a_second_copy() -> anyhow::Result<()>
     for (source, expected) in [
         ("sorcha-peer export | head -c -9", "line 2 is not a line of an export"),
         ("sorcha-peer tail --no-follow -o json", "line 1 has no whole body"),
+        ("sorcha-peer search first -o json", "`export`, which takes the same texts"),
         (r#"echo '{"price": 7}'"#, "use --each-line"),
         (r#"echo '{"body": "plain text"}'"#, "not base64"),
         (r#"echo '{"text": "a"}'"#, "names no register"),
@@ -94,7 +95,13 @@ fn an_import_names_a_bad_line_and_warns_of_a_second_copy() -> anyhow::Result<()>
         ensure_ends(peer, &format!("{source} | sorcha-peer submit --import -"), 2, expected)?;
     }
     ensure_ends(peer, "sorcha-peer export | sorcha-peer submit --import --dry-run -", 0, "a second time")?;
-    await_count(peer, 2)
+    run_script(peer, "sorcha-peer export second > second.jsonl")?.ok()?;
+    ensure_ends(peer, "sorcha-peer submit --import second.jsonl", 4, "add --yes")?;
+    let behind_a_new_line = r#"echo '{"register": "news", "text": "a"}' | cat - second.jsonl"#;
+    ensure_ends(peer, &format!("{behind_a_new_line} | sorcha-peer submit --import -"), 4, "line 2 already")?;
+    assert_eq!(export_texts(peer, "")?, ["first", "second"]);
+    ensure_ends(peer, "sorcha-peer submit --import second.jsonl --yes", 0, "a second time")?;
+    await_count(peer, 3)
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! Which transactions `export` selects, and its warnings if they may be fewer than the user expects.
 
 use anyhow::ensure;
+use serde_json::Value;
 use sorcha_e2e::client::{await_answer, await_count, await_empty_outbox, submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{certify, configure, network, start_linked};
 
-use super::harness::{ensure_ends, export_texts, run_script, write_numbered_lines};
+use super::harness::{ensure_ends, export, export_texts, run_script, write_numbered_lines};
 
 #[test]
 fn times_are_those_of_publication_also_at_a_peer_that_has_received_everything_late() -> anyhow::Result<()> {
@@ -75,12 +76,42 @@ fn a_pattern_without_quotes_or_in_the_place_of_a_name_gets_a_hint() -> anyhow::R
                 "sales.csv is no register of this peer, but the name of a file",
             ),
             ("--register-pattern n*", 2, "in quotes, as in --register-pattern"),
-            ("news.today", 2, "name each register with --register"),
         ] {
             ensure_ends(peer, &format!("{command} {options}"), code, hint)?;
         }
         let literal = run_script(peer, &format!("{command} --register news --register 'odd*'"))?.ok()?;
         ensure!(literal.text().lines().count() == 2 && !literal.err.contains("warning"), "{}", literal.err);
     }
-    Ok(())
+    ensure_ends(peer, "sorcha-peer tail --no-follow news.today", 2, "name each register with --register")?;
+    ensure_ends(peer, "sorcha-peer export news", 0, "write --register news")?;
+    ensure_ends(peer, "sorcha-peer search --register-pattern n*", 2, "in quotes, as in --register-pattern")
+}
+
+#[test]
+fn an_export_has_the_transactions_that_a_search_finds() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(peer, "orders&header=batch:b1", br#"{"order":1001,"customer":"Zo\u00eb"}"#)?;
+    submit(peer, "orders&header=batch:b1&header=order-id:1001", b"refund")?;
+    submit(peer, "orders&header=batch:b2", b"order 1002")?;
+    // The text lies across the border between the parts that are searched at a time.
+    submit(peer, "scans", format!("{}1001", "x".repeat((1 << 20) - 2)).as_bytes())?;
+    for (terms, count) in [
+        ("1001", 3),
+        ("ZO\u{cb}", 1),
+        ("1001 REFUND", 1),
+        ("--header batch:b1", 2),
+        ("order --header Batch", 2),
+        ("--header batch:b1 --header order-id", 1),
+        ("--header batch:B1", 0),
+    ] {
+        let found = run_script(peer, &format!("sorcha-peer search -o json --oldest-first {terms}"))?.ok()?;
+        let found: Vec<Value> = found.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+        let found: Vec<&Value> = found.iter().map(|line| &line["transaction"]["id"]).collect();
+        let exported = export(peer, terms)?;
+        let exported: Vec<&Value> = exported.iter().map(|line| &line["id"]).collect();
+        ensure!(exported == found && found.len() == count, "{terms}: {exported:?} {found:?}");
+    }
+    ensure_ends(peer, "sorcha-peer export --header 'batch b1'", 4, "not the name of a header")?;
+    ensure_ends(peer, "sorcha-peer export ''", 2, "TEXT")
 }

@@ -1,10 +1,10 @@
-//! What a user at a terminal learns about whole bodies.
+//! What a user at a terminal learns about whole bodies and exports.
 
 use anyhow::ensure;
-use sorcha_e2e::client::submit;
+use sorcha_e2e::client::{await_count, run_register_command, submit};
 use sorcha_e2e::peer::Solo;
 
-use super::screen::show;
+use super::screen::{answer, show};
 
 #[test]
 fn tail_names_export_once_where_it_cuts_a_body_and_only_to_a_person() -> anyhow::Result<()> {
@@ -19,5 +19,27 @@ fn tail_names_export_once_where_it_cuts_a_body_and_only_to_a_person() -> anyhow:
     let screen = show(&tail)?;
     ensure!(screen.matches("`export`").count() == 1, "{screen}");
     assert_eq!(peer.cli(&["tail", "--no-follow", "-o", "json"])?.ok()?.err, "");
+    Ok(())
+}
+
+#[test]
+fn an_export_without_import_is_questioned_on_a_terminal_and_warned_of_in_a_script() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    run_register_command(&peer, &["create", "solo.test/wages", "--members", "office"])?;
+    submit(&peer, "solo.test/wages", b"wage of Alice")?;
+    let exported = peer.cli(&["export"])?.ok()?.out;
+    let file = peer.path().join("pay.jsonl").display().to_string();
+    std::fs::write(&file, &exported)?;
+
+    let screen = answer(&peer, &format!("submit {file} --register copy"), "n")?;
+    for expected in ["is an export of a private register", "to all peers", "nothing was changed"] {
+        ensure!(screen.contains(expected), "{screen}");
+    }
+    await_count(&peer, 1)?;
+
+    let scripted = peer.cli(&["submit", &file, "--register", "copy"])?.ok()?;
+    ensure!(scripted.err.contains("add --import"), "{scripted:?}");
+    assert_eq!(peer.cli(&["get", scripted.text().trim()])?.ok()?.out, exported);
     Ok(())
 }

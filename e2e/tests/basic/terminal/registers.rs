@@ -3,24 +3,13 @@
 
 use anyhow::ensure;
 use serde_json::json;
-use sorcha_e2e::client::{SOON, await_answer, get, items, run_register_command, submit};
+use sorcha_e2e::client::{await_answer, get, items, run_register_command, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
-use sorcha_e2e::programs;
 
-use super::screen::unwrap_lines;
+use super::screen::answer;
 
 const WAGES: &str = "solo.test/wages";
-
-/// Runs a command on a terminal, types one answer, and returns the screen.
-fn answer(peer: &Solo, command: &str, typed: &str) -> anyhow::Result<String> {
-    let program = programs::directory().join("sorcha-peer");
-    let command = format!("{} --api {} {command}", program.display(), peer.api());
-    let mut shell = programs::command_of("sh".as_ref());
-    shell.args(["-c", r#"echo "$0" | timeout "$1" script -qefc "$2" /dev/null"#, typed]);
-    shell.arg(SOON.as_secs().to_string()).arg(command).env("SHELL", "/bin/sh").env("TERM", "dumb");
-    Ok(unwrap_lines(&programs::run(&mut shell)?.text()))
-}
 
 fn await_problem(peer: &Solo, code: &str, is_expected: bool) -> anyhow::Result<()> {
     await_answer(peer, "/v1/problems", |list| {

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::ensure;
 use regex::Regex;
 use sorcha_e2e::client::SOON;
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs;
 use sorcha_e2e::worker::Worker;
 
@@ -24,6 +25,16 @@ pub(super) fn start(command: &str) -> anyhow::Result<Worker> {
 pub(super) fn show(command: &str) -> anyhow::Result<String> {
     let output = start(command)?.finish(SOON)?.text().replace("\r\n", "\n");
     Ok(Regex::new(r".*\x1b\[2K|\x1b\[[0-9]+m")?.replace_all(&output, "").into_owned())
+}
+
+/// Runs a command on a terminal, types one answer, and returns the screen.
+pub(super) fn answer(peer: &Solo, command: &str, typed: &str) -> anyhow::Result<String> {
+    let program = programs::directory().join("sorcha-peer");
+    let command = format!("{} --api {} {command}", program.display(), peer.api());
+    let mut shell = programs::command_of("sh".as_ref());
+    shell.args(["-c", r#"echo "$0" | timeout "$1" script -qefc "$2" /dev/null"#, typed]);
+    shell.arg(SOON.as_secs().to_string()).arg(command).env("SHELL", "/bin/sh").env("TERM", "dumb");
+    Ok(unwrap_lines(&programs::run(&mut shell)?.text()))
 }
 
 /// Fails if a line is too wide, or ends within backticks.

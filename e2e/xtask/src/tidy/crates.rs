@@ -49,6 +49,7 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
             "sorcha-proto",
             "sorcha-crds",
             "sorcha-config",
+            "sorcha-content",
             "sorcha-metrics",
             "sorcha-peer-wire",
             "sorcha-pki",

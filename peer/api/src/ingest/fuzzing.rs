@@ -17,7 +17,7 @@ const HTTP_HEADERS_MAX: usize = 100;
 /// Parses a request that is written as lines `name:value`, an empty line, and the body. Returns the number of
 /// its messages, or `None` if it is refused.
 pub fn count_ingested(request: &[u8]) -> Option<usize> {
-    let head_bytes = memchr::memmem::find(request, b"\n\n")?;
+    let head_bytes = request.windows(2).position(|pair| pair == b"\n\n")?;
     let http_headers = parse_head(&request[..head_bytes]);
     let _token = presented_token(&http_headers);
     let format = BodyFormat::detect(&http_headers).ok()?;

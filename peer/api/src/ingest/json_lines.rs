@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
+use sorcha_content::export_line::ExportLine;
 
-use super::posted::{HeaderPairs, MESSAGES_MAX, Posted};
+use super::posted::{HeaderPairs, MESSAGES_MAX, Posted, refuse_export};
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::bulk::Message;
 
@@ -26,6 +27,9 @@ pub(super) fn split(
                 "line {number} is not valid JSON at column {column}: put one whole value on each line"
             );
             return Err(ApiError::invalid("body", message));
+        }
+        if ExportLine::is_export(&line) {
+            return Err(refuse_export(&format!("line {number}")));
         }
     }
     let content_type = ("content-type".to_owned(), "application/json".to_owned());

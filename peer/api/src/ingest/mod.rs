@@ -11,9 +11,10 @@ mod posted;
 
 use bytes::Bytes;
 use http::HeaderMap;
+use sorcha_content::export_line::detect_export;
 
 pub(crate) use self::posted::Posted;
-use self::posted::read_header;
+use self::posted::{read_header, refuse_export};
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::bulk::Message;
 
@@ -76,6 +77,7 @@ impl BodyFormat {
             Self::BinaryEvent => vec![cloud_event::read_binary(posted, body)?],
             Self::StructuredEvent => vec![cloud_event::read_structured(posted, &decode_json_text(&body)?)?],
             Self::EventBatch => cloud_event::read_batch(posted, &decode_json_text(&body)?)?,
+            Self::Opaque if detect_export(&body).is_some() => return Err(refuse_export("the body")),
             Self::Opaque => {
                 let headers = posted.attach_to(posted.read_content_type()?)?;
                 vec![Message { body, headers, key: posted.idempotency_key.clone() }]

@@ -47,6 +47,13 @@ impl Posted {
     }
 }
 
+/// The error for an export. As a body, an exported line would lose its headers and its mark as private.
+pub(super) fn refuse_export(subject: &str) -> ApiError {
+    let advice =
+        "publish an export with `sorcha-peer submit --import`, which keeps private transactions private";
+    ApiError::invalid("body", format!("{subject} was written by `export`: {advice}"))
+}
+
 /// The first value of an HTTP header.
 pub(super) fn read_header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, ApiError> {
     let value = headers.get(name).map(|value| std::str::from_utf8(value.as_bytes()));

@@ -149,6 +149,32 @@ async fn a_malformed_request_names_its_fault_and_stores_nothing() {
 }
 
 #[tokio::test]
+async fn a_url_without_a_register_is_refused_with_an_example() {
+    let peer = TestPeer::start().await;
+    for path in ["/v1/ingest", "/v1/ingest?register=", "/v1/ingest?ack=local"] {
+        let response = http(Method::POST, &peer.api, path, &[LINES], "1").await;
+        assert!(response.code == 400 && response.text().contains(PATH), "{path}: {}", response.text());
+    }
+    assert_eq!(*peer.store.head().borrow(), 0);
+}
+
+#[tokio::test]
+async fn an_export_is_refused_as_lines_and_as_one_body() {
+    let peer = TestPeer::start().await;
+    let line =
+        json!({ "origin": "spiffe://acme/net/till", "register": "acme/pay", "private": true, "text": "7" });
+    for (header, body, subject) in [
+        (LINES, format!("1\n{line}\n"), "line 2"),
+        (("Content-Type", "application/json"), format!("{line}\n{line}\n"), "the body"),
+    ] {
+        let response = post(&peer, &[header], body).await;
+        let expected = format!("{subject} was written by `export`");
+        assert!(response.code == 400 && response.text().contains(&expected), "{}", response.text());
+    }
+    assert_eq!(*peer.store.head().borrow(), 0);
+}
+
+#[tokio::test]
 async fn json_lines_are_read_as_windows_saves_them_and_a_key_covers_each_line() {
     let peer = TestPeer::start().await;
     let text = "\u{feff}{\"a\": \"ö\"}\r\n\r\n1\r\n1";

@@ -7,5 +7,4 @@ pub(crate) mod open_registers;
 pub(crate) mod pages;
 pub(crate) mod register_filter;
 pub(crate) mod search;
-mod text_matcher;
 pub(crate) mod trace;

@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use sorcha_content::header_matcher::{has_header, split_header};
+use sorcha_content::text_matcher::{BODY_PART_BYTES, TextMatcher};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_cursors::RegisterRule as _;
@@ -21,7 +23,6 @@ use crate::registers::label_warnings;
 use crate::shares::Shares;
 use crate::store_reads::{is_erased, position_before_time, read_store};
 use crate::transactions::register_filter::{FILTER_MAX, RegisterFilter};
-use crate::transactions::text_matcher::TextMatcher;
 use crate::view;
 
 /// Texts in one search, and also headers (guess: more than a person types).
@@ -38,8 +39,6 @@ const STEP_TIME: Duration = Duration::from_millis(200);
 const QUEUED_STEPS_MAX: usize = 16;
 /// Transactions that are read at a time. Their records take a few MiB at most.
 const BATCH_MAX: usize = 512;
-/// Bytes of a large body that are searched at a time.
-const BODY_PART_BYTES: usize = 1024 * 1024;
 /// Bytes of an excerpt, and how many of them lie before the text that was found.
 const EXCERPT_BYTES: usize = 160;
 const EXCERPT_LEAD_BYTES: u64 = 32;
@@ -125,11 +124,6 @@ fn check_request(request: &v1::SearchRequest) -> Result<(), ApiError> {
         return Err(ApiError::invalid("limit", message));
     }
     Ok(())
-}
-
-/// Splits `NAME` or `NAME:VALUE`. Spaces around the value are ignored.
-fn split_header(header: &str) -> (&str, Option<&str>) {
-    header.split_once(':').map_or((header, None), |(name, value)| (name, Some(value.trim())))
 }
 
 /// Names the registers that may be mistyped, or that other peers hold instead of this one.
@@ -222,7 +216,7 @@ impl<'a> Step<'a> {
     /// Describes the transaction if it matches.
     fn examine(&mut self, scanned: &ScannedTransaction) -> Result<Option<v1::SearchMatch>, StoreFault> {
         let headers = &scanned.header.headers;
-        if !self.request.headers.iter().all(|wanted| has_header(headers, wanted)) {
+        if !self.request.headers.iter().all(|wanted| has_header(headers.pairs(), wanted)) {
             return Ok(None);
         }
         self.find_texts(scanned)?;
@@ -277,13 +271,6 @@ fn continue_at((first, last): Run, position: u64, direction: Direction) -> Optio
         Direction::Descending => (first, last.min(position)),
     };
     (first <= last).then_some((first, last))
-}
-
-fn has_header(headers: &Headers, wanted: &str) -> bool {
-    let (wanted_name, wanted_value) = split_header(wanted);
-    headers.pairs().any(|(name, value)| {
-        name.eq_ignore_ascii_case(wanted_name) && wanted_value.is_none_or(|wanted| wanted == value.trim())
-    })
 }
 
 /// `part` lies at `start` in the body. Characters that its ends have cut are left out of the excerpt.

@@ -5,6 +5,7 @@ use axum::body::Body;
 use axum::extract::State;
 use http::{HeaderMap, StatusCode};
 use sorcha_peer_core::event::Privacy;
+use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 
 use crate::auth::access::Permission;
 use crate::auth::token::INGEST_PATH;
@@ -18,9 +19,13 @@ use crate::rest::parameters::{Parameter, ValueType};
 use crate::rest::query::Query;
 use crate::rest::route::{ApiState, JSON, Route};
 use crate::rest::routes::submit::{
-    ACK, HEADER, IDEMPOTENCY_KEY, REGISTER, TIME, WAIT, declared_length, parse_headers, read_body, read_key,
+    ACK, HEADER, IDEMPOTENCY_KEY, TIME, WAIT, declared_length, parse_headers, read_body, read_key,
 };
 
+const REGISTER: Parameter =
+    Parameter::query("register", ValueType::Text { min: 1, max: REGISTER_BYTES_MAX as u64, default: None })
+        .description("Name the register in the URL, as in `/v1/ingest?register=orders`")
+        .required();
 const PRIVATE: Parameter = Parameter::query("private", ValueType::Boolean { default: false })
     .description("Refuse the request unless `register` is a private register");
 

@@ -7,9 +7,12 @@ use std::fmt::Write as _;
 
 use memchr::memmem::Finder;
 
+/// Bytes of a large body that are searched at a time.
+pub const BODY_PART_BYTES: usize = 1024 * 1024;
+
 /// Searches for several texts at once.
 #[derive(Debug)]
-pub(super) struct TextMatcher {
+pub struct TextMatcher {
     /// The spellings of each text, in lower case.
     spellings: Vec<Vec<Finder<'static>>>,
     /// Whether all texts are ASCII, so that other letters need not be converted.
@@ -19,7 +22,7 @@ pub(super) struct TextMatcher {
 }
 
 impl TextMatcher {
-    pub(super) fn new(texts: &[String]) -> Self {
+    pub fn new(texts: &[String]) -> Self {
         Self {
             spellings: texts.iter().map(String::as_str).map(list_spellings).collect(),
             is_ascii: texts.iter().all(|text| text.is_ascii()),
@@ -28,13 +31,29 @@ impl TextMatcher {
     }
 
     /// The bytes by which the parts of a long input must overlap, so that no text is missed at their border.
-    pub(super) fn overlap_bytes(&self) -> usize {
+    pub fn overlap_bytes(&self) -> usize {
         self.spellings.iter().flatten().map(|finder| finder.needle().len()).max().unwrap_or(0)
+    }
+
+    /// Whether each text occurs in one of the values of headers, or in the body.
+    pub fn finds_all<'a>(&mut self, values: impl Iterator<Item = &'a str>, body: &[u8]) -> bool {
+        if self.spellings.is_empty() {
+            return true;
+        }
+        let mut offsets = vec![None; self.spellings.len()];
+        for value in values {
+            self.find_missing(value.as_bytes(), 0, &mut offsets);
+        }
+        let length = BODY_PART_BYTES + self.overlap_bytes();
+        for start in (0..body.len()).step_by(BODY_PART_BYTES) {
+            self.find_missing(&body[start..body.len().min(start + length)], start as u64, &mut offsets);
+        }
+        offsets.iter().all(Option::is_some)
     }
 
     /// `offsets` has an entry for each text. Fills in the empty entries of the texts that occur in `part`,
     /// which lies at `start` in the whole input.
-    pub(super) fn find_missing(&mut self, part: &[u8], start: u64, offsets: &mut [Option<u64>]) {
+    pub fn find_missing(&mut self, part: &[u8], start: u64, offsets: &mut [Option<u64>]) {
         self.buffer.clear();
         if self.is_ascii {
             self.buffer.extend_from_slice(part);

@@ -13,9 +13,15 @@ use base64::Engine as _;
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::ser::Formatter;
 use sorcha_proto::v1::Transaction;
+use sorcha_text::file::decode_text_leniently;
+
+/// Bytes of a body in which [`detect_export`] looks for lines.
+const DETECTION_BYTES: usize = 64 * 1024;
+const ORIGIN_SCHEME: &str = "spiffe://";
 
 #[derive(Serialize)]
 struct WrittenLine<'a> {
@@ -56,7 +62,7 @@ impl Formatter for AsciiFormatter {
 }
 
 /// Writes a transaction with its whole body, and the end of the line.
-pub(crate) fn write_line(to: &mut impl Write, transaction: &Transaction) -> io::Result<()> {
+pub fn write_line(to: &mut impl Write, transaction: &Transaction) -> io::Result<()> {
     let is_binary = |byte: u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
     let text = std::str::from_utf8(&transaction.body).ok().filter(|text| !text.bytes().any(is_binary));
     let body = text.is_none().then_some(Base64Body(&transaction.body));
@@ -68,33 +74,46 @@ pub(crate) fn write_line(to: &mut impl Write, transaction: &Transaction) -> io::
 /// What an import reads of a line. Only the body is required, so that users can edit an export with `jq`.
 #[derive(Debug, Deserialize)]
 #[serde(expecting = "a JSON object")]
-pub(crate) struct ExportLine {
+pub struct ExportLine {
     /// The id of the exported transaction in hexadecimal digits.
     #[serde(default)]
-    pub(crate) id: String,
+    pub id: String,
     #[serde(default)]
     origin: String,
-    pub(crate) register: Option<String>,
+    pub register: Option<String>,
     #[serde(default)]
-    pub(crate) private: bool,
+    pub private: bool,
     #[serde(default)]
-    pub(crate) headers: BTreeMap<String, String>,
+    pub headers: BTreeMap<String, String>,
     text: Option<String>,
     body: Option<String>,
+    /// Only the output of `search` has both of these.
+    transaction: Option<IgnoredAny>,
+    excerpt: Option<IgnoredAny>,
 }
 
 impl ExportLine {
     /// Whether `export` has written a line, as opposed to an application that uses the same field names.
-    pub(crate) fn is_export(line: &str) -> bool {
-        serde_json::from_str::<Self>(line).is_ok_and(|line| {
-            line.origin.starts_with("spiffe://")
-                && line.register.is_some()
-                && (line.text.is_some() || line.body.is_some())
-        })
+    pub fn is_export(line: &[u8]) -> bool {
+        has_origin(line) && serde_json::from_slice::<Self>(line).is_ok_and(|line| line.has_exported_fields())
+    }
+
+    fn has_exported_fields(&self) -> bool {
+        self.origin.starts_with(ORIGIN_SCHEME)
+            && self.register.is_some()
+            && (self.text.is_some() || self.body.is_some())
+    }
+
+    /// Reads a line that is cut off within its body, which `export` writes last.
+    fn parse_beginning(text: &str) -> Option<Self> {
+        // A header may have the name of the field.
+        let mut ends =
+            [r#","text":""#, r#","body":""#].into_iter().flat_map(|field| text.match_indices(field).take(2));
+        ends.find_map(|(at, field)| serde_json::from_str(&format!("{}{field}\"}}", &text[..at])).ok())
     }
 
     /// Takes the body out of the line. The error completes a sentence that begins with the line's number.
-    pub(crate) fn take_body(&mut self) -> Result<Bytes, String> {
+    pub fn take_body(&mut self) -> Result<Bytes, String> {
         match (self.text.take(), self.body.take()) {
             (Some(text), None) => Ok(text.into()),
             (None, Some(encoded)) => STANDARD.decode(encoded).map(Bytes::from).map_err(|_| {
@@ -102,6 +121,10 @@ impl ExportLine {
                     .to_owned()
             }),
             (Some(_), Some(_)) => Err("has both `text` and `body`: remove one of them".to_owned()),
+            (None, None) if self.transaction.is_some() && self.excerpt.is_some() => Err(
+                "is a match of `search`, without the whole body: write the file with `export`, which takes the same texts and --header"
+                    .to_owned(),
+            ),
             (None, None) if self.origin.is_empty() => {
                 Err("has neither `text` nor `body`: if the line itself is the body, use --each-line"
                     .to_owned())
@@ -113,9 +136,65 @@ impl ExportLine {
     }
 }
 
+/// A quick test that spares most lines the parser.
+fn has_origin(line: &[u8]) -> bool {
+    memchr::memmem::find(line, ORIGIN_SCHEME.as_bytes()).is_some()
+}
+
+/// What the first lines of an export say of their registers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExportKind {
+    /// Later lines may still be private.
+    Open,
+    /// At least one line is private.
+    Private,
+}
+
+/// Recognises an export by the beginning of a body, also in UTF-16 or after `jq` has indented it.
+pub fn detect_export(body: &[u8]) -> Option<ExportKind> {
+    let text = decode_text_leniently(&body[..body.len().min(DETECTION_BYTES)]);
+    if !has_origin(text.as_bytes()) {
+        return None;
+    }
+    let mut values = serde_json::Deserializer::from_str(&text).into_iter::<ExportLine>();
+    let mut lines: Vec<ExportLine> = values.by_ref().map_while(Result::ok).collect();
+    lines.extend(ExportLine::parse_beginning(&text[values.byte_offset()..]));
+    lines.retain(ExportLine::has_exported_fields);
+    let kind = if lines.iter().any(|line| line.private) { ExportKind::Private } else { ExportKind::Open };
+    (!lines.is_empty()).then_some(kind)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_export_is_detected_however_it_is_saved_and_however_long_its_lines_are() {
+        let write = |private: bool, body: Vec<u8>| {
+            let origin = "spiffe://acme/net/till".to_owned();
+            let transaction = Transaction { origin, private, body: body.into(), ..Transaction::default() };
+            let mut written = Vec::new();
+            write_line(&mut written, &transaction).unwrap();
+            String::from_utf8(written).unwrap()
+        };
+        let open = write(false, b"news".to_vec());
+        assert_eq!(detect_export(open.as_bytes()), Some(ExportKind::Open));
+        for body in [b"wage".to_vec(), vec![b'x'; DETECTION_BYTES], vec![0; DETECTION_BYTES]] {
+            let line = write(true, body);
+            let utf16 = format!("\u{feff}{line}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+            for file in [format!("{open}{line}").into_bytes(), utf16, line.into_bytes()] {
+                assert_eq!(detect_export(&file), Some(ExportKind::Private));
+            }
+        }
+        for other in [
+            "",
+            "spiffe://acme",
+            r#"{"origin":"spiffe://acme","text":"a"}"#,
+            r#"{"register":"a","text":"b"}"#,
+        ] {
+            assert_eq!(detect_export(other.as_bytes()), None, "{other}");
+        }
+    }
 
     #[test]
     fn every_body_and_header_returns_from_a_line_of_printable_ascii() {
@@ -140,7 +219,7 @@ mod tests {
             write_line(&mut written, &transaction).unwrap();
             let line = std::str::from_utf8(&written).unwrap().strip_suffix('\n').unwrap();
             assert!(line.bytes().all(|byte| (b' '..=b'~').contains(&byte)), "{line}");
-            assert!(ExportLine::is_export(line), "{line}");
+            assert!(ExportLine::is_export(line.as_bytes()), "{line}");
             let mut read: ExportLine = serde_json::from_str(line).unwrap();
             assert_eq!((read.text.is_some(), read.private, &read.headers), (is_text, true, &headers));
             assert_eq!(read.take_body().unwrap(), body);

@@ -1,0 +1,6 @@
+//! What a peer and its commands must recognise alike in bodies and headers: the terms of a search, and the
+//! lines of an export.
+
+pub mod export_line;
+pub mod header_matcher;
+pub mod text_matcher;
