@@ -1,7 +1,18 @@
 // What surrounds the views of a dashboard: the tabs, and the warning that the server no longer answers.
 // @ts-check
 
-import { $, say, when } from "./page.js";
+import { $, plain, say, when } from "./page.js";
+
+const title = { view: "", server: document.title };
+
+/**
+ * Changes a part of the title of the browser's tab.
+ * @param {Partial<typeof title>} parts
+ */
+export function setTitle(parts) {
+  Object.assign(title, parts);
+  document.title = plain(`${title.view} · ${title.server}`);
+}
 
 /**
  * Shows the view that the URL names, or else the first one. The tab `#NAME` belongs to the element `NAME-view`.
@@ -25,6 +36,7 @@ export function followTabs({ opened = () => {}, aliases = {} } = {}) {
       scrollTo(0, 0);
     }
     current = next;
+    setTitle({ view: next.firstChild?.textContent?.trim() });
     opened(next.hash.slice(1), rest);
   }
   addEventListener("hashchange", open);

@@ -178,10 +178,22 @@ export function when(unixMs) {
   return `${at.toLocaleDateString("en-GB", { day: "numeric", month: "short" })} ${clock(unixMs)}`;
 }
 
+const ZONE_FORMAT = new Intl.DateTimeFormat("en-GB", { timeZoneName: "short" });
+
+/**
+ * The browser's time zone at that time, such as `CET` or `GMT-5`.
+ * @param {number} unixMs
+ */
+export const zoneName = (unixMs) => ZONE_FORMAT.formatToParts(unixMs).find(({ type }) => type === "timeZoneName")?.value ?? "";
+
+/**
+ * The day and the time of day in the browser's zone, such as `["2027-01-04", "22:30:11"]`.
+ * @param {number} unixMs
+ */
+export const dayAndTime = (unixMs) => new Date(unixMs - new Date(unixMs).getTimezoneOffset() * 60_000).toISOString().split(/[T.]/, 2);
+
 /** @param {number} unixMs */
-export function moment(unixMs) {
-  return new Date(unixMs).toISOString().replace("T", " ").replace(/\.\d+Z/, " UTC");
-}
+export const moment = (unixMs) => [...dayAndTime(unixMs), zoneName(unixMs)].join(" ");
 
 /**
  * Keeps one child of `parent` for each item, by the item's `key`. Children change in place, so that focus and selected text stay.

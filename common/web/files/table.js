@@ -24,8 +24,6 @@ const ROWS_PER_PAGE = 25;
 const CARDS_PER_PAGE = 10;
 const CELL_CLASSES = /** @type {const} */ (["number", "long", "press"]);
 
-const pageSize = () => (NARROW.matches ? CARDS_PER_PAGE : ROWS_PER_PAGE);
-
 /** @type {<T>(column: Column<T>, item: T) => string[]} */
 const content = (column, item) => [column.cell(item)].flat();
 
@@ -37,15 +35,18 @@ export class Rows {
   /** @type {(T & {key: string | number})[]} */
   #items = [];
   #page = 0;
-  /** @type {(() => Promise<void>) | undefined} */
-  #loadMore;
+  #isPartial = false;
+  /** The rows on a page, if the reader has chosen their number. */
+  chosenPageSize = 0;
+  /** Called when the reader has turned the page. */
+  turned = () => {};
   #table;
   #columns;
   #showRows;
   #none;
   #position = el("span");
-  #previous = button("Previous", () => this.turnTo(this.#page - 1));
-  #next = button("Next", () => this.#turnToNext());
+  #previous = button("Previous", () => this.#turnBy(-1));
+  #next = button("Next", () => this.#turnBy(1));
   #pager = el("p", { class: "pager", hidden: true }, this.#position, this.#previous, this.#next);
 
   /**
@@ -63,17 +64,17 @@ export class Rows {
     table.hidden = true;
     table.replaceChildren(el("thead", {}, el("tr", {}, ...this.heads)), body);
     table.parentElement?.after(this.#none, this.#pager);
-    NARROW.addEventListener("change", () => this.turnTo(0));
+    NARROW.addEventListener("change", () => this.turnTo(this.#page));
   }
 
   /**
    * `items`: in the order wanted, each with a `key`.
    * @param {(T & {key: string | number})[]} items
-   * @param {() => Promise<void>} [loadMore] If further items may follow: shows a longer list. Called when the reader turns to them.
+   * @param {boolean} [isPartial] Whether further items may follow.
    */
-  show(items, loadMore) {
+  show(items, isPartial = false) {
     this.#items = items;
-    this.#loadMore = loadMore;
+    this.#isPartial = isPartial;
     this.#table.hidden = items.length === 0;
     this.#none.hidden = items.length > 0;
     this.turnTo(this.#page);
@@ -84,10 +85,17 @@ export class Rows {
     return this.#page;
   }
 
-  async #turnToNext() {
-    const page = this.#page;
-    if (this.#items.length < (page + 2) * pageSize()) await this.#loadMore?.();
-    if (this.#page === page) this.turnTo(page + 1);
+  get pageSize() {
+    return this.chosenPageSize || (NARROW.matches ? CARDS_PER_PAGE : ROWS_PER_PAGE);
+  }
+
+  /** @param {number} pages */
+  #turnBy(pages) {
+    const before = this.#page;
+    this.turnTo(before + pages);
+    if (this.#page === before) return;
+    if (this.#table.getBoundingClientRect().top < 0) this.#table.scrollIntoView();
+    this.turned();
   }
 
   /**
@@ -95,7 +103,7 @@ export class Rows {
    * @param {number} page
    */
   turnTo(page) {
-    const size = pageSize();
+    const size = this.pageSize;
     const lastPage = Math.max(0, Math.ceil(this.#items.length / size) - 1);
     this.#page = Math.max(0, Math.min(page, lastPage));
     const first = this.#page * size;
@@ -104,11 +112,11 @@ export class Rows {
       if (column.optional) this.heads[at].hidden = !this.#items.some((item) => content(column, item)[0]);
     });
     this.#showRows(items);
-    this.#pager.hidden = lastPage === 0 && !this.#loadMore;
-    say(this.#position, `${count(first + 1)} to ${count(first + items.length)} of ${count(this.#items.length)}${this.#loadMore ? " or more" : ""}`);
+    this.#pager.hidden = lastPage === 0;
+    say(this.#position, `${count(first + 1)} to ${count(first + items.length)} of ${count(this.#items.length)}${this.#isPartial ? " or more" : ""}`);
     // A button with `disabled` would lose the keyboard's focus.
     this.#previous.ariaDisabled = String(this.#page === 0);
-    this.#next.ariaDisabled = String(this.#page === lastPage && !this.#loadMore);
+    this.#next.ariaDisabled = String(this.#page === lastPage);
   }
 
   #createRow() {

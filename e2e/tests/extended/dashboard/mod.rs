@@ -240,6 +240,9 @@ fn activity_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
         NOTICED,
         &format!("{holders} === 'aliceholds it (this peer)bobholds it'"),
     )?;
+    let at_bob = format!("http://{}/dashboard/#transactions/{id}", bob.admin());
+    let link = format!("document.querySelector('#passed-note a')?.href === '{at_bob}'");
+    browser.until("the way to bob's cursors", NOTICED, &link)?;
     let body = "document.querySelector('#found pre')?.textContent";
     await_shown(
         &browser,
@@ -253,7 +256,7 @@ fn activity_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
     bob.cli(&["submit", "--text", "x", "--register", "orders", "--ack", "1"])?.ok()?;
     let search = |register: &str, found: &str| {
         let register = serde_json::json!(register);
-        browser.run(&format!("document.getElementById('search-register').value = {register}"))?;
+        browser.run(&format!("document.getElementById('search-registers').value = {register}"))?;
         browser.run("document.querySelector('#search button').click()")?;
         let rows = "document.querySelectorAll('#latest tbody tr').length";
         await_shown(&browser, "what a search finds", SHOWN, &format!("{rows} === {found}"))

@@ -1,6 +1,6 @@
 //! Finding a transaction in a peer's dashboard, paging through all of them, and many tabs at once.
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use serde_json::json;
 use sorcha_e2e::browser::Browser;
 use sorcha_e2e::client::{run_register_command, submit};
@@ -9,12 +9,32 @@ use sorcha_e2e::skip;
 
 use super::{HOSTILE, NO_BROWSER, NOTICED, element_contains, page_contains};
 
+const NEXT: &str = "#transaction-list .pager button:last-child";
 const SHOWN_BODY: &str = "document.querySelector('#found pre')?.textContent";
 
 /// Fills one field of the search form, and searches.
 fn search(browser: &Browser, field: &str, value: &str) -> anyhow::Result<()> {
     let fill = format!("document.getElementById('search-{field}').value = {}", json!(value));
     browser.run(&format!("{fill}; document.querySelector('#search button').click()")).map(drop)
+}
+
+/// Clicks the first element that the CSS selector matches, once there is one.
+fn click(browser: &Browser, selector: &str) -> anyhow::Result<()> {
+    let element = format!("document.querySelector({})", json!(selector));
+    browser.until(selector, NOTICED, &element)?;
+    browser.run(&format!("{element}.click()")).map(drop)
+}
+
+/// Chooses an option of a list in the search form.
+fn choose(browser: &Browser, field: &str, value: &str) -> anyhow::Result<()> {
+    let list = format!("document.getElementById('search-{field}')");
+    browser.run(&format!("{list}.value = '{value}'; {list}.dispatchEvent(new Event('change'))")).map(drop)
+}
+
+/// Loads the page again, and waits until it shows `text`.
+fn reload(browser: &Browser, text: &str) -> anyhow::Result<()> {
+    browser.run("window.isOld = true; location.reload()")?;
+    browser.until(text, NOTICED, &format!("!window.isOld && {}", page_contains(text)))
 }
 
 #[test]
@@ -45,13 +65,125 @@ fn an_order_is_found_and_shown_with_its_numbers_unchanged_and_its_cursors() -> a
         "{{\n  \"order\": 1001,\n  \"2\": 12345678901234567890.10,\n  \"1\": [],\n  \"by\": \"Zoë {HOSTILE}\"\n}}"
     );
     browser.until("formatted JSON", NOTICED, &format!("{SHOWN_BODY} === {}", json!(formatted)))?;
-    ensure!(browser.run("return location.hash")? == format!("#transactions/{id}"));
+    ensure!(
+        browser.run("return location.hash")? == format!("#transactions/{id}?text=1001&header=type%3Aorder")
+    );
     browser.until("the cursor", NOTICED, &element_contains("passed-table", "billinghas passed it"))?;
     browser.run("document.querySelector('.choices button:nth-child(2)').click()")?;
     browser.until("the text as it is", NOTICED, &format!("{SHOWN_BODY} === {}", json!(order)))?;
     ensure!(browser.run("return document.images.length")? == 0, "a body was taken for HTML");
     browser.run("history.back()")?;
-    browser.until("the search again", NOTICED, &page_contains("1 found."))
+    browser.until("the search again", NOTICED, &page_contains("1 found."))?;
+    ensure!(browser.run("return document.title")? == "Search 1001, type:order · alice: Sorcha peer");
+
+    click(&browser, "#latest a")?;
+    reload(&browser, "Download")?;
+    ensure!(
+        browser.run("return document.title")? == format!("Transaction {} · alice: Sorcha peer", &id[..8])
+    );
+    click(&browser, "#found-back")?;
+    browser.until("the search after a reload", NOTICED, &page_contains("1 found."))
+}
+
+#[test]
+fn lists_are_understood_and_a_mistaken_search_gets_a_hint() -> anyhow::Result<()> {
+    let Some(browser) = Browser::start(1280, 900)? else {
+        skip!("dashboard", NO_BROWSER);
+    };
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    let id = submit(&peer, "orders&header=type:refund&header=batch:b1", b"the refund")?;
+    submit(&peer, "orders&header=type:refund&header=batch:b2", b"x")?;
+    submit(&peer, "scans&header=order-id:1001", b"the scan")?;
+    submit(&peer, "a,b", b"the comma")?;
+    let open = |query: &str, text: &str| {
+        browser.open("about:blank")?;
+        browser.open(&format!("http://{}/dashboard/#transactions?{query}", peer.admin()))?;
+        browser.until(query, NOTICED, &page_contains(text))
+    };
+    let follow_hint = |text: &str| {
+        click(&browser, "#search-hints a")?;
+        browser.until(text, NOTICED, &page_contains(text))
+    };
+    open("header=type:+refund,+batch:b1", "1 found.")?;
+    open("register=a,b", "the comma")?;
+    open("registers=order,+scans", "Did you mean orders?")?;
+    follow_hint("3 found.")?;
+    open("text=order-id:+1001", "0 found.")?;
+    follow_hint("the scan")?;
+    open(&format!("text={}", &id[..8]), "0 found.")?;
+    follow_hint("the refund")
+}
+
+#[test]
+fn times_are_in_the_zone_of_the_browser_and_a_day_begins_at_its_midnight() -> anyhow::Result<()> {
+    let Some(browser) = Browser::start(1280, 900)? else {
+        skip!("dashboard", NO_BROWSER);
+    };
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"x")?;
+    browser.devtools("Emulation.setTimezoneOverride", &json!({"timezoneId": "Asia/Tokyo"}))?;
+    browser.open(&format!("http://{}/dashboard/#transactions", peer.admin()))?;
+    browser.until("the zone", NOTICED, &page_contains("GMT+9"))?;
+    choose(&browser, "minutes", "between")?;
+    search(&browser, "until", "2020-01-04")?;
+    browser.until("nothing so early", NOTICED, &page_contains("0 found."))?;
+    ensure!(browser.run("return location.hash")? == "#transactions?until=2020-01-03T15%3A00%3A00.000Z");
+    choose(&browser, "minutes", "15")?;
+    browser.until("the recent transaction", NOTICED, &page_contains("1 found."))?;
+
+    let listed =
+        browser.run("return document.querySelector('#latest td:nth-child(2)').textContent.slice(-14)")?;
+    click(&browser, "#latest a")?;
+    let same_time = element_contains("found-facts", listed.as_str().context("a time")?);
+    browser.until("the same time on its page", NOTICED, &same_time)?;
+
+    browser.run("const later = Date.now() + 16 * 60_000; Date.now = () => later")?;
+    browser.run("location.hash = 'transactions?minutes=15&oldestFirst=true'")?;
+    browser.until("nothing recent after 16 minutes", NOTICED, &page_contains("0 found."))
+}
+
+#[test]
+fn a_long_body_opens_at_its_match_and_a_download_has_an_extension() -> anyhow::Result<()> {
+    let Some(browser) = Browser::start(1280, 900)? else {
+        skip!("dashboard", NO_BROWSER);
+    };
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    let report = submit(&peer, "reports", format!("{}needle", "lorem ipsum ".repeat(25_000)).as_bytes())?;
+    let scan = submit(&peer, "scans", b"%PDF-1.4\n\xff\x00")?;
+    browser.open(&format!("http://{}/dashboard/#transactions/{report}", peer.admin()))?;
+    browser.until("the beginning", NOTICED, &page_contains("The first 256 KiB"))?;
+    click(&browser, "#found-body .tools > button:last-child")?;
+    browser.until("the end", NOTICED, &format!("{SHOWN_BODY}.endsWith('needle')"))?;
+
+    browser.run("location.hash = 'transactions?text=needle'")?;
+    browser.until("the match", NOTICED, &page_contains("1 found."))?;
+    click(&browser, "#latest a")?;
+    let bottom =
+        |selector: &str| format!("document.querySelector('{selector}').getBoundingClientRect().bottom");
+    let is_in_view = format!("{} < {}", bottom("#found pre mark"), bottom("#found pre"));
+    browser.until("the match in view", NOTICED, &is_in_view)?;
+
+    browser.run(&format!("location.hash = 'transactions/{scan}'"))?;
+    browser.until("the file's name", NOTICED, "document.querySelector('[download$=\".pdf\"]')")
+}
+
+#[test]
+fn a_phone_shows_the_rarer_fields_on_request_or_when_they_are_filled() -> anyhow::Result<()> {
+    let Some(browser) = Browser::start(390, 800)? else {
+        skip!("dashboard", NO_BROWSER);
+    };
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    let is_shown = "document.getElementById('search-header').checkVisibility()";
+    browser.open(&format!("http://{}/dashboard/#transactions?header=type", peer.admin()))?;
+    browser.until("the filled field", NOTICED, is_shown)?;
+    browser.run("location.hash = 'transactions?text=1001'")?;
+    browser.until("the folded form", NOTICED, &format!("!{is_shown}"))?;
+    click(&browser, "#search-more")?;
+    browser.until("the unfolded form", NOTICED, is_shown)
 }
 
 #[test]
@@ -87,12 +219,20 @@ fn pages_reach_all_transactions_of_one_batch_and_a_search_can_be_cancelled() -> 
     browser.run("window.seen = new Set()")?;
     for first in (1..300).step_by(25) {
         browser.until("the next page", NOTICED, &page_contains(&format!("{first} to {} of", first + 24)))?;
+        ensure!(
+            browser.run("return document.getElementById('latest').getBoundingClientRect().top > -1")? == true
+        );
         browser.run(
-            "for (const link of document.querySelectorAll('#latest a')) seen.add(link.href);
-             document.querySelector('#transaction-list .pager button:last-child').click()",
+            "for (const link of document.querySelectorAll('#latest a')) seen.add(link.href.split('?')[0])",
         )?;
+        browser.run("scrollTo(0, document.body.scrollHeight)")?;
+        let is_last = first + 25 > 300;
+        click(&browser, &format!("{NEXT}[aria-disabled={is_last}]"))?;
     }
     ensure!(browser.run("return seen.size")? == 300);
+    reload(&browser, "276 to 300 of 300")?;
+    choose(&browser, "size", "100")?;
+    reload(&browser, "201 to 300 of 300")?;
 
     // The peer cannot answer between two clicks of one script.
     browser.run(

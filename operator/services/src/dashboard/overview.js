@@ -1,5 +1,6 @@
 // The top of the page: the network's health, its problems, and four figures.
 
+import { setTitle } from "./frame.js";
 import { $, count, counted, remaining, say, tileList } from "./page.js";
 import { headline, problemList } from "./problems.js";
 
@@ -34,7 +35,7 @@ export function overview() {
       awaited > 0 && `${counted(awaited, "peer")} ${awaited === 1 ? "has" : "have"} not answered yet`,
       `namespace ${namespace}`,
     ];
-    document.title = `${name}: Sorcha network`;
+    setTitle({ server: `${name}: Sorcha network` });
     say($("name"), name);
     say($("state"), ...headline(network));
     say($("where"), parts.filter(Boolean).join(" · "));

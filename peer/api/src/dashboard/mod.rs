@@ -41,6 +41,8 @@ const FILES: &[File] = &[
     ("transactions.js", SCRIPT, include_str!("files/transactions.js")),
     ("transaction.js", SCRIPT, include_str!("files/transaction.js")),
     ("search.js", SCRIPT, include_str!("files/search.js")),
+    ("form.js", SCRIPT, include_str!("files/form.js")),
+    ("hints.js", SCRIPT, include_str!("files/hints.js")),
     ("body.js", SCRIPT, include_str!("files/body.js")),
     ("cursors.js", SCRIPT, include_str!("files/cursors.js")),
     ("registers.js", SCRIPT, include_str!("files/registers.js")),

@@ -1,15 +1,17 @@
 // Shows the body of a transaction as formatted JSON, as text or in hexadecimal.
 // @ts-check
 
-import { button, bytes, copyButton, el, marked, plain } from "./page.js";
+import { button, bytes, copyButton, count, el, marked, plain, say } from "./page.js";
 import { ask } from "./source.js";
 
 /** @import {Transaction} from "./search.js" */
 
-/** Only the beginning of a longer body is shown. */
-const SHOWN_BYTES_MAX = 256 * 1024;
+/** Only the beginning of a longer body is shown at first. */
+const FIRST_BYTES_MAX = 256 * 1024;
+/** The browser would take too long to lay out more. */
+const SHOWN_BYTES_MAX = 4 * 1024 * 1024;
 /** For that many bytes on a slow line. */
-const READ_TIMEOUT_MS = 60_000;
+const READ_TIMEOUT_MS = 120_000;
 /** Deeper JSON is not indented further, so that a body of brackets does not grow without limit. */
 const INDENT_LEVELS_MAX = 20;
 /** JSON with more tokens opens as text, because formatting it takes seconds on a slow machine. */
@@ -17,14 +19,13 @@ const TOKENS_AT_ONCE_MAX = 20_000;
 const HEX_BYTES_PER_LINE = 16;
 /** A string, an empty object or array, a punctuation mark, or a number or word. */
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
+/** Content types that are also the extension of a download. None of them runs as a program when it is opened. */
+const FILE_TYPE = /[/+](pdf|json|xml|csv|png|jpeg|gif|webp|zip)\s*(?:;|$)/i;
 
-/**
- * Reads the part of a body that is shown.
- * @param {string} path
- */
-async function readBeginning(path) {
+/** @type {(path: string, wantedBytes: number) => Promise<Uint8Array>} */
+async function readBeginning(path, wantedBytes) {
   const reader = /** @type {ReadableStream<Uint8Array>} */ ((await ask(path, READ_TIMEOUT_MS)).body).getReader();
-  const content = new Uint8Array(SHOWN_BYTES_MAX);
+  const content = new Uint8Array(wantedBytes);
   let length = 0;
   while (length < content.length) {
     const { value } = await reader.read();
@@ -108,16 +109,34 @@ function formatHex(content) {
   return lines.join("\n");
 }
 
+/** @type {(transaction: Transaction, content: Uint8Array, format: string) => string} */
+function fileExtension({ headers }, content, format) {
+  const declared = FILE_TYPE.exec(headers?.["content-type"] ?? "");
+  if (declared) return declared[1].toLowerCase();
+  if (String.fromCharCode(...content.subarray(0, 5)) === "%PDF-") return "pdf";
+  return { JSON: "json", Text: "txt" }[format] ?? "bin";
+}
+
 /**
- * Reads a body, and returns the elements that show it with the `words` highlighted.
- * @type {(transaction: Transaction, words: string[]) => Promise<HTMLElement[]>}
+ * Reads a body, and shows it in `parent` with the `words` highlighted.
+ * @type {(parent: HTMLElement, transaction: Transaction, words: string[], bytesMax?: number) => Promise<void>}
  */
-export async function describeBody({ id, bodyBytes }, words) {
-  if (bodyBytes === 0) return [el("p", { class: "none" }, "The body is empty.")];
-  const path = `/v1/transactions/${id}/body`;
-  const content = await readBeginning(path);
+export async function showBody(parent, transaction, words, bytesMax = FIRST_BYTES_MAX) {
+  /** @param {string} message */
+  const showNote = (message) => parent.replaceChildren(el("p", { class: "none" }, message));
+  if (transaction.bodyBytes === 0) return showNote("The body is empty.");
+  showNote("Reading the body…");
+  const path = `/v1/transactions/${transaction.id}/body`;
+  const content = await readBeginning(path, Math.min(transaction.bodyBytes, bytesMax)).catch((/** @type {Error} */ error) => error);
+  if (content instanceof Error) return showNote(`The body cannot be read: ${content.message}`);
+  const { id, bodyBytes, headers = {} } = transaction;
   const isCut = content.length < bodyBytes;
   const text = decode(content, isCut);
+  const hasMore = isCut && bytesMax < SHOWN_BYTES_MAX;
+  const showMore = () => showBody(parent, transaction, words, SHOWN_BYTES_MAX);
+  const searched = [text, ...Object.values(headers)].join("\n").toLowerCase();
+  if (hasMore && text !== undefined && words.some((word) => !searched.includes(word.toLowerCase()))) return showMore();
+
   /** @type {Map<string, () => (string | HTMLElement)[]>} */
   const formats = new Map();
   if (text !== undefined && !isCut && isJson(text)) formats.set("JSON", () => formatJson(text, words));
@@ -126,22 +145,31 @@ export async function describeBody({ id, bodyBytes }, words) {
 
   const box = el("pre", { tabindex: 0 });
   const choices = [...formats.keys()].map((name) => button(name, () => choose(name)));
+  const marks = box.getElementsByTagName("mark");
+  let visited = 0;
+  const goToMatch = button("Go to the match", () => marks[visited++ % marks.length].scrollIntoView({ block: "center" }));
   /** @param {string} name */
   function choose(name) {
     for (const choice of choices) choice.ariaPressed = String(choice.textContent === name);
     box.dataset.format = name;
     box.replaceChildren();
     append(box, formats.get(name)?.() ?? []);
+    visited = 0;
+    goToMatch.hidden = marks.length === 0;
+    say(goToMatch, marks.length > 1 ? `Next of ${count(marks.length)} matches` : "Go to the match");
+    box.scrollTop = marks.length > 0 ? marks[0].offsetTop - box.clientHeight / 4 : 0;
   }
   const isSlow = formats.has("JSON") && (text?.match(JSON_TOKEN)?.length ?? 0) > TOKENS_AT_ONCE_MAX;
-  choose(isSlow ? "Text" : choices[0].textContent);
   const tools = el(
     "p",
     { class: "tools" },
     el("span", { class: "choices", role: "group", "aria-label": "Format" }, ...choices),
     text === undefined || isCut ? undefined : copyButton(box, () => text),
-    el("a", { href: path, download: id.slice(0, 16) }, "Download"),
+    goToMatch,
+    el("a", { href: path, download: `${id.slice(0, 16)}.${fileExtension(transaction, content, choices[0].textContent)}` }, "Download"),
     isCut ? el("span", {}, `The first ${bytes(content.length)} of ${bytes(bodyBytes)} are shown.`) : undefined,
+    hasMore ? button(bodyBytes > SHOWN_BYTES_MAX ? `Show ${bytes(SHOWN_BYTES_MAX)}` : "Show all", showMore) : undefined,
   );
-  return [tools, box];
+  parent.replaceChildren(tools, box);
+  choose(isSlow ? "Text" : choices[0].textContent);
 }

@@ -35,7 +35,7 @@ let namesReadAt = 0;
 let problemsReadAt = 0;
 
 const list = transactions();
-const details = transaction(list);
+const details = transaction();
 const bans = banned();
 const [showStatus, showNetwork, showCursors] = [status(), network(), cursors()];
 const [showPeers, showLinkDetails, showGrid] = [peers(bans.open), linkDetails(), grid()];
@@ -46,8 +46,9 @@ async function openTransactions(rest, isReturning) {
   const hash = location.hash;
   await hasStatus.promise;
   if (location.hash !== hash) return;
-  if (view === "transaction") details.open(rest.slice(1).toLowerCase());
-  else list.open(new URLSearchParams(rest), isReturning);
+  const [, path, query] = /^([^?]*)(.*)$/.exec(rest);
+  if (view === "transaction") details.open(path.slice(1).toLowerCase(), query);
+  else list.open(new URLSearchParams(query), isReturning);
 }
 
 followTabs({

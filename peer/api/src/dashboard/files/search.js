@@ -21,8 +21,8 @@ import { request, sleep } from "./source.js";
 
 /** @typedef {{key: string, transaction: Transaction, excerpt: string, excerptOffset: number, more: boolean}} Match */
 
-/** Matches after which a search pauses: whole pages, on a desk and on a phone. */
-const MATCHES_AT_ONCE = 50;
+/** The most matches that the peer returns for one request. */
+const STEP_MATCHES_MAX = 1_000;
 /** A step may wait for the steps of other searches, and for a slow disk. */
 const STEP_TIMEOUT_MS = 30_000;
 const BUSY_STATUS = 429;
@@ -35,6 +35,27 @@ const BUSY_PAUSE_MS = 500;
 export function splitWords(typed) {
   return [...typed.matchAll(/"([^"]*\s[^"]*)"(?=\s|$)|\S+/g)].map(([word, quoted]) => quoted ?? word);
 }
+
+/**
+ * Splits a list at its commas. An item in double quotes is a JSON string, and may have commas and outer spaces.
+ * @param {string} typed
+ */
+export function splitList(typed) {
+  const items = typed.match(/"(?:[^"\\]|\\.)*"(?=\s*(?:,|$))|[^,\s][^,]*/g) ?? [];
+  return items.map((item) => {
+    try {
+      return item.startsWith('"') ? String(JSON.parse(item)) : item.trim();
+    } catch {
+      return item.trim();
+    }
+  });
+}
+
+/**
+ * The reverse of `splitList`.
+ * @param {string[]} items
+ */
+export const joinList = (items) => items.map((item) => (/^[\s"]|[,\r\n]|\s$/.test(item) ? JSON.stringify(item) : item)).join(", ");
 
 /** A search, and what it has found so far. */
 export class Search {
@@ -53,22 +74,25 @@ export class Search {
   constructor(form) {
     this.words = splitWords(form.get("text") ?? "");
     this.#query = new URLSearchParams(this.words.map((word) => ["text", word]));
-    const register = form.get("register");
-    if (register) this.#query.set(register.includes("*") ? "registerPattern" : "register", register);
-    for (const name of ["header", "from", "until", "oldestFirst"]) {
+    for (const name of splitList(form.get("registers") ?? "")) this.#query.append(name.includes("*") ? "registerPattern" : "register", name);
+    const headers = splitList(form.get("header") ?? "").map((header) => header.replace(/\s*:\s*/, ":"));
+    for (const header of headers) this.#query.append("header", header);
+    this.headerNames = headers.map((header) => header.split(":")[0]);
+    const since = new Date(Date.now() - Number(form.get("minutes")) * 60_000);
+    if (form.has("minutes")) this.#query.set("from", since.toJSON());
+    for (const name of ["from", "until", "oldestFirst"]) {
       const value = form.get(name)?.trim();
       if (value) this.#query.set(name, value);
     }
   }
 
   /**
-   * Continues until it has found more pages of matches or is complete. Calls `stepped` after each answer.
-   * @type {(cancelled: AbortSignal, stepped: () => void) => Promise<void>}
+   * Continues until it has the `wanted` number of matches or is complete. Calls `stepped` after each answer.
+   * @type {(wanted: number, cancelled: AbortSignal, stepped: () => void) => Promise<void>}
    */
-  async advance(cancelled, stepped) {
-    const wanted = (Math.floor(this.matches.length / MATCHES_AT_ONCE) + 1) * MATCHES_AT_ONCE;
+  async advance(wanted, cancelled, stepped) {
     while (!this.isComplete && this.matches.length < wanted) {
-      const path = `/v1/search?${this.#query}&start=${this.#start}&limit=${wanted - this.matches.length}`;
+      const path = `/v1/search?${this.#query}&start=${this.#start}&limit=${Math.min(wanted - this.matches.length, STEP_MATCHES_MAX)}`;
       const step = await readStep(path, cancelled);
       cancelled.throwIfAborted();
       for (const match of step.matches) this.matches.push({ ...match, key: match.transaction.id });

@@ -1,5 +1,6 @@
 // The status of this peer: its headline at the top of the page, and the facts of the details view.
 
+import { setTitle } from "./frame.js";
 import { $, bytes, count, factList, moment, remaining, say, span } from "./page.js";
 import { headline } from "./problems.js";
 
@@ -43,7 +44,7 @@ function facts(status) {
 export function status() {
   const showFacts = factList($("facts"));
   return (status) => {
-    document.title = `${status.name}: Sorcha peer`;
+    setTitle({ server: `${status.name}: Sorcha peer` });
     say($("name"), status.name);
     say($("state"), ...headline(status));
     say($("where"), [state(status), `network ${status.network}`, status.site].filter(Boolean).join(" · "));

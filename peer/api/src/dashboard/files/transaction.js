@@ -1,9 +1,12 @@
 // The page of one transaction: its header and body, which peers hold it, and which cursors have passed it.
 // @ts-check
 
-import { describeBody } from "./body.js";
+import { showBody } from "./body.js";
+import { setTitle } from "./frame.js";
+import { ID_DIGITS } from "./hints.js";
 import { peerName, registerName } from "./names.js";
 import { $, bytes, count, el, marked, moment, onSubmit, say, span } from "./page.js";
+import { splitWords } from "./search.js";
 import { json } from "./source.js";
 import { Rows } from "./table.js";
 
@@ -18,6 +21,8 @@ const HOLDERS_WAIT_MS = 2_000;
 /** How often they are asked again, so that a peer that has caught up is noticed. */
 const HOLDERS_AGAIN_MS = 15_000;
 const NOT_FOUND_STATUS = 404;
+/** Other peers that the note about cursors links to. */
+const LINKED_PEERS_MAX = 5;
 
 /** @type {Record<string, [string, string]>} */
 const CURSOR_STATES = {
@@ -45,8 +50,22 @@ function describeHeader(one, words) {
   ];
 }
 
-/** @param {{url: () => string, words: () => string[]}} list The list of transactions that the reader may have come from. */
-export function transaction(list) {
+/**
+ * Says whose cursors are listed, and where those of the `others` are.
+ * @type {(id: string, own: string, others: {uri: string, dashboard?: string}[]) => void}
+ */
+function showCursorsNote(id, own, others) {
+  const linked = others.filter(({ dashboard }) => dashboard).slice(0, LINKED_PEERS_MAX);
+  const links = linked.flatMap(({ uri, dashboard }) => [el("a", { href: `${dashboard}#transactions/${id}` }, peerName(uri)), ", "]);
+  const advice = links.length > 0 ? ["open this transaction at ", ...links, "or "] : [];
+  const command = el("code", {}, `sorcha-peer trace ${id.slice(0, 16)} --all`);
+  const note = el("span", {}, `Only the cursors that ${peerName(own)} serves are listed. For those of other peers, `, ...advice, "run ", command, ".");
+  // Replacing an unchanged note would take the focus from its links.
+  if ($("passed-note").textContent !== note.textContent) $("passed-note").replaceChildren(note);
+  $("passed-note").hidden = others.length === 0;
+}
+
+export function transaction() {
   /** @type {Rows<{uri: string, holds: [string, string], dashboard?: string}>} */
   const peerRows = new Rows($("holders-table"), [
     { name: "Peer", long: true, cell: ({ uri }) => peerName(uri), link: ({ dashboard }) => !!dashboard && `${dashboard}#transactions/${wanted}` },
@@ -75,9 +94,7 @@ export function transaction(list) {
     say($("found-fault"), message);
   }
 
-  /** @param {string} message */
-  const showNoBody = (message) => $("found-body").replaceChildren(el("p", { class: "none" }, message));
-  const showErased = () => showNoBody("An owner of the register has erased the body.");
+  const showErased = () => $("found-body").replaceChildren(el("p", { class: "none" }, "An owner of the register has erased the body."));
 
   /** @param {Trace} trace */
   function showTrace({ transaction: one, holders, cursors = [] }) {
@@ -97,7 +114,9 @@ export function transaction(list) {
       return isAsking ? ["asking…", "quiet"] : ["has not confirmed it", "warn"];
     };
     const uris = [...new Set([own, ...holding, ...expected])];
-    peerRows.show(uris.map((uri) => ({ key: uri, uri, holds: state(uri), dashboard: uri === own ? "" : members.get(uri)?.dashboard })));
+    const peers = uris.map((uri) => ({ key: uri, uri, holds: state(uri), dashboard: uri === own ? "" : members.get(uri)?.dashboard }));
+    peerRows.show(peers);
+    showCursorsNote(one.id, own, peers.slice(1));
     cursorRows.show(cursors.map((cursor) => ({ ...cursor, key: cursor.name })));
     $("whereabouts").hidden = false;
   }
@@ -119,30 +138,31 @@ export function transaction(list) {
     }
   }
 
-  /** @param {Page} page */
-  async function showBody(page) {
-    if (page.one.erased) return showErased();
-    showNoBody("Reading the body…");
-    const elements = await describeBody(page.one, list.words()).catch((error) => [el("p", { class: "none" }, `The body cannot be read: ${error.message}`)]);
-    if (page === shown && !page.one.erased) $("found-body").replaceChildren(...elements);
-  }
-
-  /** @param {string} digits An id, or the part of it that `sorcha-peer tail` prints. */
-  async function open(digits) {
+  /**
+   * @param {string} digits An id, or its beginning.
+   * @param {string} query That of the list from which the reader has come, with its `?`.
+   */
+  async function open(digits, query) {
     wanted = digits;
-    $("found-back").setAttribute("href", list.url());
+    setTitle({ view: `Transaction ${digits.slice(0, 8)}` });
+    $("found-back").setAttribute("href", `#transactions${query}`);
     showFault("");
-    if (!/^[0-9a-f]{8,64}$/.test(digits)) return showFault("Enter an id of 64 hexadecimal digits, or at least its first 8.");
+    if (!ID_DIGITS.test(digits)) return showFault("Enter an id of 64 hexadecimal digits, or at least its first 8.");
     const one = await json(`/v1/transactions/${digits}`).catch((error) => error);
     if (wanted !== digits) return;
     if (one instanceof Error) return showFault(one.message);
+    const words = splitWords(new URLSearchParams(query).get("text") ?? "");
     /** @type {Page} */
     const page = { one, holders: new Set(), members: [], isAsking: true, askedAt: Date.now() };
     shown = page;
-    $("found-facts").replaceChildren(...describeHeader(one, list.words()));
+    $("found-facts").replaceChildren(...describeHeader(one, words));
     $("whereabouts").hidden = true;
     $("found").hidden = false;
-    showBody(page);
+    // Each page has its own element, so that a body that arrives late is not shown on a later page.
+    const body = el("div");
+    $("found-body").replaceChildren(body);
+    if (one.erased) showErased();
+    else showBody(body, one, words);
     page.members = (await json("/v1/members").catch(() => ({}))).members ?? [];
     if (page !== shown) return;
     await refresh();

@@ -1,54 +1,22 @@
-// The list of transactions with its search form. The URL holds the form's fields, so that a search can be bookmarked and shared.
+// The list of transactions. The URL holds the search form's fields and the page, so that a search can be bookmarked and shared.
 // @ts-check
 
+import { fillForm, watchForm } from "./form.js";
+import { setTitle } from "./frame.js";
+import { describeHints } from "./hints.js";
 import { peerName, registerName } from "./names.js";
-import { $, bytes, count, counted, el, onSubmit, say, span, when } from "./page.js";
-import { Search } from "./search.js";
-import { json } from "./source.js";
+import { $, bytes, count, counted, say, span, when, zoneName } from "./page.js";
+import { Search, joinList } from "./search.js";
 import { Rows } from "./table.js";
 
 /** @import {Match} from "./search.js" */
 
-/** Characters of a transaction's headers in the list. */
-const HEADERS_CHARS_MAX = 60;
-/** Names of each kind of register that the form suggests. */
-const SUGGESTED_MAX = 250;
+/** Characters of a body before the first match, so that the match is not cut off with the end of the line. */
+const LEAD_CHARS_MAX = 48;
 /** A control character that no text has. */
 const BINARY = /[\u0000-\u0008]/;
 /** A character such as `\u00fc`, or an escaped backslash, after which no such character begins. */
 const JSON_ESCAPE = /\\u([0-9a-fA-F]{4})|\\\\/g;
-const FIELDS = ["text", "register", "header", "from", "until", "oldestFirst"];
-
-/** @param {string} name */
-const field = (name) => /** @type {HTMLInputElement} */ ($(`search-${name}`));
-
-/** The filled fields of the form. Times are typed in the local zone, and written in UTC. */
-function readForm() {
-  const form = new URLSearchParams();
-  for (const name of FIELDS) {
-    const { type, value } = field(name);
-    if (value) form.set(name, type === "datetime-local" ? new Date(value).toISOString() : value);
-  }
-  return form;
-}
-
-/** @param {URLSearchParams} form */
-function fillForm(form) {
-  for (const name of FIELDS) {
-    const value = form.get(name) ?? "";
-    // The field refuses fractions of a second.
-    const time = new Date(Math.floor(Date.parse(value) / 1000) * 1000);
-    if (field(name).type === "datetime-local") field(name).valueAsNumber = time.getTime() - time.getTimezoneOffset() * 60_000;
-    else field(name).value = value;
-  }
-}
-
-async function suggestRegisters() {
-  const paths = [`/v1/open-registers?sort=last&limit=${SUGGESTED_MAX}`, `/v1/registers?limit=${SUGGESTED_MAX}`];
-  const [open, own] = await Promise.all(paths.map((path) => json(path).catch(() => ({}))));
-  const registers = [...(open.openRegisters ?? []), ...(own.registers ?? [])];
-  $("search-registers").replaceChildren(...registers.map(({ name }) => el("option", { value: name })));
-}
 
 /** @type {(text: string, words: string[]) => boolean} */
 const hasWord = (text, words) => words.some((word) => text.toLowerCase().includes(word.toLowerCase()));
@@ -59,30 +27,32 @@ function describeBody({ transaction, excerpt, excerptOffset, more }, words) {
   if (transaction.bodyBytes === 0) return ["empty", "quiet"];
   if (BINARY.test(excerpt) && !hasWord(excerpt, words)) return ["binary data", "quiet"];
   const readable = excerpt.replace(JSON_ESCAPE, (escape, digits) => (digits ? String.fromCharCode(parseInt(digits, 16)) : escape));
-  return `${excerptOffset > 0 ? "…" : ""}${readable.replace(/\s+/g, " ")}${more ? "…" : ""}`;
+  const line = readable.replace(/\s+/g, " ");
+  const found = words.map((word) => line.toLowerCase().indexOf(word.toLowerCase())).filter((at) => at >= 0);
+  const start = found.length > 0 ? Math.max(0, Math.min(...found) - LEAD_CHARS_MAX) : 0;
+  return `${excerptOffset + start > 0 ? "…" : ""}${line.slice(start)}${more ? "…" : ""}`;
 }
 
 /**
- * The first few headers. Those that contain one of the `words` come first.
+ * The headers that contain one of the `words` come first.
  * @type {(match: Match, words: string[]) => string}
  */
 function describeHeaders({ transaction }, words) {
   const lines = Object.entries(transaction.headers ?? {}).map(([name, value]) => `${name}: ${value}`);
   lines.sort((one, other) => Number(hasWord(other, words)) - Number(hasWord(one, words)));
-  const characters = [...lines.join(", ")];
-  return characters.slice(0, HEADERS_CHARS_MAX).join("") + (characters.length > HEADERS_CHARS_MAX ? "…" : "");
+  return lines.join(", ");
 }
 
-/** @type {(words: () => string[]) => import("./table.js").Column<Match>[]} */
-const columns = (words) => [
-  { name: "Transaction", cell: ({ key }) => key.slice(0, 16), link: ({ key }) => `#transactions/${key}` },
-  { name: "Published", cell: ({ transaction }) => when(transaction.publishedUnixMs) },
+/** @type {(search: () => Search, link: (id: string) => string) => import("./table.js").Column<Match>[]} */
+const columns = (search, link) => [
+  { name: "Transaction", cell: ({ key }) => key.slice(0, 16), link: ({ key }) => link(key) },
+  { name: "Published", cell: ({ transaction: one }) => `${when(one.publishedUnixMs)} ${zoneName(one.publishedUnixMs)}` },
   { name: "Register", long: true, cell: ({ transaction: one }) => (one.private ? `${one.register} (private)` : one.register && registerName(one.register)) },
   { name: "Origin", long: true, cell: ({ transaction }) => peerName(transaction.origin) },
   { name: "Size", number: true, cell: ({ transaction }) => bytes(transaction.bodyBytes) },
   { name: "Latency", number: true, cell: ({ transaction: one }) => span(Math.max(0, one.receivedUnixMs - one.publishedUnixMs)) },
-  { name: "Headers", long: true, optional: true, marks: words, cell: (match) => describeHeaders(match, words()) },
-  { name: "Body", long: true, marks: words, cell: (match) => describeBody(match, words()) },
+  { name: "Headers", long: true, optional: true, marks: () => search().words, cell: (match) => describeHeaders(match, [...search().words, ...search().headerNames]) },
+  { name: "Body", long: true, marks: () => search().words, cell: (match) => describeBody(match, search().words) },
 ];
 
 export function transactions() {
@@ -93,12 +63,28 @@ export function transactions() {
   let running;
   /** Why the search has stopped before it had enough matches. */
   let interruption = "";
-  const rows = new Rows($("latest"), columns(() => search.words));
+  /** The page that the reader wants, counted from 0. The search may not have reached it yet. */
+  let page = 0;
+  const rows = new Rows($("latest"), columns(() => search, (id) => url(`/${id}`)));
   const progress = /** @type {HTMLProgressElement} */ ($("search-progress"));
+  const pageSize = /** @type {HTMLSelectElement} */ ($("search-size"));
+
+  /** The URL of the list. A transaction's URL has the same query, so that its page can lead back to the list. */
+  function url(path = "") {
+    const fields = new URLSearchParams(query);
+    if (page > 0) fields.set("page", String(page + 1));
+    if (rows.chosenPageSize) fields.set("size", String(rows.chosenPageSize));
+    return `#transactions${path}${fields.size > 0 ? "?" : ""}${fields}`;
+  }
+
+  /** The search stays one page ahead, so that Next is offered only if another page exists. */
+  const wantedMatches = () => (page + 2) * rows.pageSize;
 
   function draw() {
     const { matches, isComplete, searched } = search;
-    rows.show(matches, isComplete || running || interruption ? undefined : advance);
+    rows.show(matches, !isComplete);
+    rows.turnTo(page);
+    pageSize.value = String(rows.pageSize);
     const found = `${count(matches.length)} found${isComplete ? "" : " so far"}. Searched ${counted(searched, "transaction")}.`;
     const latest = isComplete && matches.length === 0 ? "This peer holds no transactions." : "";
     $("search-running").hidden = !running || !query;
@@ -118,7 +104,7 @@ export function transactions() {
     interruption = "";
     draw();
     try {
-      await search.advance(own.signal, draw);
+      await search.advance(wantedMatches(), own.signal, draw);
     } catch (error) {
       if (!own.signal.aborted) interruption = `The search failed: ${/** @type {Error} */ (error).message}.`;
     }
@@ -136,17 +122,41 @@ export function transactions() {
   }
 
   /** @param {URLSearchParams} form */
-  function begin(form) {
+  async function begin(form) {
     query = String(form);
-    search = new Search(form);
+    const own = new Search(form);
+    search = own;
     rows.show([]);
+    $("search-hints").replaceChildren();
+    advance();
+    const hints = await describeHints(form);
+    if (search === own) $("search-hints").replaceChildren(...hints);
+  }
+
+  function showTitle() {
+    const form = new URLSearchParams(query);
+    const terms = ["text", "header", "registers"].map((name) => form.get(name)).filter(Boolean);
+    setTitle({ view: query ? `Search ${terms.join(", ")}`.trim() : "Transactions" });
+  }
+
+  /** @param {number} wanted */
+  function turnTo(wanted) {
+    page = wanted;
+    history.replaceState(null, "", url());
     advance();
   }
 
-  const url = () => `#transactions${query && "?"}${query}`;
-  onSubmit($("search"), () => {
-    begin(readForm());
+  watchForm((form) => {
+    page = 0;
+    begin(form);
     if (location.hash !== url()) history.pushState(null, "", url());
+    showTitle();
+  });
+  rows.turned = () => turnTo(rows.page);
+  pageSize.addEventListener("change", () => {
+    const firstRow = rows.page * rows.pageSize;
+    rows.chosenPageSize = Number(pageSize.value);
+    turnTo(Math.floor(firstRow / rows.pageSize));
   });
   $("search-cancel").addEventListener("click", () => {
     cancel();
@@ -156,12 +166,9 @@ export function transactions() {
     advance();
     $("search-cancel").focus();
   });
-  field("register").addEventListener("focus", suggestRegisters);
 
-  const isLive = () => query === "" && rows.page === 0 && !running;
+  const isLive = () => query === "" && page === 0 && !running;
   return {
-    url,
-    words: () => search.words,
     cancel,
     isLive,
     /**
@@ -169,13 +176,21 @@ export function transactions() {
      * @type {(form: URLSearchParams, isReturning: boolean) => void}
      */
     open(form, isReturning) {
+      page = Math.max(0, parseInt(form.get("page") ?? "", 10) - 1 || 0);
+      rows.chosenPageSize = Number([...pageSize.options].find(({ value }) => value === form.get("size"))?.value ?? 0);
+      // Links to one register give its name without the quotes that it may need in a list.
+      const register = form.get("register");
+      if (register) form.set("registers", joinList([register]));
+      for (const name of ["page", "size", "register"]) form.delete(name);
       fillForm(form);
-      if (!isReturning || String(form) !== query || search.matches.length === 0) begin(form);
+      if (isReturning && String(form) === query && search.matches.length > 0) advance();
+      else begin(form);
+      showTitle();
     },
     /** Reads the latest transactions again. */
     async refresh() {
       const latest = new Search(new URLSearchParams());
-      await latest.advance(new AbortController().signal, () => {});
+      await latest.advance(wantedMatches(), new AbortController().signal, () => {});
       if (!isLive()) return;
       search = latest;
       interruption = "";
