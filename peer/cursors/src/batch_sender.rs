@@ -141,7 +141,10 @@ impl BatchSender {
     ) {
         let Some(RepeatedBatch { request, jobs }) = self.repeating.remove(&number) else { return };
         let reply = match found.map(|found| restore_events(jobs, found, cx.store)) {
-            Ok(Some(events)) => return send(cx, pending, request, number, events),
+            Ok(Some(events)) => {
+                pending.queue.mark_gaps(number, |index| matches!(events[index], Event::Gap(..)));
+                return send(cx, pending, request, number, events);
+            }
             Ok(None) => Ok(Reply::Batch(Batch::default())),
             Err(fault) => Err(CursorError::from(fault)),
         };

@@ -63,7 +63,8 @@ pub(crate) enum JobKind {
     Transaction,
     /// A parked transaction that an administrator retries. Its failure does not count towards an outage.
     Unparked,
-    /// A gap or an erasure, which is never parked and does not count towards an outage.
+    /// A gap or an erasure, which is never parked and does not count towards an outage. A transaction that is
+    /// removed between two attempts becomes a gap.
     Other,
 }
 

@@ -178,6 +178,21 @@ impl<T> WorkQueue<T> {
         lease.jobs.insert(place, (index, job));
     }
 
+    /// Notes that the deliveries of a batch with these indexes are gaps, because their transactions were
+    /// removed. A gap is repeated until it is processed. Parking it would hide the loss from the consumers.
+    pub(crate) fn mark_gaps(&mut self, batch: u64, is_gap: impl Fn(usize) -> bool) {
+        let Some(lease) = self.leases.get_mut(&batch) else { return };
+        let mut has_changed = false;
+        for (_, job) in lease.jobs.iter_mut().filter(|(index, job)| job.is_transaction() && is_gap(*index)) {
+            job.kind = JobKind::Other;
+            job.is_suspect = false;
+            has_changed = true;
+        }
+        if has_changed {
+            self.failing = self.failing.min(self.failing().count());
+        }
+    }
+
     /// Takes a consumer's results, and extends the lease of the open deliveries to `duration` from now.
     /// Returns the newly processed deliveries, or `None` if the lease has ended.
     pub(crate) fn extend(

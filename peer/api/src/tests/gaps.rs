@@ -12,7 +12,7 @@ use tonic::Code;
 
 use super::order::{Reader, cursor};
 use super::port_fixture::{PeerWithPort, until};
-use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, TestPeer, noise};
+use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, TestPeer, get, http, noise};
 
 /// Published when nothing has to stay ...
 const OLD: WallTime = WallTime::from_unix_ms(1_000);
@@ -60,6 +60,27 @@ async fn a_subscriber_that_starts_at_the_earliest_gets_no_gap() {
     }
     let open = SubscribeOpen { start: Start::Position.into(), position: 1, ..SubscribeOpen::default() };
     assert_eq!(Reader::open(&peer, open).await.some(2).await, ["gone 2-4", "3"]);
+}
+
+#[tokio::test]
+async fn a_transaction_removed_between_two_attempts_stays_a_gap_and_is_not_parked() {
+    let peer = TestPeer::start().await;
+    arrive(&peer, &[OLD]).await;
+    let take = async |query: &str| {
+        let path = format!("/v1/cursors/app/take?parkAfter=1&{query}");
+        http(Method::POST, &peer.api, &path, &[], "").await.json()
+    };
+    assert_eq!(take("wait=20s&worker=a&lease=50ms").await["events"][0]["event"], "transaction");
+    peer.expire(BETWEEN).await;
+    for (result, is_open) in [("f", true), ("a", false)] {
+        let batch = take("wait=20s&worker=b").await;
+        assert_eq!(batch["events"][0]["event"], "gap");
+        let name = batch["batch"].as_str().expect("a name");
+        take(&format!("max=0&worker=b&results={result}&done={name}")).await;
+        let shown = get(&peer.api, "/v1/cursors/app").await.json();
+        assert_eq!(shown["parked"], 0);
+        assert_eq!(shown["gap"] == true, is_open);
+    }
 }
 
 #[tokio::test]
