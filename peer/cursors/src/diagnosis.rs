@@ -5,6 +5,7 @@
 //! advance. If many transactions fail at once, the queue assumes an *outage* of the consumers and parks none.
 //! A *worker* is a consumer that has named itself.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,16 +14,23 @@ use sorcha_text::format_duration;
 
 use crate::lease::BatchId;
 use crate::queued_event::QueuedEvent;
+use crate::refusals::{Refusals, RefusedConsumer};
 use crate::resumption::Resumption;
 use crate::session::Session;
 use crate::work_queue::WorkQueue;
-use crate::workers::{Workers, count_holdings};
+use crate::workers::{FORGET_AFTER, Workers, count_holdings};
 
 /// A cursor whose retry policy never parks counts as stuck once a transaction has failed this many times.
 /// Guess.
 const STUCK_FAILURES: u32 = 10;
 /// A cursor counts as stuck once its workers have said for this long that they cannot work. Guess.
 const PROBLEM_WAIT: Duration = Duration::from_secs(5);
+
+/// The same for the silence of all consumers after a lease has expired, and for the refusal of a worker while
+/// the others have nothing to do. Guess: a restart or a rollout is often over by then.
+const STANDSTILL_WAIT: Duration = Duration::from_secs(10);
+/// Shown as the problem of a worker that cannot report one.
+const LAPSED: &str = "let its lease expire, and has been silent since";
 
 /// The state of a cursor's consumers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,6 +39,7 @@ pub struct GroupStatus {
     /// The number of events that have failed and wait for another attempt.
     pub retrying: usize,
     pub workers: Vec<WorkerStatus>,
+    pub refused: Vec<RefusedConsumer>,
     /// Why the cursor does not advance, and what to do.
     pub stuck: Option<String>,
     /// The cursor is stuck because its consumers process nothing, and not because of certain transactions.
@@ -73,8 +82,16 @@ pub(crate) struct Diagnosis<'a> {
 }
 
 impl Diagnosis<'_> {
-    /// Describes the leases and the workers, and says whether the cursor is stuck.
-    pub(crate) fn describe(&self, workers: &Workers, resumption: &Resumption, now: Time) -> GroupStatus {
+    /// Describes the leases and the workers, and says whether the cursor is stuck. `silence` is the time
+    /// since any consumer was heard.
+    pub(crate) fn describe(
+        &self,
+        workers: &Workers,
+        refusals: &Refusals,
+        resumption: &Resumption,
+        silence: Duration,
+        now: Time,
+    ) -> GroupStatus {
         let live = || self.queue.leases().filter(move |(_, lease)| lease.until > now);
         let leases = live().map(|(number, lease)| LeaseStatus {
             batch: resumption.name_batch(number, lease.resumed),
@@ -84,33 +101,62 @@ impl Diagnosis<'_> {
             expires_in: lease.until.since(now),
         });
         let holdings = count_holdings(live().map(|(_, lease)| lease));
-        let shown =
-            workers.iter().filter(|(name, worker)| worker.is_present(now) || holdings.contains_key(*name));
+        let lapsed = self.find_lapsed_workers(workers, now);
+        let is_deserted = silence >= STANDSTILL_WAIT && live().next().is_none();
+        let shown = workers.iter().filter(|(name, worker)| {
+            let is_missed = lapsed.contains(*name) && (is_deserted || now.since(worker.heard) < FORGET_AFTER);
+            worker.is_present(now) || holdings.contains_key(*name) || is_missed
+        });
         let statuses = shown.map(|(name, worker)| WorkerStatus {
             name: Arc::clone(name),
             slots: worker.slots,
             events: holdings.get(name).map_or(0, |holding| holding.events),
             processed: worker.processed,
             silence: if worker.is_waiting { Duration::ZERO } else { now.since(worker.heard) },
-            problem: worker.problem.as_ref().map(|(problem, _)| problem.clone()),
+            problem: if lapsed.contains(name) {
+                Some(LAPSED.to_owned())
+            } else {
+                worker.problem.as_ref().map(|(problem, _)| problem.clone())
+            },
         });
+        let refused = refusals.list(&self.session.filter, now);
         let of_transactions = self.explain_stuck();
-        let of_consumers =
-            if of_transactions.is_none() { self.explain_failing_consumers(workers, now) } else { None };
+        let of_consumers = if of_transactions.is_some() {
+            None
+        } else if self.queue.unfinished() == 0 {
+            explain_refusals(workers, &refused, now)
+        } else if is_deserted && let Some(worker) = lapsed.first() {
+            Some(format!(
+                "worker {worker} {LAPSED}, and no other consumer asks for transactions: restart the worker"
+            ))
+        } else {
+            self.explain_failing_consumers(workers, now)
+        };
         GroupStatus {
             leases: leases.collect(),
             retrying: self.queue.retrying(),
             workers: statuses.collect(),
+            refused,
             are_consumers_failing: of_consumers.is_some(),
             stuck: of_transactions.or(of_consumers),
         }
     }
 
-    /// Returns a message if transactions wait, and the consumers take them but process none.
+    /// The workers that have let a lease expire, and have not been heard since. While no consumer waits, an
+    /// expired lease stays in the queue for some seconds.
+    fn find_lapsed_workers(&self, workers: &Workers, now: Time) -> BTreeSet<Arc<str>> {
+        let leases = self.queue.leases().map(|(_, lease)| lease);
+        let overdue = count_holdings(leases.filter(|lease| lease.until <= now && lease.count_open() > 0));
+        let lapsed = workers.iter().filter(|(name, worker)| {
+            let has_expired =
+                overdue.contains_key(*name) || worker.expired_at.is_some_and(|at| worker.heard <= at);
+            has_expired && !worker.is_present(now)
+        });
+        lapsed.map(|(name, _)| Arc::clone(name)).collect()
+    }
+
+    /// Returns a message if the consumers take the waiting transactions, but process none.
     fn explain_failing_consumers(&self, workers: &Workers, now: Time) -> Option<String> {
-        if self.queue.unfinished() == 0 {
-            return None;
-        }
         if let Some((worker, problem)) = workers.find_common_problem(PROBLEM_WAIT, now) {
             return Some(format!("no worker can begin any work, and {worker} reports: {problem}"));
         }
@@ -181,4 +227,19 @@ impl Diagnosis<'_> {
             None
         }
     }
+}
+
+/// Returns a message if a worker that has never had anything to do keeps other workers out, as it does if its
+/// register is mistyped. Anonymous consumers do not count, because they may run only now and then.
+fn explain_refusals(workers: &Workers, refused: &[RefusedConsumer], now: Time) -> Option<String> {
+    if workers.has_any_success() {
+        return None;
+    }
+    let (holder, _) = workers.iter().find(|(_, worker)| worker.is_present(now))?;
+    let mut lasting = refused.iter().filter(|consumer| consumer.refused_for >= STANDSTILL_WAIT);
+    let waiting = lasting.find_map(|consumer| consumer.name.as_deref())?;
+    Some(format!(
+        "worker {holder} holds the cursor and has processed nothing, while worker {waiting} is refused because it asks for other \
+         registers, origins or bodies: stop the worker that is wrong"
+    ))
 }

@@ -110,6 +110,9 @@ pub enum Notice {
     TookOverForGap(Arc<str>),
     /// The cursor has put a transaction that keeps failing on its dead-letter list.
     Parked(Arc<str>, TxId, ParkedEntry),
+    /// A worker's lease has expired with so many open `events`. `unlogged` counts the cursor's leases that
+    /// have expired without a notice since the previous one.
+    LeaseExpired { cursor: Arc<str>, worker: Arc<str>, events: usize, unlogged: u64 },
     /// The cursor holds back transactions that only an earlier filter selects.
     HoldsBack(Arc<str>),
     /// The cursor has stopped holding back the transactions of an earlier filter, and skips them.

@@ -12,6 +12,10 @@ use bytes::Bytes;
 use sorcha_peer_core::delivery::StoredTransaction;
 use sorcha_peer_core::failover::{RegisterLabel, Selection};
 use sorcha_peer_core::types::WallTime;
+use sorcha_text::excerpt;
+
+/// How many names and patterns of a filter a message quotes.
+const QUOTED_MAX: usize = 5;
 
 /// Decides which registers a subscriber gets. It may exclude more than the [`Selection`], such as an open
 /// transaction that has the name of a private register.
@@ -63,6 +67,37 @@ impl Filter {
         self.body_bytes_max == other.body_bytes_max
             && self.selection.is_equivalent(&other.selection)
             && self.requested_patterns().eq(other.requested_patterns())
+    }
+
+    /// Says how this filter differs from that of a cursor's consumers, as the predicate of a sentence.
+    pub fn describe_difference(&self, served: &Self) -> String {
+        if self.requested != served.requested {
+            format!(
+                "asks for {}, but the cursor is in use for {}",
+                self.quote_requested(served),
+                served.quote_requested(self)
+            )
+        } else if self.selection.origins == served.selection.origins {
+            "differs from the cursor's consumers in whether it asks for bodies".to_owned()
+        } else {
+            "asks for other origins than the cursor's consumers".to_owned()
+        }
+    }
+
+    /// Lists the requested names and patterns. Those that `other` lacks come first, because a long list is
+    /// cut short.
+    fn quote_requested(&self, other: &Self) -> String {
+        if self.requested.is_empty() {
+            return "all registers".to_owned();
+        }
+        let own = self.requested.difference(&other.requested);
+        let labels = own.chain(self.requested.intersection(&other.requested));
+        let quoted: Vec<String> =
+            labels.take(QUOTED_MAX).map(|label| format!("'{}'", excerpt(label.text()))).collect();
+        match self.requested.len() - quoted.len() {
+            0 => quoted.join(", "),
+            more => format!("{} and {more} more", quoted.join(", ")),
+        }
     }
 
     /// Whether both subscribers ask for the same, so that only a change of their rights can make the filters

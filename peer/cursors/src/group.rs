@@ -21,11 +21,13 @@ use crate::diagnosis::GroupStatus;
 use crate::effects::{Context, GroupRead};
 use crate::error::CursorError;
 use crate::event::RequestId;
+use crate::expiry_log::ExpiryLog;
 use crate::lease::{BatchId, BatchResults};
 use crate::parking::LOOK_UP_INTERVAL;
 use crate::pending_events::PendingEvents;
 use crate::read_ahead::count_room;
 use crate::reader::Reader;
+use crate::refusals::Refusals;
 use crate::request::{AfterResults, Batch, ConsumerRequest, HeldBatch, Reply, SetAside, Take};
 use crate::resumption::Resumption;
 use crate::session::Session;
@@ -50,6 +52,8 @@ const FAILING_IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
     pub(crate) pending: PendingEvents,
+    pub(crate) refusals: Refusals,
+    expiry_log: ExpiryLog,
     sender: BatchSender,
     workers: Workers,
     awaited: AwaitedWorkers,
@@ -76,6 +80,8 @@ impl ConsumerGroup {
     ) -> Self {
         Self {
             pending: PendingEvents::new(session, reader, resumption),
+            refusals: Refusals::default(),
+            expiry_log: ExpiryLog::default(),
             sender: BatchSender::default(),
             workers: Workers::default(),
             awaited,
@@ -254,7 +260,7 @@ impl ConsumerGroup {
     /// Answers the consumers that need not wait any longer, and reads ahead for the next one.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         if !self.waiters.is_empty() {
-            self.pending.expire(cx);
+            self.expire(cx);
         }
         self.pending.read(cx);
         if !self.pending.ahead.is_reading() {
@@ -277,6 +283,21 @@ impl ConsumerGroup {
         }
         self.pending.session.save_closed_holes(cx);
         self.deadline = self.find_deadline(cx.now.time);
+    }
+
+    /// Ends the leases that have expired, and notes which workers had them.
+    pub(crate) fn expire(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now.time;
+        let leases = self.pending.queue.leases().map(|(_, lease)| lease);
+        for lease in leases.filter(|lease| lease.until <= now && lease.count_open() > 0) {
+            let Some(holder) = &lease.holder else { continue };
+            self.workers.note_expiry(&holder.name, lease.until);
+            let cursor = &self.pending.session.name;
+            if let Some(notice) = self.expiry_log.note(cursor, &holder.name, lease.count_open(), now) {
+                cx.notify(notice);
+            }
+        }
+        self.pending.expire(cx);
     }
 
     fn end_wait(&mut self, waiter: &Waiter, now: Time) {
@@ -368,7 +389,14 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn status(&self, now: Time) -> GroupStatus {
-        self.pending.diagnose().describe(&self.workers, &self.pending.resumption, now)
+        let silence = if self.has_waiters() { Duration::ZERO } else { now.since(self.last_used) };
+        self.pending.diagnose().describe(
+            &self.workers,
+            &self.refusals,
+            &self.pending.resumption,
+            silence,
+            now,
+        )
     }
 
     /// The entries of the workers that may be running something when another subscription begins.

@@ -23,7 +23,7 @@
 //! | `pending_events`, `read_ahead`, `work_queue`, `parking` | hold what they have not acknowledged, count attempts, and park what keeps failing |
 //! | `workers` | divides the work between the consumers that have named themselves |
 //! | `resumption`, `awaited_workers` | let such a worker keep what it is running, also at the next keeper |
-//! | `diagnosis`, `setbacks` | tell an administrator why a cursor does not advance |
+//! | `diagnosis`, `setbacks`, `refusals`, `expiry_log` | tell an administrator why a cursor does not advance |
 //! | `keeper`, `unserved`, `new_disks`, `takeovers`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
 //! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
 //! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
@@ -36,6 +36,7 @@ mod effects;
 mod erasures;
 mod error;
 mod event;
+mod expiry_log;
 mod filter;
 mod group;
 mod hand_over;
@@ -51,6 +52,7 @@ mod pending_events;
 mod queued_event;
 mod read_ahead;
 mod reader;
+mod refusals;
 mod removed_positions;
 mod removed_ranges;
 mod replication;
@@ -76,6 +78,7 @@ pub use filter::{Filter, RegisterRule};
 pub use lease::{BatchId, BatchResults, EventResult, LEASE_MAX};
 pub use limits::{SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_PER_APPLICATION_MAX, fails_over, has_room};
 pub use reader::{Event, GapCause, Mark, OriginGap, Reader, ReaderOutput};
+pub use refusals::RefusedConsumer;
 pub use removed_ranges::{EvictedRanges, RemovedRange, RemovedRanges};
 pub use request::{
     AfterResults, Batch, ClientKind, HeldBatch, Members, Reply, Request, SetAside, Subscription, Take,

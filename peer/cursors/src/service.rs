@@ -341,6 +341,8 @@ impl Parts {
             }
             let has_consumers = group.has_waiters() || group.has_active_consumer(cx.now.time);
             if has_consumers && !group.pending.session.filter.differs_only_by_rights(&subscription.filter) {
+                let (ConsumerRequest::Take(take) | ConsumerRequest::ResumeLeases(take, _)) = &request;
+                group.refusals.note(take.worker.as_ref(), subscription.filter, cx.now.time);
                 return Err(CursorError::OtherFilter(name[owner_of(name).len()..].into()));
             }
         }

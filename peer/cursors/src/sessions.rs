@@ -187,7 +187,7 @@ impl Sessions {
         let mut idle = Vec::new();
         for (name, group) in &mut self.groups {
             if keeper.hand_over.accepts_progress() || !fails_over(name) {
-                group.pending.expire(cx);
+                group.expire(cx);
             }
             idle.extend(group.idle_until().filter(|until| *until <= now).map(|_| Arc::clone(name)));
         }

@@ -23,7 +23,7 @@ const WORKERS_MAX: usize = 1_024;
 /// 2 s.
 pub(crate) const CONSUMER_SILENCE: Duration = Duration::from_secs(4);
 /// A worker without batches is forgotten after this long a silence.
-const FORGET_AFTER: Duration = Duration::from_secs(60);
+pub(crate) const FORGET_AFTER: Duration = Duration::from_secs(60);
 /// The least and the most time of work that a batch is meant to hold. Between them, it is twice the worker's
 /// quickest batch, so that batches grow even on a line with a long round trip. Guesses.
 const BATCH_TIME_MIN: Duration = Duration::from_secs(1);
@@ -51,6 +51,8 @@ pub(crate) struct WorkerState {
     pub(crate) processed: u64,
     /// Why it cannot begin any work, and since when it has said so.
     pub(crate) problem: Option<(String, Time)>,
+    /// When it last let a lease expire.
+    pub(crate) expired_at: Option<Time>,
     pace: Option<Pace>,
 }
 
@@ -130,6 +132,7 @@ impl Workers {
             has_left: false,
             processed: 0,
             problem: None,
+            expired_at: None,
             pace: None,
         });
         let problem_since = worker.problem.as_ref().map_or(now, |(_, since)| *since);
@@ -167,6 +170,18 @@ impl Workers {
             worker.has_left = false;
             worker.processed += processed as u64;
         }
+    }
+
+    /// Notes that a lease of this worker has expired at this time.
+    pub(crate) fn note_expiry(&mut self, name: &str, at: Time) {
+        if let Some(worker) = self.by_name.get_mut(name) {
+            worker.expired_at = worker.expired_at.max(Some(at));
+        }
+    }
+
+    /// Whether any consumer has processed an event since the subscription began.
+    pub(crate) fn has_any_success(&self) -> bool {
+        self.last_success > Time::ZERO
     }
 
     /// Notes that a worker has needed this time for a batch of so many events.

@@ -87,6 +87,14 @@ pub(super) fn log_notice(notice: Notice, metrics: Option<&Metrics>) {
             let attempts = entry.attempts;
             tracing::warn!(target: PARKING_TARGET, cursor, %id, attempts, "a transaction keeps failing and is parked: {reason}");
         }
+        Notice::LeaseExpired { cursor, worker, events, unlogged } => tracing::warn!(
+            target: SUBSCRIPTION_TARGET,
+            cursor = &*cursor,
+            worker = &*worker,
+            events,
+            unlogged_expiries = unlogged,
+            "a worker has let its lease expire: check whether it has crashed or hangs"
+        ),
         Notice::HoldsBack(cursor) => tracing::warn!(
             target: SUBSCRIPTION_TARGET,
             cursor = &*cursor,

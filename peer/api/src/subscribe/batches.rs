@@ -16,6 +16,7 @@ use crate::cursor_service::driver::PendingRequest;
 use crate::cursor_service::storage::decode_filter;
 use crate::error::ApiError;
 use crate::registers::label_warnings;
+use crate::subscribe::cursors::explain_other_filter;
 use crate::subscribe::events::{Encoded, encode, gap_at};
 use crate::subscribe::filter::read_subscription;
 use crate::subscribe::subscription::wait_for_shutdown;
@@ -179,7 +180,12 @@ async fn take_next(
     let filter = Arc::clone(&subscription.filter);
     let request = context.cursors.send(cursor, Request::Take(subscription, take));
     let mut unsent = UnsentBatch { context, cursor, request, batch: None };
-    let Reply::Batch(Batch { id, events, warning, must_resume }) = unsent.request.next_answer().await? else {
+    let reply = unsent
+        .request
+        .next_answer()
+        .await
+        .map_err(|error| explain_other_filter(context, cursor, &filter, error));
+    let Reply::Batch(Batch { id, events, warning, must_resume }) = reply? else {
         unreachable!("a batch was requested");
     };
     unsent.batch = id;

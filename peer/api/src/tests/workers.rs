@@ -142,6 +142,53 @@ async fn a_cursor_is_stuck_while_its_workers_cannot_begin_any_work() {
 }
 
 #[tokio::test]
+async fn a_worker_with_a_mistyped_register_is_named_to_those_that_it_keeps_out() {
+    let peer = start_with_orders(1).await;
+    let holding = repeat_until(async || {
+        post(&peer, "take?wait=20s&worker=typo&register=ordres").await;
+        false
+    });
+    let asking = async {
+        repeat_until(async || cursor(&peer).await["workers"][0]["name"] == "typo").await;
+        let difference = "asks for 'orders', but the cursor is in use for 'ordres'";
+        let refusal = post(&peer, "take?register=orders").await.to_string();
+        assert!(refusal.contains(&format!("{difference}; worker typo holds the cursor")), "{refusal}");
+        let shown = cursor(&peer).await;
+        assert_eq!(shown["workers"][1]["name"], "(anonymous)");
+        assert_eq!(shown["workers"][1]["problem"], format!("refused: {difference}"));
+        assert_eq!(shown["stuck"], Value::Null);
+        repeat_until(async || {
+            post(&peer, "take?worker=right&register=orders").await;
+            cursor(&peer).await["stuck"]
+                .as_str()
+                .is_some_and(|stuck| stuck.contains("worker right is refused"))
+        })
+        .await;
+    };
+    tokio::select! {
+        () = holding => {}
+        () = asking => {}
+    }
+}
+
+#[tokio::test]
+async fn a_worker_that_hangs_is_shown_and_its_cursor_is_stuck_until_another_does_its_work() {
+    let peer = start_with_orders(1).await;
+    post(&peer, "take?wait=20s&worker=a&lease=50ms").await;
+    repeat_until(async || {
+        cursor(&peer).await["stuck"]
+            .as_str()
+            .is_some_and(|stuck| stuck.starts_with("worker a let its lease expire"))
+    })
+    .await;
+    let batch = post(&peer, "take?wait=20s&worker=b").await;
+    post(&peer, &format!("take?max=0&worker=b&done={}", name(&batch))).await;
+    let shown = cursor(&peer).await;
+    assert_eq!(shown["stuck"], Value::Null);
+    assert_eq!(shown["workers"][0]["problem"], "let its lease expire, and has been silent since");
+}
+
+#[tokio::test]
 async fn a_worker_resumes_over_grpc_and_a_wrong_request_is_explained() {
     let peer = start_with_orders(1).await;
     let mut client = peer.client().await;

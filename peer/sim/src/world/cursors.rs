@@ -202,6 +202,7 @@ fn carry_out(state: &mut State, peer: usize, output: Output) {
                 Notice::TookOver(_) => "takeovers",
                 Notice::TookOverForGap(_) => "takeovers for a gap",
                 Notice::Parked(..) => "parked",
+                Notice::LeaseExpired { .. } => "notices of expired leases",
                 Notice::HoldsBack(_) => "subscriptions that held transactions back",
                 Notice::Passes(_) => "subscriptions that stopped holding back",
                 Notice::SteppedBack => "keepers that stepped back",
