@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use sorcha_cli::confirm::Effect;
-use sorcha_cli::{Failure, text};
+use sorcha_cli::{Failure, escape, text};
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{
@@ -23,6 +23,8 @@ const COUNTED_MAX: u64 = 10_000;
 const FILTER_MAX: usize = 64;
 /// How long a peer may take to notice that the previous command of a script has disconnected (guess).
 const DISCONNECT_DELAY: Duration = Duration::from_millis(500);
+/// The cursors that are suggested in place of an unknown one.
+const SUGGESTED_MAX: usize = 3;
 
 /// The cursor of this name, if it exists.
 pub(crate) async fn find_cursor(client: &Client, name: &str) -> Result<Option<Cursor>, Failure> {
@@ -32,9 +34,28 @@ pub(crate) async fn find_cursor(client: &Client, name: &str) -> Result<Option<Cu
 
 /// The cursor of this name.
 pub(crate) async fn get_cursor(client: &Client, name: &str) -> Result<Cursor, Failure> {
-    let missing =
-        || Failure::Refused(format!("there is no cursor '{name}' here: `cursors list` lists the cursors"));
-    find_cursor(client, name).await?.ok_or_else(missing)
+    let listed = client.answer(client.node().list_cursors(ListCursorsRequest {})).await?;
+    select_cursor(&listed.cursors, name, "`cursors list`")
+}
+
+/// The cursor of this name among all cursors. If there is none, the failure suggests the applications'
+/// cursors of that name, or else `list_command`.
+pub(crate) fn select_cursor(cursors: &[Cursor], name: &str, list_command: &str) -> Result<Cursor, Failure> {
+    if let Some(cursor) = cursors.iter().find(|cursor| cursor.name == name) {
+        return Ok(cursor.clone());
+    }
+    let similar = cursors.iter().filter(|cursor| {
+        cursor.name.split_once(['/', ':']).is_some_and(|(_, own)| own == name)
+            || cursor.name == name.replace(':', "/")
+    });
+    let quoted: Vec<String> =
+        similar.take(SUGGESTED_MAX).map(|cursor| format!("'{}'", escape::text(&cursor.name))).collect();
+    let advice = if quoted.is_empty() {
+        format!("{list_command} lists the cursors")
+    } else {
+        format!("did you mean {}?", quoted.join(" or "))
+    };
+    Err(Failure::Refused(format!("there is no cursor '{}' here: {advice}", escape::text(name))))
 }
 
 /// The registers and patterns to read in place of the cursor; none means all.
@@ -71,7 +92,10 @@ async fn is_in_use(client: &Client, cursor: &Cursor) -> Result<bool, Failure> {
 
 /// The name of the peer that serves the cursor, unless that is this peer. Only the serving peer knows the
 /// cursor's consumers.
-async fn find_other_server<'a>(client: &Client, cursor: &'a Cursor) -> Result<Option<&'a str>, Failure> {
+pub(crate) async fn find_other_server<'a>(
+    client: &Client,
+    cursor: &'a Cursor,
+) -> Result<Option<&'a str>, Failure> {
     let server = cursor.served_by.as_str();
     if server.is_empty() || cursor.subscribed {
         return Ok(None);

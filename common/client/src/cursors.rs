@@ -136,18 +136,20 @@ pub async fn cursors(
             print(console, format, &found, &found.cursors)
         }
         CursorsVerb::Show { name } => {
-            let mut cursor =
-                list().await?.cursors.into_iter().find(|cursor| cursor.name == *name).ok_or_else(|| {
-                    let list = console.verb(&connector.options(), "cursors list");
-                    Failure::Refused(format!(
-                        "there is no cursor '{}' here: {list} lists the cursors",
-                        escape::text(name)
-                    ))
-                })?;
+            let list_command = console.verb(&connector.options(), "cursors list");
+            let mut cursor = cursor_effects::select_cursor(&list().await?.cursors, name, &list_command)?;
             include_parked_retries(&client, format, &mut cursor).await;
             print_one(console, format, &cursor)?;
             if format == Format::Table {
                 writeln!(console.out, "\nregisters: {}", escape::text(&describe_registers(&cursor)))?;
+                // A caller that may not read the peer's status still gets the cursor.
+                if let Ok(Some(server)) = cursor_effects::find_other_server(&client, &cursor).await {
+                    writeln!(
+                        console.out,
+                        "\nPeer {} serves this cursor. Only that peer shows whether the cursor is subscribed or stuck, and its workers.",
+                        escape::text(server)
+                    )?;
+                }
             }
             Ok(())
         }

@@ -6,7 +6,8 @@ use anyhow::ensure;
 use http::Method;
 use jiff::Timestamp;
 use serde_json::json;
-use sorcha_e2e::client::text;
+use sorcha_e2e::client::{await_log, items, text};
+use sorcha_e2e::wait;
 
 use crate::failover::caller::{Api, Caller, on_both_apis};
 
@@ -116,9 +117,48 @@ fn a_cursor_whose_first_transaction_keeps_failing_is_shown_as_stuck_until_that_i
         Ok(printed + usize::from(cursor["stuck"].is_string()))
     };
     assert_eq!(count_reports(&caller)?, 4, "show, list, status and REST");
+    let hint = "Only that peer shows";
+    assert!(!caller.administer("show", &[])?.ok()?.text().contains(hint));
+    let other = &caller.group.peers[(caller.peer + 1) % 3];
+    wait::until("another peer names the serving peer", Duration::from_secs(60), || {
+        other.cli(&["cursors", "show", "app/c"]).ok().filter(|shown| shown.text().contains(hint))
+    })?;
+    let commands: [&[&str]; 8] = [
+        &["show", "c"],
+        &["release", "c"],
+        &["parked", "c"],
+        &["retry", "c"],
+        &["park", "c", "--all"],
+        &["drop", "c", "--all"],
+        &["move", "c", "--to", "latest"],
+        &["delete", "c", "--dry-run"],
+    ];
+    for command in commands {
+        let missing = other.cli(&[&["cursors"], command].concat())?;
+        ensure!(missing.code == Some(4) && missing.err.contains("did you mean 'app/c'?"), "{missing:?}");
+    }
     caller.administer("park", &["--all"])?.ok()?;
     caller.expect("", &orders[1..])?;
     assert_eq!(count_reports(&caller)?, 0);
+    Ok(())
+}
+
+#[test]
+fn the_peer_logs_a_worker_whose_lease_expires() -> anyhow::Result<()> {
+    let mut caller = Caller::start(Api::Port)?;
+    caller.publish(&["orders"])?;
+    wait::until("the worker has a batch", Duration::from_secs(60), || {
+        let batch = caller.post("take?wait=1s&worker=sleeper&lease=50ms").ok()?;
+        (!items(&batch["events"]).is_empty()).then_some(())
+    })?;
+    caller.take_exactly(1, "")?;
+    let peer = &caller.group.peers[caller.peer];
+    await_log(peer, "a worker has let its lease expire")?;
+    let log = peer.log();
+    ensure!(
+        log.lines().any(|line| ["WARN", "app/c", "sleeper", "events"].iter().all(|part| line.contains(part))),
+        "{log}"
+    );
     Ok(())
 }
 
