@@ -36,6 +36,8 @@ pub(crate) struct Waiter {
     pub(crate) take: Take,
     pub(crate) wants_erasures: bool,
     pub(crate) since: Time,
+    /// How long its worker had been running a suspect at `since`; `None` if the worker was running none.
+    pub(crate) trial_age: Option<Duration>,
 }
 
 /// A leased batch whose transactions are being read again.

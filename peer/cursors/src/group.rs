@@ -39,6 +39,8 @@ const RESUME_READ_AHEAD: usize = 1_000;
 /// The minimum wait before a consumer gets an empty batch, so that a consumer which polls in a loop does not
 /// spin.
 const WAIT_MIN: Duration = Duration::from_millis(50);
+/// The minimum wait of a worker that runs a suspect.
+const TRIAL_WAIT_MIN: Duration = Duration::from_millis(1);
 /// The minimum wait while the store is being read, so that the consumer gets the result instead of an empty
 /// batch. Guess.
 const READ_WAIT: Duration = Duration::from_millis(500);
@@ -113,7 +115,10 @@ impl ConsumerGroup {
                 if let Some(worker) = &take.worker {
                     self.workers.set_waiting(&worker.name, true, now);
                 }
-                self.waiters.push_back(Waiter { id, take, wants_erasures, since: now });
+                let trial =
+                    take.worker.as_ref().and_then(|worker| self.pending.queue.find_trial(&worker.name));
+                let trial_age = trial.map(|lease| now.since(lease.granted));
+                self.waiters.push_back(Waiter { id, take, wants_erasures, since: now, trial_age });
             }
             ConsumerRequest::ResumeLeases(take, batches) => {
                 let lost = self.resume_leases(&take, batches, now);
@@ -344,9 +349,15 @@ impl ConsumerGroup {
         is_over
     }
 
+    /// When a consumer gets an empty batch.
+    ///
+    /// A worker that runs a suspect gets nothing until it reports the result, and its waiting request
+    /// occupies the connection for that report. So the request waits only as long as the suspect has run.
+    /// The waits double, so that a slow suspect causes few requests.
     fn end_of_wait(&self, waiter: &Waiter) -> Time {
         let shortest = if self.pending.ahead.is_reading() { READ_WAIT } else { WAIT_MIN };
-        waiter.since + waiter.take.wait.max(shortest)
+        let wait = waiter.take.wait.max(shortest);
+        waiter.since + waiter.trial_age.map_or(wait, |age| age.max(TRIAL_WAIT_MIN).min(wait))
     }
 
     /// When `advance` has to run next. `None` while no consumer waits, so a consumer can still extend a lease

@@ -401,6 +401,12 @@ impl<T> WorkQueue<T> {
         self.suspects.front().is_some_and(|(due, _)| *due <= now)
     }
 
+    /// The lease of the suspect that the worker with this name is running.
+    pub(crate) fn find_trial(&self, worker: &str) -> Option<&Lease<T>> {
+        let mut trials = self.leases.values().filter(|lease| lease.is_trial());
+        trials.find(|lease| lease.holder.as_ref().is_some_and(|holder| &*holder.name == worker))
+    }
+
     /// The next suspect, if one is due.
     pub(crate) fn take_suspect(&mut self, now: Time) -> Option<Job<T>> {
         self.suspects.pop_front_if(|(due, _)| *due <= now).map(|(_, job)| job)

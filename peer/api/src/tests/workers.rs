@@ -127,6 +127,23 @@ async fn after_a_crash_each_suspect_runs_alone_and_only_the_killer_is_parked() {
     assert_eq!(get(&peer.api, "/v1/cursors/app/parked").await.json()["parked"][0]["id"], ids(&killer)[0]);
 }
 
+/// The client libraries ask for a batch whenever a slot is free, and report results on the same connection.
+#[tokio::test]
+async fn a_request_for_a_batch_does_not_delay_the_result_of_a_suspect() {
+    let peer = start_with_orders(2).await;
+    post(&peer, "take?slots=8&wait=20s&worker=a&lease=50ms").await;
+    let take = "take?slots=8&wait=20s&worker=b&lease=19s";
+    let trial = post(&peer, take).await;
+    assert_eq!(ids(&trial).len(), 1);
+
+    // If this request waited for all of its time, the lease of the suspect would expire.
+    assert_eq!(name(&post(&peer, &format!("{take}&free=7&held=1")).await), "");
+
+    let next = post(&peer, &format!("{take}&done={}", name(&trial))).await;
+    assert_eq!(next["acknowledged"], true);
+    assert_eq!(ids(&next).len(), 1);
+}
+
 #[tokio::test]
 async fn a_cursor_is_stuck_while_its_workers_cannot_begin_any_work() {
     let peer = start_with_orders(1).await;
