@@ -93,9 +93,10 @@ impl CursorService {
 
     /// Takes an input. Call [`Self::poll_output`] afterwards until it returns nothing.
     pub fn handle(&mut self, now: Now, input: Input, store: &dyn StoreView) {
+        let has_started = self.has_started();
         let parts = &mut self.parts;
         let cx = &mut Context { now, time_bounds: parts.time_bounds, store, effects: &mut self.effects };
-        parts.worker_lists.note_start(now.time);
+        parts.worker_lists.note_running(has_started, now.time);
         parts.replication.own_disk.update(cx, &parts.keeper);
         parts.dispatch(cx, input);
         // Any input may make a message to the other keepers due, or complete a transition.
@@ -470,8 +471,12 @@ impl Parts {
                     name_subscription(generation ^ peer, replica.identity),
                     transition.has_existed || fails_over(name),
                 );
-                let awaited =
-                    self.worker_lists.find_awaited(name, transition.has_existed, transition.report_wait);
+                let awaited = self.worker_lists.begin_wait(
+                    name,
+                    transition.has_existed,
+                    transition.report_wait,
+                    cx.now.time,
+                );
                 let mut group = ConsumerGroup::new(session, reader, resumption, awaited, cx.now.time);
                 group.serve(cx, id, *request, subscription.wants_erasures);
                 self.sessions.groups.insert(Arc::clone(name), group);
