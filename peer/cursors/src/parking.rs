@@ -3,8 +3,11 @@
 //! A transaction that keeps failing is *parked*: it is put on the list, and the cursor passes it. An
 //! administrator can mark a parked transaction for a retry, also at another peer that stores the cursor. This
 //! module then reads the transaction and queues it again.
+//!
+//! After a crash or a move, the cursor may not have passed a transaction that is on the list. The delivery
+//! from the log and the retry must not both run, so only the one that reaches the queue first takes place.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -78,7 +81,8 @@ impl Parking {
         self.compared = Some((replica, cx.now.time));
     }
 
-    /// Queues the transactions that [`Self::refresh`] has asked for, unless they were dropped meanwhile.
+    /// Queues the transactions that [`Self::refresh`] has asked for, unless they were dropped meanwhile or are
+    /// in the queue already.
     pub(crate) fn queue_retries(
         &mut self,
         cx: &Context<'_>,
@@ -88,7 +92,8 @@ impl Parking {
     ) {
         self.is_looking_up = false;
         let replica = cx.store.replica(&session.name).unwrap_or_default();
-        for stored in found {
+        let unfinished: BTreeSet<TxId> = queue.jobs().filter_map(|job| job.item.id()).collect();
+        for stored in found.into_iter().filter(|stored| !unfinished.contains(&stored.envelope.id())) {
             let id = stored.envelope.id();
             let is_wanted =
                 session.parked_entry(&replica, &id).is_some_and(|entry| entry.state == ParkedState::Retrying);
@@ -99,6 +104,31 @@ impl Parking {
                 let job = Job::new(QueuedEvent::new(&event, &session.filter), JobKind::Unparked);
                 queue.retry(job, cx.now.time);
             }
+        }
+    }
+
+    /// Lets the cursor pass the `fresh` transactions whose retry is in the queue. They stay on the list until
+    /// that retry succeeds.
+    pub(crate) fn pass_retried(
+        &self,
+        cx: &mut Context<'_>,
+        session: &mut Session,
+        fresh: &mut VecDeque<Event>,
+    ) {
+        if self.queued.is_empty() {
+            return;
+        }
+        let mut runs = Vec::new();
+        fresh.retain(|event| match event {
+            Event::Transaction { stored, .. } if self.queued.contains(&stored.envelope.id()) => {
+                runs.push((stored.position, stored.position));
+                false
+            }
+            _ => true,
+        });
+        if !runs.is_empty() {
+            session.acknowledge_each(&runs);
+            session.save(cx, None);
         }
     }
 

@@ -45,6 +45,7 @@ impl PendingEvents {
         loop {
             self.ahead.fill(cx, &mut self.session, &self.queue);
             let count = self.ahead.fresh.len();
+            self.parking.pass_retried(cx, &mut self.session, &mut self.ahead.fresh);
             let processed = self.resumption.match_jobs(
                 &mut self.queue,
                 &mut self.ahead.fresh,

@@ -179,7 +179,7 @@ impl Resumption {
             } else if let Some((number, index)) = places.remove(&id) {
                 queue.attach(number, index, job);
             } else {
-                // A retry of a parked transaction can be in the queue beside its first delivery.
+                // A transaction that was removed and has arrived again can have two positions.
                 queue.give_back(vec![job]);
             }
         }

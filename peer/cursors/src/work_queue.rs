@@ -334,12 +334,16 @@ impl<T> WorkQueue<T> {
         waiting.insert(index, (due, job));
     }
 
-    /// The transactions that have failed before, including those that a consumer is trying again.
-    pub(crate) fn failing(&self) -> impl Iterator<Item = &Job<T>> {
+    /// The deliveries that are neither processed nor parked.
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &Job<T>> {
         let leased = self.leases.values().flat_map(|lease| lease.jobs.iter().map(|(_, job)| job));
         let alone = self.retries.iter().chain(&self.suspects).map(|(_, job)| job);
-        let all = leased.chain(&self.returned).chain(alone);
-        all.filter(|job| job.is_transaction() && job.failures > 0)
+        leased.chain(&self.returned).chain(alone)
+    }
+
+    /// The transactions that have failed before, including those that a consumer is trying again.
+    pub(crate) fn failing(&self) -> impl Iterator<Item = &Job<T>> {
+        self.jobs().filter(|job| job.is_transaction() && job.failures > 0)
     }
 
     /// The number of transactions that have used up their attempts, but are still retried because they could
