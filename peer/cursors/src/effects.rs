@@ -48,6 +48,8 @@ pub(crate) enum GroupRead {
     Repeats(u64),
     /// Parked transactions that an administrator wants to have retried.
     Unparked,
+    /// Transactions that a worker has processed before the reader has reached them.
+    Processed,
 }
 
 /// The part of the service that waits for a write.

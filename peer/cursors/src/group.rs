@@ -258,6 +258,7 @@ impl ConsumerGroup {
                 self.sender.send_repeats(cx, &mut self.pending, number, result);
             }
             (GroupRead::Unparked, result) => self.pending.queue_retries(cx, result.ok()),
+            (GroupRead::Processed, result) => self.pending.share_successes(cx, result.ok()),
         }
         self.advance(cx);
     }

@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use sorcha_peer_core::failover::PARKED_MAX;
+use sorcha_peer_core::failover::{Numbered, PARKED_MAX};
 use sorcha_peer_core::types::TxId;
 
 use crate::diagnosis::Diagnosis;
-use crate::effects::Context;
+use crate::effects::{Context, GroupRead, ReadPurpose};
 use crate::event::RequestId;
+use crate::limits::fails_over;
 use crate::parking::Parking;
 use crate::queued_event::QueuedEvent;
 use crate::read_ahead::ReadAhead;
@@ -20,7 +21,7 @@ use crate::reader::{Event, GapCause, Reader};
 use crate::request::{Reply, SetAside};
 use crate::resumption::Resumption;
 use crate::session::Session;
-use crate::storage::{LogData, is_erased};
+use crate::storage::{LogData, LogRead, is_erased};
 use crate::work_queue::WorkQueue;
 
 /// The events that a cursor's consumers have not acknowledged.
@@ -57,8 +58,30 @@ impl PendingEvents {
                 self.session.save(cx, None);
             }
             if self.ahead.fresh.len() == count {
-                return;
+                break;
             }
+        }
+        let ids = self.resumption.take_look_ups(cx.now.time);
+        if !ids.is_empty() && fails_over(&self.session.name) {
+            let purpose =
+                ReadPurpose::Group { generation: self.session.generation, read: GroupRead::Processed };
+            cx.read(&self.session.name, LogRead::Ids(ids), purpose);
+        }
+    }
+
+    /// Stores the sequence numbers of transactions that a worker has processed before the reader has reached
+    /// them. `found` is `None` if the read has failed.
+    pub(crate) fn share_successes(&mut self, cx: &mut Context<'_>, found: Option<LogData>) {
+        let mut numbers = Vec::new();
+        for stored in found.map(LogData::into_transactions).unwrap_or_default() {
+            self.resumption.note_found(stored.envelope.id());
+            if self.session.filter.matches(&stored) {
+                numbers.push(Numbered::new(stored.position, stored.envelope.header(), cx.store.is_partial()));
+            }
+        }
+        if !numbers.is_empty() {
+            self.session.acknowledge_numbers(&numbers.into_iter().collect());
+            self.session.save(cx, None);
         }
     }
 

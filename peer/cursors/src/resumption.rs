@@ -5,6 +5,10 @@
 //! The worker *resumes* the batch by naming its transactions. They are *reserved* in a new lease, which keeps
 //! the batch's name. A reserved transaction goes into that lease as soon as the peer has read it, or another
 //! consumer returns it. If the worker reports a success before then, the transaction is acknowledged instead.
+//!
+//! The reader may hold a transaction back for a long time, while it waits for earlier ones of the same
+//! origin. A success for such a transaction is therefore *shared* at once: its sequence number is stored with
+//! the cursor, so that the other peers learn of it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -14,6 +18,7 @@ use sorcha_peer_core::types::{Time, TxId};
 
 use crate::filter::Filter;
 use crate::lease::{BatchId, Holder, Job, JobKind};
+use crate::parking::LOOK_UP_INTERVAL;
 use crate::queued_event::QueuedEvent;
 use crate::read_ahead::UNFINISHED_MAX;
 use crate::reader::Event;
@@ -35,6 +40,14 @@ pub(crate) fn name_subscription(generation: u64, identity: CursorIdentity) -> u6
     (generation % (1 << GENERATION_BITS)) | ((identity.life / 2) << GENERATION_BITS)
 }
 
+/// The report that a reserved transaction was processed, before the peer has read the transaction.
+#[derive(Debug)]
+struct Success {
+    reported: Time,
+    /// When the store is next asked for the transaction; `None` once the success is shared.
+    look_up_at: Option<Time>,
+}
+
 /// The state that a cursor's consumers need for resumed batches, besides their leases.
 #[derive(Debug)]
 pub(crate) struct Resumption {
@@ -44,8 +57,7 @@ pub(crate) struct Resumption {
     has_predecessor: bool,
     /// Batches whose leases an administrator has ended.
     released: BTreeSet<BatchId>,
-    /// Reserved transactions that were processed before the peer had read them, with the time of the report.
-    successes: BTreeMap<TxId, Time>,
+    successes: BTreeMap<TxId, Success>,
 }
 
 impl Resumption {
@@ -138,9 +150,30 @@ impl Resumption {
             ids.remove(&id);
         }
         let room = RESUMED_MAX.saturating_sub(self.successes.len());
-        self.successes.extend(ids.into_iter().take(room).map(|id| (id, now)));
+        self.successes.extend(
+            ids.into_iter().take(room).map(|id| (id, Success { reported: now, look_up_at: Some(now) })),
+        );
         queue.setbacks.clear();
         processed
+    }
+
+    /// The transactions that the caller must look up in the store now, to share their successes.
+    pub(crate) fn take_look_ups(&mut self, now: Time) -> Vec<TxId> {
+        let mut due = Vec::new();
+        for (id, success) in &mut self.successes {
+            if success.look_up_at.is_some_and(|time| time <= now) {
+                success.look_up_at = Some(now + LOOK_UP_INTERVAL);
+                due.push(*id);
+            }
+        }
+        due
+    }
+
+    /// Notes that the store has a transaction from [`Self::take_look_ups`].
+    pub(crate) fn note_found(&mut self, id: TxId) {
+        if let Some(success) = self.successes.get_mut(&id) {
+            success.look_up_at = None;
+        }
     }
 
     /// Moves reserved transactions into their leases, from the `fresh` events and from the jobs that wait in
@@ -153,7 +186,7 @@ impl Resumption {
         filter: &Filter,
         now: Time,
     ) -> Vec<QueuedEvent> {
-        self.successes.retain(|_, reported| now.since(*reported) < SUCCESS_WAIT);
+        self.successes.retain(|_, success| now.since(success.reported) < SUCCESS_WAIT);
         let mut places = BTreeMap::new();
         for (number, lease) in queue.leases() {
             places.extend(lease.reserved.iter().map(|(index, id)| (*id, (number, *index))));

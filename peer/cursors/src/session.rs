@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use sorcha_peer_core::delivery::{AckMode, CursorState, Progress, Run};
 use sorcha_peer_core::failover::{
-    Claim, CursorChange, CursorIdentity, CursorReplica, FilterHistory, ParkedEntry,
+    AcknowledgedNumbers, Claim, CursorChange, CursorIdentity, CursorReplica, FilterHistory, ParkedEntry,
 };
 use sorcha_peer_core::types::TxId;
 
@@ -206,6 +206,11 @@ impl Session {
     /// Acknowledges exactly these deliveries and gaps of a consumer group.
     pub(crate) fn acknowledge_each(&mut self, runs: &[Run]) {
         self.progress.acknowledge_each(runs);
+    }
+
+    /// Acknowledges transactions that this session has not delivered, by their sequence numbers.
+    pub(crate) fn acknowledge_numbers(&mut self, numbers: &AcknowledgedNumbers) {
+        self.change_replica().acknowledged.merge(numbers);
     }
 
     /// Records that the subscriber knows of the transactions that the cursor has passed under other filters.

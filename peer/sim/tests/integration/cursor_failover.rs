@@ -112,6 +112,14 @@ fn a_restored_cursor_does_not_owe_what_its_first_filter_excluded() {
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, a worker reports a success to a keeper with a new disk. The keeper hands the cursor over
+/// while its reader still waits for earlier transactions of the same origin.
+#[test]
+fn a_success_that_is_ahead_of_the_reader_survives_a_hand_over() {
+    let report = run(910_000_841, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// Asserts that one of the first seeds catches an injected fault.
 fn assert_caught(injected: InjectedFault) {
     let report = run(1, 20, Some(injected));
