@@ -26,6 +26,8 @@ const (
 	silenceMax = 30 * time.Second
 	// pauseMax bounds how late a client notices that its peer has recovered.
 	pauseMax = 5 * time.Second
+	// holdingPauseMax applies instead while a worker holds a batch, because a restarted peer waits only 3 s for it to resume.
+	holdingPauseMax = 500 * time.Millisecond
 	// failoverWait is the longest time for which a peer is asked to wait if another one could take its place.
 	failoverWait = 2 * time.Second
 	// failoverPeriod is the beginning of an outage, in which attempts follow each other quickly.
@@ -67,6 +69,8 @@ type connection struct {
 	// afterMove, unless it is nil, runs before an attempt if hasMoved says that the attempt may reach another peer.
 	afterMove func() error
 	hasMoved  bool
+	// holdsBatch, unless it is nil, says whether the worker that uses this connection has a batch to resume.
+	holdsBatch func() bool
 
 	// A connection that has left a lone peer in vain does not try that again before staysUntil.
 	staysUntil time.Time
@@ -450,6 +454,9 @@ func (connection *connection) wantsToLeave() bool {
 
 // backOff returns a pause that is longer after each failure, and different for each client.
 func (connection *connection) backOff(shortest, longest time.Duration) time.Duration {
+	if connection.holdsBatch != nil && connection.holdsBatch() {
+		longest = min(longest, holdingPauseMax)
+	}
 	connection.pause = min(max(2*connection.pause, shortest), longest)
 	return connection.pause/2 + rand.N(connection.pause/2)
 }

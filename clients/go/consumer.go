@@ -46,6 +46,9 @@ type consumer struct {
 func newConsumer(connection *connection, cursor string, options SubscribeOptions, worker *worker) *consumer {
 	consumer := &consumer{cursorClient: newCursorClient(connection, cursor, options, worker)}
 	consumer.keeper = keeper{measureIdleTime: consumer.measureIdleTime, send: consumer.keep, wakeUps: make(chan struct{}, 1)}
+	if worker != nil {
+		connection.holdsBatch = func() bool { return len(consumer.listClaimed(nil)) > 0 }
+	}
 	return consumer
 }
 

@@ -14,6 +14,8 @@ const SILENCE_MS_MIN = 3_000;
 const SILENCE_MS_MAX = 30_000;
 /** Bounds how late a client notices that its peer has recovered. */
 const PAUSE_MS_MAX = 5_000;
+/** Applies instead while a worker holds a batch, because a restarted peer waits only 3 s for it to resume. */
+const HOLDING_PAUSE_MS_MAX = 500;
 /** The longest time for which a peer is asked to wait if another one could take its place. */
 export const FAILOVER_WAIT_MS = 2_000;
 /** The beginning of an outage, in which attempts follow each other quickly. */
@@ -68,6 +70,8 @@ export class Connection {
   readonly parameters = new Map<OptionalParameter, boolean>();
   /** Runs before an attempt that may reach another peer than the last successful one did. */
   afterMove: (() => Promise<void>) | undefined;
+  /** Set by a worker. Says whether it has a batch to resume. */
+  holdsBatch: (() => boolean) | undefined;
   #hasMoved = false;
   #agent: Agent;
   #isAlone = false;
@@ -399,7 +403,8 @@ export class Connection {
 
   /** A pause that is longer after each failure, and different for each client. */
   #backOff(shortestMs: number, longestMs: number): number {
-    this.#pauseMs = Math.min(Math.max(2 * this.#pauseMs, shortestMs), longestMs);
+    const limitMs = this.holdsBatch?.() ? Math.min(longestMs, HOLDING_PAUSE_MS_MAX) : longestMs;
+    this.#pauseMs = Math.min(Math.max(2 * this.#pauseMs, shortestMs), limitMs);
     return this.#pauseMs * (0.5 + Math.random() / 2);
   }
 

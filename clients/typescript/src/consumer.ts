@@ -30,7 +30,11 @@ export class Consumer {
   #mustResume = false;
   #keeper: Keeper | undefined;
 
-  constructor(readonly client: CursorClient) {}
+  constructor(readonly client: CursorClient) {
+    if (client.worker) {
+      client.connection.holdsBatch = () => this.#listClaimed().length > 0;
+    }
+  }
 
   /**
    * Returns the next batch. Undefined: the time is over, or the signal has aborted. Without `untilMs`, it waits through any

@@ -37,6 +37,10 @@ internal sealed class Consumer
     {
         this.client = client;
         keeper = new Keeper(MeasureIdleTime, KeepAsync);
+        if (IsWorker)
+        {
+            Connection.HoldsBatch = () => held.Exists(lease => lease.IsClaimed);
+        }
     }
 
     public Connection Connection => client.Connection;

@@ -19,6 +19,9 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
 
     public Route Route { get; private set; } = new(endpoint, address);
 
+    /// <summary>Set by a worker. Says whether it has a batch to resume.</summary>
+    public Func<bool>? HoldsBatch { get; set; }
+
     /// <summary>A peer has served this consumer, so its settings are right, and it waits for such a peer to return.</summary>
     public bool IsEstablished { get; set; }
 
@@ -124,7 +127,7 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
     /// <summary>Chooses the peer of the next attempt, and returns the pause before it.</summary>
     public TimeSpan Recover(UnavailableException error)
     {
-        var (pause, reconnects) = Route.Recover(error);
+        var (pause, reconnects) = Route.Recover(error, HoldsBatch?.Invoke() == true);
         if (reconnects)
         {
             Dispose();

@@ -21,6 +21,9 @@ internal sealed class Route
 
     /// <summary>Bounds how late a client notices that its peer has recovered.</summary>
     private const double PauseSecondsMax = 5;
+
+    /// <summary>Applies instead while a worker holds a batch, because a restarted peer waits only 3 s for it to resume.</summary>
+    private const double HoldingPauseSecondsMax = 0.5;
     private static readonly TimeSpan WarnAfter = TimeSpan.FromSeconds(5);
 
     /// <summary>The peers need 3 s to notice that one is gone, and then name its successor.</summary>
@@ -78,7 +81,7 @@ internal sealed class Route
     /// <summary>Leaves a peer that refuses what another one may accept.</summary>
     public void SkipPeer() => FailOver(0);
 
-    public (TimeSpan Pause, bool Reconnects) Recover(UnavailableException error)
+    public (TimeSpan Pause, bool Reconnects) Recover(UnavailableException error, bool holdsBatch)
     {
         IsStandby &= IsRedirected;
         if (error.IsSilent)
@@ -90,9 +93,10 @@ internal sealed class Route
         {
             endpoint.WarnRarely("the peer is unavailable, and is tried again", $": {error.Message}");
         }
+        var longestSeconds = holdsBatch ? HoldingPauseSecondsMax : PauseSecondsMax;
         if (!endpoint.IsSecure || error.Status == 429)
         {
-            var pause = BackOff(0.1, PauseSecondsMax);
+            var pause = BackOff(0.1, longestSeconds);
             return (pause > error.RetryAfter ? pause : error.RetryAfter, false);
         }
         if (Uri.TryCreate($"https://{error.ServedBy}", UriKind.Absolute, out var url))
@@ -108,7 +112,7 @@ internal sealed class Route
             (failingSince, pauseSeconds) = (null, 0);
             return (StandbyPause, true);
         }
-        return (outage < FailoverPeriod ? BackOff(0.04, 0.25) : BackOff(0.25, PauseSecondsMax), !TakesOver);
+        return (outage < FailoverPeriod ? BackOff(0.04, 0.25) : BackOff(0.25, longestSeconds), !TakesOver);
     }
 
     /// <summary>Goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long.</summary>

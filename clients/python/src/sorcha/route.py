@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import re
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from sorcha.endpoint import Endpoint
@@ -18,6 +19,8 @@ TAKE_OVER_AFTER = 4.0
 STANDBY_PAUSE = 1.0
 # Bounds how late a client notices that its peer has recovered.
 PAUSE_MAX = 5.0
+# Applies instead while a worker holds a batch, because a restarted peer waits only 3 s for it to resume.
+HOLDING_PAUSE_MAX = 0.5
 WARN_AFTER = 5.0
 # Connections to a single address before a refusal is final. With one unfit peer of three, all reach it once in 729.
 SINGLE_ADDRESS_ATTEMPTS = 6
@@ -62,6 +65,8 @@ class Route:
         self.moves = 0
         #: Set by a consumer to its last working peer. While that is away, refusals by other peers are not final.
         self.awaited_host = ""
+        #: Set by a worker. Says whether it has a batch to resume.
+        self.holds_batch: Callable[[], bool] = lambda: False
         self._followed: set[str] = set()
         self.end_outage()
 
@@ -167,5 +172,7 @@ class Route:
 
     def _back_off(self, shortest: float, longest: float) -> float:
         """A pause that is longer after each failure, and different for each client."""
+        if self.holds_batch():
+            longest = min(longest, HOLDING_PAUSE_MAX)
         self._pause = min(max(2 * self._pause, shortest), longest)
         return self._pause * random.uniform(0.5, 1)

@@ -54,6 +54,7 @@ class Worker(Consumer):
         self.problem = ""
         #: No other request is made until `resume` has succeeded.
         self.needs_resume = False
+        connection.route.holds_batch = lambda: bool(self._list_held())
 
     async def resume(self, patience: float) -> None:
         """Finds the peer that serves the cursor, and gets the leases of all held batches back."""
