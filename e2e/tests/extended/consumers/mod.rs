@@ -205,6 +205,8 @@ suite! { [asyncio: Python] {
     workers::four_workers_share_the_jobs,
     workers::a_stopped_peer_keeps_the_order,
     workers::a_stopped_peer_starts_no_running_job_again,
+    workers::a_crash_of_all_peers_starts_no_running_job_again,
+    workers::a_long_outage_starts_no_running_job_again,
     workers::an_order_that_kills_its_worker_is_parked_alone,
     workers::a_success_after_the_lease_counts,
 }}
@@ -223,6 +225,8 @@ suite! { [command: Python] {
     workers::four_workers_share_the_jobs,
     workers::a_stopped_peer_keeps_the_order,
     workers::a_stopped_peer_starts_no_running_job_again,
+    workers::a_crash_of_all_peers_starts_no_running_job_again,
+    workers::a_long_outage_starts_no_running_job_again,
     workers::an_order_that_kills_its_worker_is_parked_alone,
     workers::a_success_after_the_lease_counts,
 }}
@@ -290,6 +294,8 @@ side_by_side! {
     workers::four_workers_share_the_jobs,
     workers::a_stopped_peer_keeps_the_order,
     workers::a_stopped_peer_starts_no_running_job_again,
+    workers::a_crash_of_all_peers_starts_no_running_job_again,
+    workers::a_long_outage_starts_no_running_job_again,
     workers::an_order_that_kills_its_worker_is_parked_alone,
     workers::a_success_after_the_lease_counts,
 }

@@ -9,9 +9,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::process::Process;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{figure, process};
 use sorcha_stopwatch::Stopwatch;
+use tempfile::NamedTempFile;
 
 use crate::consumers::client::{Client, await_line, await_while, printed};
 use crate::consumers::leases::read_cursor;
@@ -67,13 +69,11 @@ pub(crate) fn four_workers_share_the_jobs(client: &Client) -> anyhow::Result<()>
 fn stop_the_peer_during_a_job(client: &Client, concurrency: u32) -> anyhow::Result<[Worker; 2]> {
     let pool = Pool::prepare(2)?;
     let mut running = pool.start()?;
-    let hold = tempfile::NamedTempFile::new()?;
+    let hold = NamedTempFile::new()?;
     let options = json!({"concurrency": concurrency, "slow": ["event-0"], "hold": hold.path()});
     let start = |first: usize| pool.connect(client, first).handle("env", &options);
     let mut workers = [start(0)?, start(1)?];
-    await_while(&mut workers, "a peer knows both workers", |_| {
-        pool.peers.iter().any(|peer| count_workers(peer) == 2)
-    })?;
+    await_both_workers(&mut workers, &pool.peers)?;
     let server = pool.find_server()?;
     let successor = &pool.peers[1 - server];
     submit_together(successor, 3)?;
@@ -100,6 +100,71 @@ pub(crate) fn a_stopped_peer_keeps_the_order(client: &Client) -> anyhow::Result<
 
 pub(crate) fn a_stopped_peer_starts_no_running_job_again(client: &Client) -> anyhow::Result<()> {
     stop_the_peer_during_a_job(client, 8).map(drop)
+}
+
+/// The options of a worker that has free slots, and that runs the first two events until `hold` is removed.
+fn make_holding_options(hold: &NamedTempFile) -> Value {
+    json!({"concurrency": 8, "lease": 120, "slow": ["event-0", "event-1"], "hold": hold.path()})
+}
+
+/// Gives two idle workers a long job each.
+fn begin_two_jobs(workers: &mut [Worker], peers: &[Solo]) -> anyhow::Result<()> {
+    await_both_workers(workers, peers)?;
+    submit_together(&peers[0], 2)?;
+    await_while(workers, "both jobs are begun", |workers| printed(workers, "begun").len() >= 2)
+}
+
+fn await_both_workers(workers: &mut [Worker], peers: &[Solo]) -> anyhow::Result<()> {
+    await_while(workers, "a peer knows both workers", |_| peers.iter().any(|peer| count_workers(peer) == 2))
+}
+
+/// Lets the two jobs end after a restart, and checks that each was begun once.
+fn finish_two_jobs(workers: &mut [Worker], peer: &Solo, hold: NamedTempFile) -> anyhow::Result<()> {
+    submit_together(peer, 1)?;
+    // The new event also bears the name `event-0`. Its start shows that the peer delivers again.
+    await_while(workers, "a third job is begun", |workers| printed(workers, "begun").len() >= 3)?;
+    hold.close()?;
+    await_while(workers, "all is acknowledged", |workers| {
+        printed(workers, "done").len() >= 3 && read_only_cursor(peer)["behind"] == 0
+    })?;
+    let mut begun = list_events(workers, "begun");
+    begun.sort();
+    assert_eq!(begun, ["event-0", "event-0", "event-1"]);
+    Ok(())
+}
+
+pub(crate) fn a_crash_of_all_peers_starts_no_running_job_again(client: &Client) -> anyhow::Result<()> {
+    let pool = Pool::prepare(2)?;
+    let running = pool.start()?;
+    let hold = NamedTempFile::new()?;
+    let start = |first: usize| pool.connect(client, first).handle("env", &make_holding_options(&hold));
+    let mut workers = [start(0)?, start(1)?];
+    begin_two_jobs(&mut workers, &pool.peers)?;
+    pool.find_server()?;
+
+    running.iter().for_each(Process::kill);
+    let _restarted = pool.start()?;
+    await_both_workers(&mut workers, &pool.peers)?;
+    finish_two_jobs(&mut workers, &pool.peers[0], hold)
+}
+
+pub(crate) fn a_long_outage_starts_no_running_job_again(client: &Client) -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let running = peer.start()?;
+    let hold = NamedTempFile::new()?;
+    let start = || client.handle(&peer.api(), &make_holding_options(&hold));
+    let mut workers = [start()?, start()?];
+    begin_two_jobs(&mut workers, std::slice::from_ref(&peer))?;
+
+    running.kill();
+    // In this time, the pauses of a client without a batch grow to 5 s.
+    std::thread::sleep(Duration::from_secs(10));
+    let _restarted = peer.start()?;
+    let stopwatch = Stopwatch::start();
+    await_both_workers(&mut workers, std::slice::from_ref(&peer))?;
+    let waited = stopwatch.elapsed_without_load();
+    ensure!(waited < Duration::from_secs(2), "the workers came back after {waited:.1?}");
+    finish_two_jobs(&mut workers, &peer, hold)
 }
 
 pub(crate) fn an_order_that_kills_its_worker_is_parked_alone(client: &Client) -> anyhow::Result<()> {
@@ -134,7 +199,7 @@ pub(crate) fn a_success_after_the_lease_counts(client: &Client) -> anyhow::Resul
     let peer = Solo::prepare("office")?;
     let _running = peer.start()?;
     submit_together(&peer, 2)?;
-    let hold = tempfile::NamedTempFile::new()?;
+    let hold = NamedTempFile::new()?;
     let mut workers =
         [client.handle(&peer.api(), &json!({"lease": 1, "slow": ["event-0"], "hold": hold.path()}))?];
     await_line(&mut workers[0], "begun")?;

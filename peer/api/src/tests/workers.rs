@@ -107,6 +107,32 @@ async fn a_batch_cannot_be_resumed_after_an_administrator_has_ended_it() {
 }
 
 #[tokio::test]
+async fn a_retry_does_not_run_beside_the_delivery_of_a_moved_cursor() {
+    for is_retry_first in [true, false] {
+        let peer = start_with_orders(1).await;
+        let failed = post(&peer, "take?wait=20s&worker=a&parkAfter=1").await;
+        post(&peer, &format!("take?max=0&worker=a&parkAfter=1&results=f&done={}", name(&failed))).await;
+        post(&peer, "move?to=earliest").await;
+        let retry = async || {
+            let answer = post(&peer, &format!("parked/retry?id={}", ids(&failed)[0])).await;
+            assert_eq!(answer["parked"][0]["retrying"], true, "{answer}");
+        };
+        if is_retry_first {
+            retry().await;
+        }
+        let running = post(&peer, "take?wait=20s&worker=a").await;
+        assert_eq!(ids(&running), ids(&failed));
+        if !is_retry_first {
+            retry().await;
+        }
+        assert_eq!(name(&post(&peer, "take?wait=500ms&worker=b").await), "");
+        post(&peer, &format!("take?max=0&worker=a&done={}", name(&running))).await;
+        let shown = cursor(&peer).await;
+        assert!(shown["behind"] == 0 && shown["parked"] == 0, "{shown}");
+    }
+}
+
+#[tokio::test]
 async fn after_a_crash_each_suspect_runs_alone_and_only_the_killer_is_parked() {
     let peer = start_with_orders(3).await;
     let take = "take?slots=8&parkAfter=1";
