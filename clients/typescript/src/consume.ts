@@ -109,7 +109,7 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
 
   #start(lease: Lease, index: number, fields: TransactionFields): void {
     this.#worker.running += 1;
-    lease.users += 1;
+    lease.addUser();
     lease.begun.add(index);
     this.#handle(lease, index, fields)
       .catch((error: unknown) => this.#abort(error))
@@ -147,7 +147,7 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
   }
 
   #release(lease: Lease): void {
-    lease.users -= 1;
+    lease.removeUser();
     if (lease.isFinished) {
       this.#consumer.wake();
     }

@@ -234,7 +234,7 @@ export class Consumer {
 
   #finishAll(): void {
     for (const lease of this.#held) {
-      lease.users = 0;
+      lease.finish();
     }
   }
 

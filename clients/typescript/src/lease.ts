@@ -5,6 +5,7 @@ import { cursorPath } from "./cursor.js";
 import { Refused, refusesParameter } from "./errors.js";
 import type { EventFields } from "./events.js";
 import { Results } from "./results.js";
+import { StallWatch } from "./stall-watch.js";
 import type { Delivery } from "./transaction.js";
 
 /** It bounds the work that is repeated after a crash, because each extension saves the progress. */
@@ -24,12 +25,14 @@ export class Lease {
   readonly begun = new Set<number>();
   /** No further event may begin. The rest comes again from the peer. */
   isClosed = false;
-  /** Counts the loop that begins its events, and each running handler. */
-  users = 1;
   /** How often in a row a peer has not known the batch. */
   refusals = 0;
   /** No warning of its loss is due any more, and it is not resumed. */
   isReported = false;
+  /** Counts the loop that begins its events, and each running handler. */
+  #users = 1;
+  readonly #extendPauseMs: number;
+  readonly #stallWatch: StallWatch;
   #isLost = false;
   /** False once the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions. */
   #isRenewed = true;
@@ -47,11 +50,29 @@ export class Lease {
     readonly delivery: Readonly<Delivery>,
   ) {
     this.results = new Results(events.length);
+    this.#extendPauseMs = Math.min(terms.leaseMs / 3, EXTEND_PAUSE_MS_MAX);
+    this.#stallWatch = new StallWatch(connection.endpoint, terms, this.#extendPauseMs);
+  }
+
+  addUser(): void {
+    this.#users += 1;
+  }
+
+  removeUser(): void {
+    this.#users -= 1;
+    if (this.isFinished) {
+      this.finish();
+    }
+  }
+
+  finish(): void {
+    this.#users = 0;
+    this.#stallWatch.stop();
   }
 
   /** No event runs or will begin, so the results can be reported. */
   get isFinished(): boolean {
-    return this.users === 0;
+    return this.#users === 0;
   }
 
   /** The time until the batch must be extended or reported. */
@@ -59,7 +80,7 @@ export class Lease {
     if (this.isFinished) {
       return 0;
     }
-    const pauseMs = this.#isRenewed ? Math.min(this.terms.leaseMs / 3, EXTEND_PAUSE_MS_MAX) : Infinity;
+    const pauseMs = this.#isRenewed ? this.#extendPauseMs : Infinity;
     return this.#attemptedMs + pauseMs - performance.now();
   }
 

@@ -9,6 +9,7 @@ import { Database, type DatabaseSource } from "./database.js";
 import { Endpoint, type PeerOptions } from "./endpoint.js";
 import { Unavailable } from "./errors.js";
 import { type FetchedBatch, type FetchOptions, fetchBatch } from "./fetch.js";
+import { type BatchesOptions, warnOfUnknownOptions } from "./options.js";
 import { Pool } from "./pool.js";
 import { prune } from "./prune.js";
 import type { Receipt } from "./receipt.js";
@@ -31,6 +32,7 @@ export class Peer {
   #graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
 
   constructor(address = "127.0.0.1:7451", options: PeerOptions = {}) {
+    warnOfUnknownOptions("new Peer", options);
     this.#endpoint = new Endpoint(address, options);
     this.#pool = new Pool(this.#endpoint);
     this.#cursorPool = new Pool(this.#endpoint);
@@ -76,6 +78,7 @@ export class Peer {
 
   /** Like `submit`, and also says whether the transaction is private, a duplicate, and held by other peers. */
   submitWithReceipt(body: Content, options: SubmitOptions = {}): Promise<Receipt> {
+    warnOfUnknownOptions("submit", options);
     return this.#call(this.#pool, options, async (connection, linked) =>
       submit(connection, await toDraft(body, options), linked),
     );
@@ -86,6 +89,7 @@ export class Peer {
    * submission does not stop the others. After `Unavailable` or a cancellation, all later ones get the same error.
    */
   submitMany(submissions: Iterable<Submission>, options: AckOptions = {}): Promise<SubmissionResult[]> {
+    warnOfUnknownOptions("submitMany", options);
     return this.#call(this.#pool, options, (connection, linked) =>
       submitMany(connection, submissions, linked),
     );
@@ -99,11 +103,13 @@ export class Peer {
     cursor: string,
     options: ConsumeOptions<Source>,
   ): Promise<void> {
+    warnOfUnknownOptions("consume", options);
     await new Dispatcher(this.#endpoint, cursor, options, this.#stop.signal).run();
   }
 
   /** Takes one batch, which is empty if nothing comes in time. Call `ack` or `fail` on its transactions, and close it. */
   fetch(cursor: string, options: FetchOptions = {}): Promise<FetchedBatch> {
+    warnOfUnknownOptions("fetch", options);
     return withEitherSignal(this.#stop.signal, options.signal, (signal) =>
       fetchBatch(this.#cursorPool, cursor, { ...options, signal }),
     );
@@ -111,6 +117,7 @@ export class Peer {
 
   /** The lag and the failures of a cursor. */
   cursor(name: string, options: CallOptions = {}): Promise<CursorInfo> {
+    warnOfUnknownOptions("cursor", options);
     return this.#call(this.#cursorPool, options, (connection, linked) =>
       readCursor(connection, name, linked),
     );
@@ -118,6 +125,7 @@ export class Peer {
 
   /** Moves a cursor to `earliest`, `latest` or a time. What a database has recorded as processed is still skipped. */
   moveCursor(name: string, to: string | Date, options: CallOptions = {}): Promise<CursorInfo> {
+    warnOfUnknownOptions("moveCursor", options);
     return this.#call(this.#cursorPool, options, (connection, linked) =>
       moveCursor(connection, name, to, linked),
     );
@@ -134,6 +142,7 @@ export class Peer {
     olderThanMs: number,
     options: CallOptions = {},
   ): Promise<number> {
+    warnOfUnknownOptions("prune", options);
     return this.#call(this.#cursorPool, options, async (connection, linked) =>
       prune(
         new Database(database),
@@ -149,6 +158,7 @@ export class Peer {
    * processed when the next one is asked for, unless its `fail` was called.
    */
   subscribe(cursor: string, options: SubscribeOptions = {}): AsyncGenerator<Transaction, void, undefined> {
+    warnOfUnknownOptions("subscribe", options);
     const start = this.#prepareLoop(cursor, options, BATCH_SIZE, 1);
     return restartable(async function* () {
       for await (const run of start()) {
@@ -161,10 +171,8 @@ export class Peer {
    * Every transaction, in batches of at most `size`, for ever. Several programs may use the same `cursor`: each batch goes
    * to one of them, and to another one if that one fails.
    */
-  batches(
-    cursor: string,
-    options: SubscribeOptions & { size?: number } = {},
-  ): AsyncGenerator<Batch, void, undefined> {
+  batches(cursor: string, options: BatchesOptions = {}): AsyncGenerator<Batch, void, undefined> {
+    warnOfUnknownOptions("batches", options);
     const { size = 1000 } = options;
     return restartable(this.#prepareLoop(cursor, options, size, size));
   }
