@@ -267,6 +267,8 @@ class FrameworkTest(unittest.TestCase):
             (engine, "engine.begin"),
             (engine.connect, "engine.begin"),
             (orm.sessionmaker(engine), "engine.begin"),
+            (orm.sessionmaker(engine).begin(), r"without \(\)"),
+            (engine.begin(), r"without \(\)"),
             (self.create_engine(isolation_level="AUTOCOMMIT").begin, "AUTOCOMMIT"),
             (self.create_engine("sqlite://", isolation_level="AUTOCOMMIT").begin, "AUTOCOMMIT"),
         ]:

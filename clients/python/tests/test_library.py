@@ -7,6 +7,7 @@ With `sorcha-peer` on the PATH, in this folder:
 
 import asyncio
 import contextlib
+import datetime
 import io
 import json
 import logging
@@ -75,6 +76,21 @@ with sorcha.Peer(address) as peer:
 """
 
 
+#: Stops its own process for longer than the lease, in `consume` and with a fetched batch.
+PAUSED = """
+import os, subprocess, sys, sorcha
+
+def pause():
+    subprocess.run(f"kill -STOP {os.getpid()}; sleep 1.5; kill -CONT {os.getpid()}", shell=True)
+
+address, register = sys.argv[1:]
+with sorcha.Peer(address) as peer:
+    with peer.fetch(f"fetched-{register}", register, timeout=60, lease=1):
+        pause()
+    peer.consume(f"consumed-{register}", register, handler=lambda _: (pause(), peer.close()), lease=1)
+"""
+
+
 def setUpModule():
     global address
     logging.getLogger("sorcha").addHandler(logging.NullHandler())
@@ -131,6 +147,39 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         peer = AsyncPeer(f"127.0.0.1:{server.sockets[0].getsockname()[1]}")
         self.addAsyncCleanup(peer.close)
         return peer
+
+    async def test_a_handler_that_blocks_the_event_loop_past_its_lease_causes_one_warning(self):
+        await self.peer.submit_many(["a", "b"], self.name)
+
+        async def block(order):
+            await asyncio.sleep(0.05)
+            time.sleep(1.5)
+            if order.body == b"b":
+                await self.peer.close()
+
+        with self.assertLogs("sorcha") as logs:
+            await self.peer.consume(self.name, self.name, handler=block, concurrency=4, lease=1)
+        self.assertEqual(sum("the event loop was blocked" in line for line in logs.output), 1, logs.output)
+
+    async def test_a_handler_that_awaits_past_its_lease_causes_no_warning(self):
+        await self.peer.submit("a", self.name)
+
+        async def wait(_):
+            await asyncio.sleep(6)
+            await self.peer.close()
+
+        with self.assertNoLogs("sorcha"):
+            await self.peer.consume(self.name, self.name, handler=wait, lease=5)
+
+    async def test_every_duration_may_be_a_timedelta(self):
+        minute = datetime.timedelta(minutes=1)
+        terms = {"lease": minute, "work_max": minute, "backoff": minute, "park_after": 2}
+        await self.peer.submit("a", self.name, patience=minute, wait=minute)
+        await self.peer.submit_many(["b"], self.name, patience=minute, wait=minute)
+        async with self.peer.fetch(self.name, self.name, timeout=minute, size=1, **terms) as batch:
+            batch[0].ack()
+        self.assertEqual((await self.peer.cursor(self.name, patience=minute)).behind, 1)
+        await self.peer.consume(self.name, self.name, handler=lambda _: self.peer.close(), **terms)
 
     async def test_concurrent_submissions_keep_their_order_and_their_own_results(self):
         bodies = [b"%d" % number for number in range(60)]
@@ -382,6 +431,43 @@ class BlockingTest(unittest.TestCase):
         with self.assertRaises(Closed):
             self.peer.fetch(self.name, "empty", timeout=3000)
         self.assertEqual(list(waiting), [])
+
+    def test_every_duration_may_be_a_timedelta(self):
+        minute = datetime.timedelta(minutes=1)
+        terms = {"lease": minute, "work_max": minute, "backoff": minute, "park_after": 2}
+        self.peer.submit("third", self.name, patience=minute, wait=minute)
+        self.peer.submit_many(["fourth"], self.name, patience=minute, wait=minute)
+        self.peer.fetch(self.name, self.name, timeout=minute, size=1, **terms)[0].ack()
+        for read in (self.peer.subscribe, self.peer.batches):
+            with contextlib.closing(read(self.name, self.name, **terms)) as items:
+                next(items)
+            self.peer.move_cursor(self.name, "earliest", patience=minute)
+        self.peer.consume(self.name, self.name, handler=lambda _: self.peer.close(), **terms)
+        self.assertEqual(self.peer.cursor(self.name, patience=minute).behind, 3)
+
+    def test_only_an_empty_list_of_registers_causes_a_warning(self):
+        def fetch(**selection):
+            with self.peer.fetch(uuid.uuid4().hex, start="latest", timeout=0, **selection):
+                pass
+
+        for selection in ({"register": []}, {"register": ()}, {"register_patterns": set()}):
+            with self.assertLogs("sorcha") as logs:
+                fetch(**selection)
+            self.assertIn("reads all registers", logs.output[0])
+        with self.assertNoLogs("sorcha"):
+            fetch()
+            fetch(register=[], register_patterns="sales.*")
+
+    def test_a_pause_of_the_process_past_a_lease_causes_a_warning(self):
+        program = subprocess.run(
+            [sys.executable, "-B", "-S", "-c", PAUSED, address, self.name], capture_output=True, text=True
+        )
+        warned = re.findall(r"cursor (\w+)-\w+ has expired, because the process was paused", program.stderr)
+        self.assertEqual(warned, ["fetched", "consumed"], program.stderr)
+
+    def test_a_database_function_that_needs_arguments_is_refused(self):
+        with self.assertRaisesRegex(UsageError, "needs arguments"):
+            self.peer.consume(self.name, self.name, handler=print, database=lambda path: sqlite3.connect(path))
 
     def test_a_handler_that_has_not_run_acknowledges_nothing(self):
         for handler in (lambda _: asyncio.sleep(0), lambda _: (yield), lambda: None, None):

@@ -10,8 +10,9 @@ from typing import Any
 
 from sorcha.client import Client
 from sorcha.consume import WorkerGroup
-from sorcha.consumer import Options, Selection
+from sorcha.consumer import NOT_GIVEN, Options, Selection
 from sorcha.cursor import CursorInfo, move_cursor, read_cursor
+from sorcha.duration import Duration, to_seconds
 from sorcha.endpoint import Settings
 from sorcha.errors import Closed
 from sorcha.fetch import AsyncFetch, AsyncFetchedBatch, fetch
@@ -70,8 +71,8 @@ class AsyncPeer(Client):
         key: Key | None = None,
         headers: Mapping[str, str] | None = None,
         ack: int | str | None = None,
-        patience: float = 60,
-        wait: float = 30,
+        patience: Duration = 60,
+        wait: Duration = 30,
         private: bool = False,
     ) -> str:
         """See `Peer.submit`. Concurrent calls are published in the order in which they begin, and share requests.
@@ -91,13 +92,13 @@ class AsyncPeer(Client):
         key: Key | None = None,
         headers: Mapping[str, str] | None = None,
         ack: int | str | None = None,
-        patience: float = 60,
-        wait: float = 30,
+        patience: Duration = 60,
+        wait: Duration = 30,
         private: bool = False,
     ) -> Receipt:
         """Like `submit`, and also says whether the transaction is private, a duplicate, and held by other peers."""
         upload = Upload(body, register, key, headers, private)
-        options = SubmitOptions(ack, float(patience), float(wait))
+        options = SubmitOptions(ack, float(to_seconds(patience)), float(to_seconds(wait)))
         if self._queue is None or not self._queue.is_current():
             self._queue = SubmitQueue(self._pool)
         try:
@@ -113,29 +114,30 @@ class AsyncPeer(Client):
         register: str = "",
         *,
         ack: int | str | None = None,
-        patience: float = 60,
-        wait: float = 30,
+        patience: Duration = 60,
+        wait: Duration = 30,
     ) -> list[Receipt | Exception]:
         """See `Peer.submit_many`. It has a connection of its own, so other calls neither wait for it nor keep order."""
-        return await submit_many(self._pool, submissions, register, SubmitOptions(ack, patience, wait))
+        options = SubmitOptions(ack, to_seconds(patience), to_seconds(wait))
+        return await submit_many(self._pool, submissions, register, options)
 
     async def consume(
         self,
         cursor: str,
-        register: str | Iterable[str] = (),
+        register: str | Iterable[str] = NOT_GIVEN,
         *,
-        register_patterns: str | Iterable[str] = (),
+        register_patterns: str | Iterable[str] = NOT_GIVEN,
         handler: Callable[[Transaction], object] | Callable[[Transaction, Any], object],
         concurrency: int = 1,
         database: object = None,
         size: int = 1000,
         park_after: int = 0,
-        backoff: float = 1,
+        backoff: Duration = 1,
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         on_erasure: Callable[[Erasure], object] | None = None,
-        lease: float = 30,
-        work_max: float = 3600,
+        lease: Duration = 30,
+        work_max: Duration = 3600,
         stream_bodies: bool = False,
     ) -> None:
         """See `Peer.consume`. The handler and the callbacks may be `async`.
@@ -159,18 +161,18 @@ class AsyncPeer(Client):
     def fetch(
         self,
         cursor: str,
-        register: str | Iterable[str] = (),
+        register: str | Iterable[str] = NOT_GIVEN,
         *,
-        register_patterns: str | Iterable[str] = (),
+        register_patterns: str | Iterable[str] = NOT_GIVEN,
         size: int = 100,
-        timeout: float = 5,
+        timeout: Duration = 5,
         park_after: int = 0,
-        backoff: float = 1,
+        backoff: Duration = 1,
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         on_erasure: Callable[[Erasure], object] | None = None,
-        lease: float = 30,
-        work_max: float = 3600,
+        lease: Duration = 30,
+        work_max: Duration = 3600,
         stream_bodies: bool = False,
     ) -> AsyncFetch:
         """See `Peer.fetch`. Write `async with peer.fetch(...) as batch`; `ack` and `fail` need no `await`."""
@@ -179,20 +181,18 @@ class AsyncPeer(Client):
 
         async def fetch_batch() -> AsyncFetchedBatch:
             self._check_open()
-            return AsyncFetchedBatch(*await fetch(self._pool, options, timeout, preloads=not stream_bodies))
+            return AsyncFetchedBatch(*await fetch(self._pool, options, to_seconds(timeout), preloads=not stream_bodies))
 
         return AsyncFetch(fetch_batch())
 
-    async def cursor(self, name: str, *, patience: float = 60) -> CursorInfo:
+    async def cursor(self, name: str, *, patience: Duration = 60) -> CursorInfo:
         """The state of a cursor, such as its lag in `behind`."""
         return await read_cursor(self._pool, name, patience)
 
-    async def move_cursor(self, name: str, to: str | datetime.datetime, *, patience: float = 60) -> CursorInfo:
+    async def move_cursor(self, name: str, to: str | datetime.datetime, *, patience: Duration = 60) -> CursorInfo:
         """Moves a cursor to `earliest`, `latest` or a time. A database still skips what it has recorded."""
         return await move_cursor(self._pool, name, to, patience)
 
-    async def prune(
-        self, database: object, cursor: str, older_than: float | datetime.timedelta, *, patience: float = 60
-    ) -> int:
+    async def prune(self, database: object, cursor: str, older_than: Duration, *, patience: Duration = 60) -> int:
         """See `Peer.prune`. Do not give it the connection that a running `consume` uses."""
         return await prune(self._pool, database, cursor, older_than, patience)

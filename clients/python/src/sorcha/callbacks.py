@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from collections.abc import Callable
 from typing import Any
 
 from sorcha.errors import UsageError
@@ -19,15 +20,22 @@ def check_callback(name: str, function: object, parameters: tuple[str, ...], is_
         raise UsageError(f"{name} {_YIELDS}")
     if inspect.iscoroutinefunction(function) and not is_async:
         raise UsageError(f"{name} {_NEEDS_LOOP}")
+    if problem := find_call_problem(function, parameters):
+        raise UsageError(f"{name} must accept ({', '.join(parameters)}): {problem}")
+
+
+def find_call_problem(function: Callable[..., object], parameters: tuple[str, ...]) -> str | None:
+    """Why the function cannot be called with these arguments, as far as its signature shows that."""
     try:
         signature = inspect.signature(function, follow_wrapped=False)
     except (TypeError, ValueError):
         # Some built-in functions have no signature.
-        return
+        return None
     try:
         signature.bind(*parameters)
     except TypeError as error:
-        raise UsageError(f"{name} must accept ({', '.join(parameters)}): {error}") from None
+        return str(error)
+    return None
 
 
 async def complete(name: str, result: object, is_async: bool) -> None:

@@ -7,13 +7,13 @@ import logging
 import math
 import time
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
 from sorcha.arriving_batch import ArrivingBatch
 from sorcha.connection import FAILOVER_WAIT, Connection
 from sorcha.cursor import cursor_path
+from sorcha.duration import Duration, to_seconds
 from sorcha.errors import REQUEST_ERRORS, CertificateError, Closed, Refused, Unavailable, is_unknown_parameter
 from sorcha.lease import Lease
 from sorcha.notices import Erasure, Gap
@@ -34,28 +34,50 @@ _NO_PATTERNS = "this peer is older than 0.4.0 and has no register patterns: upgr
 _NO_RESULTS = "this peer is older than 0.3.0, and repeats what follows an unacknowledged transaction: upgrade the peer"
 
 
+class _NotGiven(tuple[str, ...]):
+    """Python has only one empty tuple, so `()` as a default could not be told from a program's empty tuple."""
+
+
+NOT_GIVEN: tuple[str, ...] = _NotGiven()
+
+
 class Selection:
     """The registers to read, by name and by pattern. Without either, all are read."""
 
     def __init__(self, register: str | Iterable[str], register_patterns: str | Iterable[str]) -> None:
         self.registers = _list_values("the register", register)
         self.patterns = _list_values("register_patterns", register_patterns)
+        is_given = register is not NOT_GIVEN or register_patterns is not NOT_GIVEN
+        #: The program has given a list, which happens to be empty.
+        self.is_given_empty = is_given and not self.registers and not self.patterns
 
 
-@dataclass(frozen=True)
 class Options:
-    """The arguments that all ways to read a cursor have."""
+    """The arguments that all ways to read a cursor have. Its durations are seconds."""
 
-    cursor: str
-    selection: Selection
-    start: str
-    on_missed: Callable[[Gap], object] | None
-    lease: float
-    size: int
-    work_max: float
-    park_after: int
-    backoff: float
-    on_erasure: Callable[[Erasure], object] | None
+    def __init__(
+        self,
+        cursor: str,
+        selection: Selection,
+        start: str,
+        on_missed: Callable[[Gap], object] | None,
+        lease: Duration,
+        size: int,
+        work_max: Duration,
+        park_after: int,
+        backoff: Duration,
+        on_erasure: Callable[[Erasure], object] | None,
+    ) -> None:
+        self.cursor = cursor
+        self.selection = selection
+        self.start = start
+        self.on_missed = on_missed
+        self.lease = to_seconds(lease)
+        self.size = size
+        self.work_max = to_seconds(work_max)
+        self.park_after = park_after
+        self.backoff = to_seconds(backoff)
+        self.on_erasure = on_erasure
 
 
 def _list_values(argument: str, values: str | Iterable[str]) -> list[str]:
@@ -85,6 +107,9 @@ class Consumer:
         self.finished: list[Lease] = []
         #: Gets the ids of processed transactions that an older peer will deliver again.
         self.on_repeats: Callable[[list[str]], None] = lambda _: connection.endpoint.warn_rarely(_NO_RESULTS)
+        if options.selection.is_given_empty:
+            problem = f"cursor {options.cursor} reads all registers, because its list of registers is empty"
+            connection.endpoint.warn_rarely(problem, ": name a register, or leave the argument out")
         query: dict[str, Any] = {
             "register": options.selection.registers,
             "registerPattern": options.selection.patterns,

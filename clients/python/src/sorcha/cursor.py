@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
+from sorcha.duration import Duration, to_seconds
 from sorcha.errors import Refused, is_unknown_route
 from sorcha.pool import Pool
 
@@ -38,19 +39,19 @@ def cursor_path(cursor: str) -> str:
     return f"/v1/cursors/{quote(cursor, safe='')}"
 
 
-async def request_json(pool: Pool, target: str, field: str, patience: float) -> dict[str, Any]:
+async def request_json(pool: Pool, target: str, field: str, patience: Duration) -> dict[str, Any]:
     connection = pool.connect()
     try:
-        return await connection.retry(patience, lambda: connection.json(target, field))
+        return await connection.retry(to_seconds(patience), lambda: connection.json(target, field))
     finally:
         connection.close()
 
 
-async def read_cursor(pool: Pool, name: str, patience: float) -> CursorInfo:
+async def read_cursor(pool: Pool, name: str, patience: Duration) -> CursorInfo:
     return _parse(await request_json(pool, f"GET {cursor_path(name)}", "name", patience))
 
 
-async def move_cursor(pool: Pool, name: str, to: str | datetime.datetime, patience: float) -> CursorInfo:
+async def move_cursor(pool: Pool, name: str, to: str | datetime.datetime, patience: Duration) -> CursorInfo:
     if isinstance(to, datetime.datetime):
         if to.utcoffset() is None:
             raise ValueError(f"the time {to} has no time zone: give it one, such as tzinfo=datetime.timezone.utc")

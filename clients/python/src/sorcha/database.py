@@ -7,7 +7,7 @@ import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
-from sorcha.callbacks import resolve
+from sorcha.callbacks import find_call_problem, resolve
 from sorcha.errors import UsageError
 from sorcha.frameworks import AsyncpgStatements, SqlAlchemyStatements, begin_django, belongs_to, is_django
 from sorcha.processed import Identity, Tables
@@ -18,7 +18,9 @@ _ACCEPTED = (
     "give a connection or pool of sqlite3, aiosqlite, psycopg or asyncpg, a function that opens a connection,"
     " or one that begins a transaction, such as SQLAlchemy's engine.begin or Django's transaction.atomic"
 )
+_CALLED = "the database is a single transaction: give the function that begins one, such as engine.begin, without ()"
 _SHARED = "concurrency needs a connection for each handler: give a pool, or a function that opens a new connection"
+_NEEDS_ARGUMENTS = "the database is a function that needs arguments: give a lambda that passes them"
 _NEEDS_LOOP = "the database is asynchronous, and Peer cannot await it: use AsyncPeer"
 _BLOCKS_LOOP = "the database would block the event loop: give an asynchronous one, or use Peer"
 _ROLLED_BACK = "the handler has rolled its database transaction back"
@@ -49,6 +51,9 @@ class DatabaseSource:
             self.open = database.acquire
         elif not callable(self.open) or belongs_to("sqlalchemy", database):
             raise UsageError(f"the database is of the type {type(database).__name__}: {_ACCEPTED}")
+        elif problem := find_call_problem(self.open, ()):
+            # The result of a `contextmanager` function is callable, because it also serves as a decorator.
+            raise UsageError(_CALLED if _is_lender(self.open) else f"{_NEEDS_ARGUMENTS} ({problem})")
 
     def check_connection(self, connection: Any) -> None:  # noqa: ANN401
         is_asyncpg = belongs_to("asyncpg", connection)

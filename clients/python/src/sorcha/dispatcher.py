@@ -13,6 +13,7 @@ from sorcha.errors import Unavailable
 from sorcha.lease import Lease
 from sorcha.pool import Pool
 from sorcha.runtime import TICK, Stop
+from sorcha.stall_watch import BackgroundStallWatch
 from sorcha.work_queue import QueuedBatch, WorkQueue
 from sorcha.worker import Worker
 
@@ -31,6 +32,7 @@ class Dispatcher:
         self.queue = WorkQueue(concurrency, self._signal, stop)
         self.worker = Worker(pool.connect(), options, stop, self.queue)
         self.worker.on_repeats = self._remember_processed
+        self._watch = BackgroundStallWatch(self.worker)
         #: The first error that has ended the consumer.
         self.error: BaseException | None = None
         self._is_ended = False
@@ -47,6 +49,7 @@ class Dispatcher:
         self._signal.notify()
 
     async def run(self) -> None:
+        watching = self._pool.runtime.spawn("sorcha-watch", self._watch.run(lambda: self.worker.running))
         try:
             while not self._is_ended:
                 try:
@@ -56,15 +59,19 @@ class Dispatcher:
                     await self._signal.wait(TICK)
         finally:
             self._stop.set()
+            self._watch.end()
             self._collect()
             self.worker.finished += [lease for lease in self.worker.running if not lease.is_lost]
             self.worker.running = []
             with contextlib.closing(self.worker.connection):
                 await self.worker.leave()
+            await watching.join()
 
     def _collect(self) -> bool:
         """Tells the worker which batches are finished. Returns whether a handler needs a further batch."""
         finished, self.worker.running, needs_batch = self.queue.collect()
+        for lease in finished:
+            self._watch.check(lease)
         self.worker.finished += [lease for lease in finished if not lease.is_lost]
         return needs_batch
 

@@ -21,6 +21,10 @@ ACKNOWLEDGED, FAILED, UNSETTLED = b"af-"
 _COUNTABLE = re.compile(r"(a*)(f*)(.*)")
 
 
+def choose_extend_pause(seconds: float) -> float:
+    return min(seconds / 3, EXTEND_PAUSE_MAX)
+
+
 class Lease:
     """Any thread may record a result while another one reports."""
 
@@ -43,6 +47,8 @@ class Lease:
         self.refusals = 0
         self.is_lost = self.is_loss_reported = False
         self.progressed_at = time.monotonic()
+        #: When a `StallWatch` has last seen the program run.
+        self.watched_at = self.progressed_at
         self.note_extension(self.progressed_at)
         self.schedule_extension()
 
@@ -61,7 +67,7 @@ class Lease:
         self.safe_until = began + self._seconds / 2
 
     def schedule_extension(self) -> None:
-        self.extend_at = time.monotonic() + min(self._seconds / 3, EXTEND_PAUSE_MAX)
+        self.extend_at = time.monotonic() + choose_extend_pause(self._seconds)
 
     def note_loss(self) -> None:
         self.safe_until, self.extend_at = -math.inf, math.inf

@@ -12,8 +12,9 @@ from typing import Any
 
 from sorcha.client import Client
 from sorcha.consume import WorkerGroup
-from sorcha.consumer import Options, Selection
+from sorcha.consumer import NOT_GIVEN, Options, Selection
 from sorcha.cursor import CursorInfo, move_cursor, read_cursor
+from sorcha.duration import Duration, to_seconds
 from sorcha.endpoint import DEFAULT_ADDRESS, Settings
 from sorcha.fetch import FetchedBatch, fetch
 from sorcha.loops import RunReader
@@ -35,7 +36,7 @@ class Peer(Client):
     """The peer at `HOST:PORT`, or the peers at one or more `https://HOST:PORT` with commas between them.
 
     `token_file` is read for each request, so the token may change. With `ca` (PEM text) or `ca_file`, only these roots
-    are trusted. Any number of threads may use one `Peer`.
+    are trusted. Any number of threads may use one `Peer`. A duration is a number of seconds or a `timedelta`.
     """
 
     @property
@@ -91,8 +92,8 @@ class Peer(Client):
         key: Key | None = None,
         headers: Mapping[str, str] | None = None,
         ack: int | str | None = None,
-        patience: float = 60,
-        wait: float = 30,
+        patience: Duration = 60,
+        wait: Duration = 30,
         private: bool = False,
     ) -> str:
         """Publishes a transaction, once, and returns its id.
@@ -118,13 +119,14 @@ class Peer(Client):
         key: Key | None = None,
         headers: Mapping[str, str] | None = None,
         ack: int | str | None = None,
-        patience: float = 60,
-        wait: float = 30,
+        patience: Duration = 60,
+        wait: Duration = 30,
         private: bool = False,
     ) -> Receipt:
         """Like `submit`, and also says whether the transaction is private, a duplicate, and held by other peers."""
         upload = Upload(body, register, key, headers, private)
-        run_blocking(send_uploads(self._pool, [upload], SubmitOptions(ack, patience, wait)))
+        options = SubmitOptions(ack, to_seconds(patience), to_seconds(wait))
+        run_blocking(send_uploads(self._pool, [upload], options))
         return upload.get_receipt()
 
     def submit_many(
@@ -133,33 +135,34 @@ class Peer(Client):
         register: str = "",
         *,
         ack: int | str | None = None,
-        patience: float = 60,
-        wait: float = 30,
+        patience: Duration = 60,
+        wait: Duration = 30,
     ) -> list[Receipt | Exception]:
         """Publishes any number of transactions in order, with few requests.
 
         Each is a `Submission` or only a body; `register` applies to those that name none. Check the results: each is a
         `Receipt`, or the error that `submit` would have raised.
         """
-        return run_blocking(submit_many(self._pool, submissions, register, SubmitOptions(ack, patience, wait)))
+        options = SubmitOptions(ack, to_seconds(patience), to_seconds(wait))
+        return run_blocking(submit_many(self._pool, submissions, register, options))
 
     def consume(
         self,
         cursor: str,
-        register: str | Iterable[str] = (),
+        register: str | Iterable[str] = NOT_GIVEN,
         *,
-        register_patterns: str | Iterable[str] = (),
+        register_patterns: str | Iterable[str] = NOT_GIVEN,
         handler: Callable[[Transaction], object] | Callable[[Transaction, Any], object],
         concurrency: int = 1,
         database: object = None,
         size: int = 1000,
         park_after: int = 0,
-        backoff: float = 1,
+        backoff: Duration = 1,
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         on_erasure: Callable[[Erasure], object] | None = None,
-        lease: float = 30,
-        work_max: float = 3600,
+        lease: Duration = 30,
+        work_max: Duration = 3600,
         stop: threading.Event | None = None,
     ) -> None:
         """Calls `handler` with each transaction, until `stop` is set or the client is closed.
@@ -183,18 +186,18 @@ class Peer(Client):
     def fetch(
         self,
         cursor: str,
-        register: str | Iterable[str] = (),
+        register: str | Iterable[str] = NOT_GIVEN,
         *,
-        register_patterns: str | Iterable[str] = (),
+        register_patterns: str | Iterable[str] = NOT_GIVEN,
         size: int = 100,
-        timeout: float = 5,
+        timeout: Duration = 5,
         park_after: int = 0,
-        backoff: float = 1,
+        backoff: Duration = 1,
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         on_erasure: Callable[[Erasure], object] | None = None,
-        lease: float = 30,
-        work_max: float = 3600,
+        lease: Duration = 30,
+        work_max: Duration = 3600,
     ) -> FetchedBatch:
         """One batch of at most `size` transactions, which is empty if none comes within `timeout` seconds.
 
@@ -204,22 +207,20 @@ class Peer(Client):
         selection = Selection(register, register_patterns)
         options = Options(cursor, selection, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
         self._check_open()
-        return FetchedBatch(*run_blocking(fetch(self._pool, options, timeout, preloads=False)))
+        return FetchedBatch(*run_blocking(fetch(self._pool, options, to_seconds(timeout), preloads=False)))
 
-    def cursor(self, name: str, *, patience: float = 60) -> CursorInfo:
+    def cursor(self, name: str, *, patience: Duration = 60) -> CursorInfo:
         """The state of a cursor, such as its lag in `behind`."""
         return run_blocking(read_cursor(self._pool, name, patience))
 
-    def move_cursor(self, name: str, to: str | datetime.datetime, *, patience: float = 60) -> CursorInfo:
+    def move_cursor(self, name: str, to: str | datetime.datetime, *, patience: Duration = 60) -> CursorInfo:
         """Moves a cursor to `earliest`, `latest` or a time. A database still skips what it has recorded."""
         return run_blocking(move_cursor(self._pool, name, to, patience))
 
-    def prune(
-        self, database: object, cursor: str, older_than: float | datetime.timedelta, *, patience: float = 60
-    ) -> int:
+    def prune(self, database: object, cursor: str, older_than: Duration, *, patience: Duration = 60) -> int:
         """Deletes old records of `consume` and `once`, and returns the number of their transactions.
 
-        Call it daily: the age of a record counts from the first call that sees it. Choose `older_than` (seconds) above
+        Call it daily: the age of a record counts from the first call that sees it. Choose `older_than` above
         the peers' `retention.age`, because a transaction that comes again without its record is processed again.
         """
         return run_blocking(prune(self._pool, database, cursor, older_than, patience))
@@ -227,15 +228,15 @@ class Peer(Client):
     def subscribe(
         self,
         cursor: str,
-        register: str | Iterable[str] = (),
+        register: str | Iterable[str] = NOT_GIVEN,
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         *,
-        register_patterns: str | Iterable[str] = (),
-        lease: float = 60,
-        work_max: float = 3600,
+        register_patterns: str | Iterable[str] = NOT_GIVEN,
+        lease: Duration = 60,
+        work_max: Duration = 3600,
         park_after: int = 0,
-        backoff: float = 1,
+        backoff: Duration = 1,
         on_erasure: Callable[[Erasure], object] | None = None,
     ) -> Iterator[Transaction]:
         """Every transaction, one at a time, until the client is closed.
@@ -259,16 +260,16 @@ class Peer(Client):
     def batches(
         self,
         cursor: str,
-        register: str | Iterable[str] = (),
+        register: str | Iterable[str] = NOT_GIVEN,
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         *,
-        register_patterns: str | Iterable[str] = (),
-        lease: float = 60,
+        register_patterns: str | Iterable[str] = NOT_GIVEN,
+        lease: Duration = 60,
         size: int = 1000,
-        work_max: float = 3600,
+        work_max: Duration = 3600,
         park_after: int = 0,
-        backoff: float = 1,
+        backoff: Duration = 1,
         on_erasure: Callable[[Erasure], object] | None = None,
     ) -> Iterator[Batch]:
         """Every transaction, in batches of at most `size`, until the client is closed.

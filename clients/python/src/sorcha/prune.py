@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import datetime
 import time
 
 from sorcha.cursor import cursor_path, request_json
 from sorcha.database import DatabaseSession, DatabaseSource
+from sorcha.duration import Duration, to_seconds
 from sorcha.errors import Refused
 from sorcha.pool import Pool
 from sorcha.processed import ADVISORY_LOCK, Tables
@@ -28,11 +28,9 @@ _OLD_KEYS = "SELECT key_hash FROM sorcha_processed_keys WHERE cursor_name = {} A
 _TOO_OLD = "this peer is older than 0.2.0 and does not say how long it remembers keys: upgrade the peer"
 
 
-async def prune(
-    pool: Pool, database: object, cursor: str, older_than: float | datetime.timedelta, patience: float
-) -> int:
+async def prune(pool: Pool, database: object, cursor: str, older_than: Duration, patience: Duration) -> int:
     """Returns the number of transactions whose record it has deleted."""
-    seconds = older_than.total_seconds() if isinstance(older_than, datetime.timedelta) else older_than
+    seconds = to_seconds(older_than)
     session, stop = DatabaseSession(DatabaseSource(database, pool.runtime)), pool.stop
     answer = await request_json(pool, f"POST {cursor_path(cursor)}/take?max=0", "events", patience)
     if "duplicateWindowMs" not in answer:
