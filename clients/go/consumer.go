@@ -276,7 +276,7 @@ func (consumer *consumer) listClaimed(except *lease) []*lease {
 
 func (consumer *consumer) finishAll() {
 	for _, lease := range consumer.held {
-		lease.isFinished.Store(true)
+		lease.finish()
 	}
 }
 

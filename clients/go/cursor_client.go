@@ -48,6 +48,9 @@ type takeRequest struct {
 func newCursorClient(connection *connection, cursor string, options SubscribeOptions, worker *worker) *cursorClient {
 	options.Lease, options.WorkMax = cmp.Or(options.Lease, time.Minute), cmp.Or(options.WorkMax, time.Hour)
 	options.Backoff = cmp.Or(options.Backoff, time.Second)
+	if isGiven := options.Registers != nil || options.RegisterPatterns != nil; isGiven && len(options.Registers)+len(options.RegisterPatterns) == 0 {
+		connection.client.warnRarely("cursor " + cursor + " reads all registers, because its list of registers is empty: name a register, or give nil")
+	}
 	query := url.Values{
 		"register": options.Registers, "registerPattern": options.RegisterPatterns,
 		"from": {cmp.Or(options.Start, "earliest")}, "lease": {milliseconds(options.Lease)},

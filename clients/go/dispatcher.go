@@ -103,7 +103,7 @@ func (dispatcher *dispatcher) dispatch(ctx context.Context, lease *lease) error 
 func (dispatcher *dispatcher) finishAfter(handlers *sync.WaitGroup, lease *lease) {
 	if !dispatcher.consumer.worker.isConcurrent() {
 		// The next take carries the results, so the keeper is not woken.
-		lease.isFinished.Store(true)
+		lease.finish()
 		dispatcher.batches.release()
 		return
 	}
@@ -111,7 +111,7 @@ func (dispatcher *dispatcher) finishAfter(handlers *sync.WaitGroup, lease *lease
 	go func() {
 		defer dispatcher.unfinished.Done()
 		handlers.Wait()
-		lease.isFinished.Store(true)
+		lease.finish()
 		dispatcher.consumer.keeper.wake()
 		dispatcher.batches.release()
 	}()

@@ -23,7 +23,8 @@ type lease struct {
 	address string
 	results *batchResults
 	// isFinished says that no event runs or will begin, so the results can be reported.
-	isFinished atomic.Bool
+	isFinished     atomic.Bool
+	stopStallWatch func()
 
 	// These fields belong to the goroutine that has the connection.
 	extensionDue time.Time
@@ -50,7 +51,14 @@ func newLease(client *cursorClient, answer *taken) *lease {
 		isRenewed: true, extended: time.Now(), hasBegun: make([]bool, len(answer.Events)),
 	}
 	lease.scheduleExtension()
+	lease.stopStallWatch = watchForStalls(client, lease.extendPause())
 	return lease
+}
+
+// finish says that no event runs or will begin.
+func (lease *lease) finish() {
+	lease.stopStallWatch()
+	lease.isFinished.Store(true)
 }
 
 // begin returns whether an event may begin, and then counts it as begun. Once half of the lease has passed without an extension,
@@ -131,8 +139,12 @@ func (lease *lease) timeToRequest() time.Duration {
 	return forever
 }
 
+func (lease *lease) extendPause() time.Duration {
+	return min(lease.client.options.Lease/3, extendPauseMax)
+}
+
 func (lease *lease) scheduleExtension() {
-	lease.extensionDue = time.Now().Add(min(lease.client.options.Lease/3, extendPauseMax))
+	lease.extensionDue = time.Now().Add(lease.extendPause())
 }
 
 // hasSeveralReasons says that an extension must precede the take that ends the batch, because a take carries only one reason.

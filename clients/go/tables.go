@@ -55,10 +55,18 @@ func ensureTables(ctx context.Context, tx *sql.Tx, tables ...table) error {
 
 // prepareTables is ensureTables in a database transaction of its own.
 func prepareTables(ctx context.Context, database *sql.DB, tables ...table) error {
-	if err := transact(ctx, database, func(tx *sql.Tx) error { return ensureTables(ctx, tx, tables...) }); err != nil {
-		return fmt.Errorf("the tables that record processed transactions cannot be used or created (clients/README.md describes them): %w", err)
+	hasBegun := false
+	err := transact(ctx, database, func(tx *sql.Tx) error {
+		hasBegun = true
+		return ensureTables(ctx, tx, tables...)
+	})
+	switch {
+	case err == nil || errors.Is(err, errNoDatabase):
+		return err
+	case !hasBegun:
+		return fmt.Errorf("the database cannot be reached, or begins no transaction: %w", err)
 	}
-	return nil
+	return fmt.Errorf("the tables that record processed transactions cannot be used or created (clients/README.md describes them): %w", err)
 }
 
 // tryStatement returns the number of rows, and leaves the database transaction usable if the statement fails.
