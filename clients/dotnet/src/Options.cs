@@ -75,13 +75,13 @@ public sealed record SubmitManyOptions
 public sealed record SubscribeOptions
 {
     /// <summary>Selects registers by name. Without names and <see cref="RegisterPatterns"/>, all are read.</summary>
-    public IReadOnlyList<string> Registers { get; init; } = [];
+    public IReadOnlyList<string> Registers { get; init; } = Selection.NotGiven;
 
     /// <summary>
     /// Adds the registers that match a pattern, in which <c>*</c> stands for any text. <c>sales.*</c> matches only open registers,
     /// and <c>example.org/sales.*</c> only private ones.
     /// </summary>
-    public IReadOnlyList<string> RegisterPatterns { get; init; } = [];
+    public IReadOnlyList<string> RegisterPatterns { get; init; } = Selection.NotGiven;
 
     /// <summary>Where a new cursor starts: <c>earliest</c>, <c>latest</c>, or a time such as <c>2026-01-31T12:00:00Z</c>.</summary>
     public string Start { get; init; } = "earliest";
@@ -114,10 +114,10 @@ public abstract record CursorOptions
     private static readonly SubscribeOptions Defaults = new();
 
     /// <inheritdoc cref="SubscribeOptions.Registers"/>
-    public IReadOnlyList<string> Registers { get; init; } = [];
+    public IReadOnlyList<string> Registers { get; init; } = Selection.NotGiven;
 
     /// <inheritdoc cref="SubscribeOptions.RegisterPatterns"/>
-    public IReadOnlyList<string> RegisterPatterns { get; init; } = [];
+    public IReadOnlyList<string> RegisterPatterns { get; init; } = Selection.NotGiven;
 
     /// <inheritdoc cref="SubscribeOptions.Start"/>
     public string Start { get; init; } = Defaults.Start;

@@ -250,7 +250,7 @@ internal sealed class Consumer
         return held[^1];
     }
 
-    private void FinishAll() => held.ForEach(lease => lease.IsFinished = true);
+    private void FinishAll() => held.ForEach(lease => lease.Finish());
 
     /// <summary>The peer does not know the batch.</summary>
     private void NoteRefusal(Lease lease)

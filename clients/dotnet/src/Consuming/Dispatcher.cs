@@ -184,7 +184,7 @@ internal sealed class Dispatcher : IDisposable
     private async Task FinishAsync(Lease lease, List<Task> handlers)
     {
         await Task.WhenAll(handlers).ConfigureAwait(false);
-        lease.IsFinished = true;
+        lease.Finish();
         // Without concurrency, the next take carries the results.
         if (options.Concurrency > 1)
         {

@@ -11,6 +11,7 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
     /// <summary>Makes the closing of the batch and the beginning of an event exclude each other.</summary>
     private readonly Lock guard = new();
     private readonly bool[] hasBegun = new bool[taken.Events.Length];
+    private readonly StallWatch stallWatch = new(connection.Endpoint, cursor, options.Lease, ChooseExtendPause(options.Lease));
     private bool isClosed;
     private volatile bool isFinished;
     private bool isLost;
@@ -40,7 +41,7 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
     public BatchResults Results { get; } = new(taken.Events.Length, countsAttempts: taken.Events.Any(each => each.Attempt > 0));
 
     /// <summary>No event runs or will begin, so the results can be reported.</summary>
-    public bool IsFinished { get => isFinished; set => isFinished = value; }
+    public bool IsFinished => isFinished;
 
     /// <summary>No warning of its loss is due any more, and it is not resumed.</summary>
     public bool IsReported { get; set; }
@@ -57,7 +58,15 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
     /// <summary>A request has room for one reason, and each parked transaction must get its own. An extension sends them all.</summary>
     public bool HasSeveralReasons => options.ParkAfter > 0 && !connection.Link.IsOld && Results.HasSeveralReasons;
 
-    private TimeSpan ExtendPause => options.Lease / 3 < ExtendPauseMax ? options.Lease / 3 : ExtendPauseMax;
+    private TimeSpan ExtendPause => ChooseExtendPause(options.Lease);
+
+    private static TimeSpan ChooseExtendPause(TimeSpan lease) => lease / 3 < ExtendPauseMax ? lease / 3 : ExtendPauseMax;
+
+    public void Finish()
+    {
+        stallWatch.Stop();
+        isFinished = true;
+    }
 
     /// <summary>Returns whether an event may begin, and then counts it as begun.</summary>
     public bool TryBegin(int index)
