@@ -95,7 +95,7 @@ codes! {
     TooFewIssuers,            Warning,   0,  0, "Fewer than two machines can renew certificates.";
     RemovalUnfinished,        Warning,   0,  0, "The removal of a machine needs another step.";
     CursorParked,             Warning,   0,  0, "An application has parked transactions that keep failing.";
-    CursorStuck,              Warning,   0,  5, "Failing transactions keep a cursor from advancing.";
+    CursorStuck,              Warning,   0,  5, "Failing transactions or consumers keep a cursor from advancing.";
     CursorBehind,             Warning,   0,  0, "An application has stopped reading, or does not keep up.";
     RegisterSingleHolder,     Warning,   0,  0, "A private register exists on only one disk.";
     RegisterNotShared,        Warning,  60,  0, "The members of a private register do not all exchange its transactions.";
