@@ -22,6 +22,7 @@ pub struct TextMatcher {
 }
 
 impl TextMatcher {
+    /// Prepares all spellings of the texts once, for any number of inputs.
     pub fn new(texts: &[String]) -> Self {
         Self {
             spellings: texts.iter().map(String::as_str).map(list_spellings).collect(),

@@ -95,6 +95,10 @@ impl ConsumerGroup {
         }
     }
 
+    pub(crate) fn session(&self) -> &Session {
+        &self.pending.session
+    }
+
     /// Accepts a consumer's request. A request for a batch gets its reply when there are events, or when the
     /// wait ends.
     pub(crate) fn serve(

@@ -81,8 +81,8 @@ impl Parking {
         self.compared = Some((replica, cx.now.time));
     }
 
-    /// Queues the transactions that [`Self::refresh`] has asked for, unless they were dropped meanwhile or are
-    /// in the queue already.
+    /// Queues the transactions that [`Self::refresh`] has asked for, unless they were dropped meanwhile or
+    /// are in the queue already.
     pub(crate) fn queue_retries(
         &mut self,
         cx: &Context<'_>,

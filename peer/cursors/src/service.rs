@@ -144,7 +144,7 @@ impl CursorService {
     /// The subscription of a cursor at this peer.
     pub fn status(&self, name: &str, now: Time, store: &dyn StoreView) -> CursorStatus {
         let sessions = &self.parts.sessions;
-        let group = sessions.groups.get(name).filter(|group| group.pending.session.is_current(store));
+        let group = sessions.groups.get(name).filter(|group| group.session().is_current(store));
         CursorStatus {
             is_subscribed: group.is_some() || sessions.streams.contains_key(name),
             generation: sessions.get(name).map_or(0, |session| session.generation),
@@ -159,18 +159,13 @@ impl CursorService {
 
     /// The filter of a cursor's consumers.
     pub fn consumer_filter(&self, name: &str) -> Option<Arc<Filter>> {
-        self.parts.sessions.groups.get(name).map(|group| Arc::clone(&group.pending.session.filter))
+        self.parts.sessions.groups.get(name).map(|group| Arc::clone(&group.session().filter))
     }
 
     /// The transactions of a cursor that have failed and are being retried.
     pub fn failing_transactions(&self, name: &str) -> Vec<TxId> {
-        self.parts
-            .sessions
-            .groups
-            .get(name)
-            .into_iter()
-            .flat_map(|group| group.pending.failing_ids())
-            .collect()
+        let group = self.parts.sessions.groups.get(name);
+        group.into_iter().flat_map(|group| group.pending.failing_ids()).collect()
     }
 }
 
@@ -334,21 +329,21 @@ impl Parts {
         request: ConsumerRequest,
     ) -> Result<(), CursorError> {
         if let Some(group) =
-            self.sessions.groups.get_mut(name).filter(|group| group.pending.session.is_current(cx.store))
+            self.sessions.groups.get_mut(name).filter(|group| group.session().is_current(cx.store))
         {
-            if group.pending.session.filter.is_equivalent(&subscription.filter) {
+            if group.session().filter.is_equivalent(&subscription.filter) {
                 group.serve(cx, id, request, subscription.wants_erasures);
                 return Ok(());
             }
             let has_consumers = group.has_waiters() || group.has_active_consumer(cx.now.time);
-            if has_consumers && !group.pending.session.filter.differs_only_by_rights(&subscription.filter) {
+            if has_consumers && !group.session().filter.differs_only_by_rights(&subscription.filter) {
                 let (ConsumerRequest::Take(take) | ConsumerRequest::ResumeLeases(take, _)) = &request;
                 group.refusals.note(take.worker.as_ref(), subscription.filter, cx.now.time);
                 return Err(CursorError::OtherFilter(name[owner_of(name).len()..].into()));
             }
         }
         if let Some(group) = self.sessions.groups.get(name) {
-            let source = ListSource::Subscription { generation: group.pending.session.generation };
+            let source = ListSource::Subscription { generation: group.session().generation };
             self.worker_lists.insert(source, group.list_workers(false, cx.now.time), cx.now.time);
         }
         self.sessions.make_room(cx, name)?;
@@ -510,7 +505,7 @@ impl Parts {
                     .sessions
                     .groups
                     .get_mut(&name)
-                    .filter(|group| group.pending.session.generation == generation)
+                    .filter(|group| group.session().generation == generation)
                 {
                     group.finish_read(cx, read, result);
                 }

@@ -67,7 +67,7 @@ impl WatchedFiles {
     fn find_warnings(&self, store: &Store) -> Vec<ConfigWarning> {
         let is_known = |name: &str| store.private_names().founded(name).is_some();
         let mut all = Vec::from_iter(find_lost_root(&self.tls, store));
-        all.extend(find_lost_bans(&self.state_directory));
+        all.extend(find_lost_bans(&self.state_directory).map(ConfigWarning::public));
         let mut add = |path: &Path, classify: fn(String) -> ConfigWarning, warnings: Vec<String>| {
             let first = warnings.into_iter().take(WARNINGS_PER_FILE_MAX);
             all.extend(first.map(|warning| classify(format!("{}: {warning}", path.display()))));

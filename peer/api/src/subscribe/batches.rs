@@ -16,9 +16,9 @@ use crate::cursor_service::driver::PendingRequest;
 use crate::cursor_service::storage::decode_filter;
 use crate::error::ApiError;
 use crate::registers::label_warnings;
-use crate::subscribe::cursors::explain_other_filter;
 use crate::subscribe::events::{Encoded, encode, gap_at};
 use crate::subscribe::filter::read_subscription;
+use crate::subscribe::refusals::explain_other_filter;
 use crate::subscribe::subscription::wait_for_shutdown;
 use crate::subscribe::take_request::{BATCH_MAX, BatchResult, TakeRequest};
 

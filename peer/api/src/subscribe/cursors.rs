@@ -2,7 +2,7 @@
 //! durable place in this peer's log of transactions, stored under a name.
 
 use prost::Message as _;
-use sorcha_peer_cursors::{CursorStatus, Filter, LeaseStatus, RefusedConsumer, Reply, Request, WorkerStatus};
+use sorcha_peer_cursors::{CursorStatus, LeaseStatus, Reply, Request, WorkerStatus};
 use sorcha_peer_store::{CursorFilter, CursorLag};
 use sorcha_proto::v1;
 use sorcha_proto::v1::subscribe_open::Start;
@@ -14,6 +14,7 @@ use crate::error::{ApiError, ErrorKind};
 use crate::store_reads::read_store;
 use crate::subscribe::batches::name_batch;
 use crate::subscribe::filter::read_start;
+use crate::subscribe::refusals::describe_refused;
 
 /// The filters that one list of cursors describes. Further cursors come without their registers, so that the
 /// list stays within the 4 MiB that gRPC clients accept by default.
@@ -107,55 +108,6 @@ fn describe_worker(worker: &WorkerStatus, may_read: bool) -> v1::WorkerStatus {
         silent_ms: worker.silence.as_millis() as u64,
         problem: worker.problem.clone().filter(|_| may_read).unwrap_or_default(),
     }
-}
-
-/// Shows a refused consumer as a worker without slots. `may_read`: the caller may read all registers of the
-/// cursor.
-fn describe_refused(
-    context: &RequestContext,
-    consumer: &RefusedConsumer,
-    may_read: bool,
-) -> v1::WorkerStatus {
-    let difference = if may_read && may_read_filter(context, &consumer.filter) {
-        consumer.difference.as_str()
-    } else {
-        "asks for other registers, origins or bodies"
-    };
-    v1::WorkerStatus {
-        name: consumer.name.as_deref().unwrap_or("(anonymous)").to_owned(),
-        silent_ms: consumer.silence.as_millis() as u64,
-        problem: format!("refused: {difference}"),
-        ..v1::WorkerStatus::default()
-    }
-}
-
-/// Whether the caller may read all that a filter in the store's encoding selects.
-fn may_read_filter(context: &RequestContext, encoded: &[u8]) -> bool {
-    CursorFilter::decode(encoded).is_ok_and(|filter| context.access.may_read_all(&filter))
-}
-
-/// If a consumer is refused for its filter, adds how the filters differ and which worker holds the cursor.
-/// Client libraries recognise the refusal by the beginning of its message.
-pub(super) fn explain_other_filter(
-    context: &RequestContext,
-    stored: &str,
-    filter: &Filter,
-    mut error: ApiError,
-) -> ApiError {
-    if error.kind != ErrorKind::Conflict || error.field != Some("cursor") {
-        return error;
-    }
-    let served = context.cursors.inspect(|service| service.consumer_filter(stored));
-    let readable = served.filter(|served| may_read_filter(context, &served.encoded));
-    let difference = readable.map(|served| format!("this consumer {}", filter.describe_difference(&served)));
-    let workers = context.cursors.status(stored).consumers.workers;
-    let last_heard = workers.iter().min_by_key(|worker| worker.silence);
-    let holder = last_heard.map(|worker| format!("worker {} holds the cursor", worker.name));
-    let details: Vec<String> = difference.into_iter().chain(holder).collect();
-    if !details.is_empty() {
-        error.message = format!("{} ({})", error.message, details.join("; "));
-    }
-    error
 }
 
 /// Moves a cursor to the start that `open` names.

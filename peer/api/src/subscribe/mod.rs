@@ -7,6 +7,7 @@ pub(crate) mod deliveries;
 mod events;
 pub(crate) mod filter;
 pub(crate) mod parked;
+mod refusals;
 pub(crate) mod stream_slots;
 pub(crate) mod subscription;
 pub(crate) mod take_request;

@@ -204,8 +204,8 @@ impl<'a> Step<'a> {
         Ok((first <= head).then_some((first, head)))
     }
 
-    /// Whether the caller has asked for the transaction's register and time, and may read it. Nothing else of a
-    /// transaction is looked at before this is known.
+    /// Whether the caller has asked for the transaction's register and time, and may read it. Nothing else of
+    /// a transaction is looked at before this is known.
     fn is_selected(&self, scanned: &ScannedTransaction) -> bool {
         let header = &scanned.header;
         let period = self.request.from_unix_ms..self.request.until_unix_ms.unwrap_or(u64::MAX);

@@ -13,7 +13,6 @@ use sorcha_text::file::decode_text_leniently;
 use tokio::sync::watch;
 
 use super::subject::parse_subject;
-use crate::handle::ConfigWarning;
 
 /// The saved bans, in the state directory.
 const BANS_FILE: &str = "bans.json";
@@ -67,14 +66,14 @@ pub fn load_saved(state: &Path, own: &SpiffeId) -> Vec<Ban> {
 }
 
 /// Warns for as long as a damaged file of bans is kept aside, so also after a restart. Reads the disk.
-pub fn find_lost_bans(state: &Path) -> Option<ConfigWarning> {
+pub fn find_lost_bans(state: &Path) -> Option<String> {
     let aside = StateFile::new(state.join(BANS_FILE), POLICY).aside_path();
     aside.exists().then(|| {
-        ConfigWarning::public(format!(
+        format!(
             "{BANS_FILE} was damaged, so bans of earlier runs are not in force. Read them in {}, repeat those that you need \
              with `sorcha-peer ban`, and then delete that file",
             aside.display()
-        ))
+        )
     })
 }
 
