@@ -5,3 +5,4 @@ mod failover;
 mod guide;
 mod order_log;
 pub(crate) mod shop;
+mod tools;

@@ -4,6 +4,7 @@
 //	hurry                            make all replicas publish as fast as they can
 //	count                            print how many rows and how many different orders are handled
 //	idle                             wait
+//	serve                            print the id and the body of each CloudEvent that is posted to port 8080
 //	submit REGISTER [TOKEN]          print "accepted", or why not
 //	take-over HOST:PORT              move the cursor to this peer
 package main
@@ -14,6 +15,7 @@ import (
 	"crypto/x509"
 	"database/sql"
 	"fmt"
+	"io"
 	"log"
 	"net/http"
 	"os"
@@ -58,11 +60,17 @@ func main() {
 		fmt.Println(rows, orders)
 	case "idle":
 		time.Sleep(24 * time.Hour)
+	case "serve":
+		check(http.ListenAndServe("localhost:8080", http.HandlerFunc(printEvent)))
 	case "submit":
 		submit(os.Args[2], os.Args[3:])
 	case "take-over":
 		takeOver(os.Args[2])
 	}
+}
+
+func printEvent(_ http.ResponseWriter, request *http.Request) {
+	fmt.Println(request.Header.Get("ce-id"), string(must(io.ReadAll(request.Body))))
 }
 
 // openDatabase has no constraint on the numbers, so that an order that is handled twice shows.
