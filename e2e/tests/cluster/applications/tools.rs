@@ -31,8 +31,8 @@ fn read_deployment() -> anyhow::Result<Value> {
 }
 
 #[test]
-fn smoke_8_lines_of_a_file_reach_a_web_service_and_are_found_and_exported() -> anyhow::Result<()> {
-    let cluster = node_or_skip!("smoke_8_lines_of_a_file_reach_a_web_service_and_are_found_and_exported");
+fn lines_of_a_file_reach_a_web_service_and_are_found_and_exported() -> anyhow::Result<()> {
+    let cluster = node_or_skip!("lines_of_a_file_reach_a_web_service_and_are_found_and_exported");
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "tools")?;
     let shop = Shop::prepare(&network)?;
