@@ -8,7 +8,7 @@ use sorcha_e2e::cluster::{ClusterNetwork, clone};
 use sorcha_e2e::wait;
 
 use super::shop::Shop;
-use crate::node_or_skip;
+use crate::{cluster_or_skip, node_or_skip};
 
 /// The guide's Deployment, with the test's web service and what a restricted namespace demands.
 fn read_deployment() -> anyhow::Result<Value> {
