@@ -43,6 +43,11 @@ pub(crate) fn hash_name(name: &str) -> u64 {
     u64::from_be_bytes(sha256(&[name.as_bytes()]).as_chunks().0[0])
 }
 
+/// Asks whether this one keeper can serve, without regard to a claim (`None`) or a takeover (`false`).
+fn route_to(exchange: &CursorExchange, name: &str, keeper: PeerId, now: Time) -> Route {
+    exchange.route_among(name, None, false, |other| *other == keeper, now)
+}
+
 impl Keeper {
     pub(crate) fn new(me: PeerId, incarnation: u64) -> Self {
         Self {
@@ -115,6 +120,14 @@ impl Keeper {
     pub(crate) fn is_serving(&self) -> bool {
         self.hand_over == HandOver::NotBegun
             && self.exchange.as_ref().is_some_and(|exchange| exchange.is_settled() && !exchange.is_leaving())
+    }
+
+    /// Whether another keeper has the cursor's claim, and is neither gone nor leaving.
+    pub(crate) fn is_served_elsewhere(&self, cx: &Context<'_>, name: &str) -> bool {
+        let claim = cx.store.replica(name).and_then(|replica| replica.claim);
+        self.exchange.as_ref().zip(claim).is_some_and(|(exchange, claim)| {
+            matches!(route_to(exchange, name, claim.server, cx.now.time), Route::Elsewhere(_))
+        })
     }
 
     /// Fails if this peer is not a keeper. The error redirects the client to a keeper, if one is known.
@@ -193,14 +206,13 @@ impl Keeper {
         claim: Option<Claim>,
         now: Time,
     ) -> Route {
-        // Asks whether this one keeper can serve, without regard to a claim (`None`) or a takeover (`false`).
-        let route_to =
-            |keeper: PeerId| exchange.route_among(name, None, false, |other| *other == keeper, now);
-        let serving: Vec<PeerId> =
-            exchange.remotes().filter(|keeper| route_to(*keeper) != Route::Nowhere).collect();
+        let serving: Vec<PeerId> = exchange
+            .remotes()
+            .filter(|keeper| route_to(exchange, name, *keeper, now) != Route::Nowhere)
+            .collect();
         let next = self.choose_in_turn(&serving);
         let server = claim.map(|claim| claim.server).filter(|server| serving.contains(server));
-        route_to(server.or(next).unwrap_or(self.me))
+        route_to(exchange, name, server.or(next).unwrap_or(self.me), now)
     }
 
     /// The error for a subscription that has lost its claim. It says where the client continues, unless

@@ -40,9 +40,10 @@ impl Takeovers {
         cx.write(name, update.into(), WritePurpose::Progress(None));
     }
 
-    /// How long a subscriber that arrives now must wait for the previous keeper's report.
-    pub(crate) fn find_wait(&self, name: &str) -> Duration {
-        if self.cursors.contains(name) { REPORT_WAIT } else { Duration::ZERO }
+    /// How long a subscriber that arrives now must wait for the previous keeper's report. `takes_now`: its
+    /// own subscription takes the cursor from a running keeper.
+    pub(crate) fn find_wait(&self, name: &str, takes_now: bool) -> Duration {
+        if takes_now || self.cursors.contains(name) { REPORT_WAIT } else { Duration::ZERO }
     }
 
     /// Notes that a subscription has waited.

@@ -109,8 +109,15 @@ impl Transition {
             Goal::Move(start) => Some(*start),
             Goal::Subscribe(..) | Goal::Delete => None,
         };
-        let is_subscription = matches!(goal, Goal::Subscribe(..));
-        let report_wait = if is_subscription { keeper.takeovers.find_wait(name) } else { Duration::ZERO };
+        let report_wait = match &goal {
+            Goal::Subscribe(subscription, _) => {
+                // Unless the subscriber asks for it, a serving keeper loses a cursor only for being no member
+                // of the subscriber's registers.
+                let replaces_outsider = !subscription.takes_over && keeper.is_served_elsewhere(cx, name);
+                keeper.takeovers.find_wait(name, replaces_outsider)
+            }
+            Goal::Move(_) | Goal::Delete => Duration::ZERO,
+        };
         let mut transition = Self {
             name: Arc::clone(name),
             id: Some(id),

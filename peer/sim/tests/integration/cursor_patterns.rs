@@ -176,6 +176,15 @@ impl Keepers {
     }
 
     fn take(&mut self, keeper: usize, takes_over: bool) -> Result<Batch, CursorError> {
+        self.take_with(keeper, |subscription, _| subscription.takes_over = takes_over)
+    }
+
+    /// Asks for a batch, with a request that `adjust` has changed.
+    fn take_with(
+        &mut self,
+        keeper: usize,
+        adjust: impl FnOnce(&mut Subscription, &mut Take),
+    ) -> Result<Batch, CursorError> {
         let selection = decode_selection(PATTERN.as_bytes(), &self.disks[keeper].store);
         let filter = Arc::new(Filter {
             requested: selection.labels.keys().cloned().collect(),
@@ -184,14 +193,14 @@ impl Keepers {
             registers: Box::new(SalesRule),
             body_bytes_max: 0,
         });
-        let subscription = Subscription {
+        let mut subscription = Subscription {
             filter,
             start: Start::Earliest,
-            takes_over,
+            takes_over: false,
             members: Members::All,
             wants_erasures: false,
         };
-        let take = Take {
+        let mut take = Take {
             max: 100,
             wait: Duration::from_secs(15),
             lease: Duration::from_secs(60),
@@ -199,6 +208,7 @@ impl Keepers {
             is_ordered: false,
             worker: None,
         };
+        adjust(&mut subscription, &mut take);
         match self.ask(keeper, Request::Take(subscription, take))? {
             Reply::Batch(batch) => Ok(batch),
             other => panic!("unexpected {other:?}"),
@@ -311,6 +321,24 @@ fn a_takeover_from_a_running_keeper_does_not_repeat_what_is_acknowledged_there_a
     };
     assert!(matches!(keepers.ask(OUTSIDER, settle), Ok(Reply::Settled(true))));
     assert_eq!(keepers.process(MEMBER, false), BTreeSet::from([describe(PARIS.0, 1)]));
+}
+
+#[test]
+fn a_member_that_replaces_an_outsider_does_not_repeat_what_was_just_acknowledged_there() {
+    let mut keepers = Keepers::serving();
+    keepers.publish(BERLIN, 1);
+    let held = keepers.take(OUTSIDER, true).expect("the keeper serves");
+    let settle = Request::Settle {
+        batch: held.id.expect("the batch has events"),
+        results: BatchResults::Counts { processed: 1, failed: 0 },
+        reason: String::new(),
+        then: AfterResults::Continue,
+    };
+    assert!(matches!(keepers.ask(OUTSIDER, settle), Ok(Reply::Settled(true))));
+
+    let members = Members::These(BTreeSet::from([IDS[MEMBER]]));
+    let batch = keepers.take_with(MEMBER, |subscription, _| subscription.members = members);
+    assert_eq!(batch.expect("the member serves").events.len(), 0);
 }
 
 #[test]
