@@ -61,7 +61,7 @@ impl Parking {
         let dropped: BTreeSet<TxId> =
             self.queued.extract_if(.., |id| state_of(id) == ParkedState::Gone).collect();
         if !dropped.is_empty() {
-            queue.remove(|job| job.item.id().is_some_and(|id| dropped.contains(&id)));
+            remove_dropped(queue, &dropped);
         }
         let listed = || replica.parked.present().map(|(id, _)| *id);
         // The stored list lacks the entries that are still being written, so counting it now would overstate
@@ -172,6 +172,16 @@ impl Parking {
         }
         self.queued.remove(&id);
     }
+}
+
+/// Takes dropped transactions out of the queue. A named worker that has one keeps a reservation for it,
+/// because a simultaneous retry at another peer can win against the drop while the worker still runs it.
+fn remove_dropped(queue: &mut WorkQueue<QueuedEvent>, dropped: &BTreeSet<TxId>) {
+    let dropped_id = |job: &Job<QueuedEvent>| job.item.id().filter(|id| dropped.contains(id));
+    for (_, lease) in queue.leases_mut().filter(|(_, lease)| lease.holder.is_some()) {
+        lease.reserved.extend(lease.jobs.iter().filter_map(|(index, job)| Some((*index, dropped_id(job)?))));
+    }
+    queue.remove(|job| dropped_id(job).is_some());
 }
 
 /// Stores changed entries of a cursor's list of parked transactions, each dated so that it wins against the

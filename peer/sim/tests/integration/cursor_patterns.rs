@@ -10,6 +10,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::RetentionLimits;
+use sorcha_peer_core::failover::{ParkedEntry, ParkedState};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree::Body;
@@ -17,6 +18,7 @@ use sorcha_peer_core::types::{Now, PeerId, Time, WallTime};
 use sorcha_peer_cursors::{
     AfterResults, Batch, BatchResults, CursorError, CursorService, Event, Filter, Input, Members, Output,
     PeerHealth, RegisterRule, Reply, Request, RequestId, RetryPolicy, Start, Subscription, Take,
+    WorkerReport,
 };
 use sorcha_peer_sim::cursor_host::CursorStorage;
 use sorcha_peer_sim::disk::{Disk, Write, read_log};
@@ -339,6 +341,49 @@ fn a_member_that_replaces_an_outsider_does_not_repeat_what_was_just_acknowledged
     let members = Members::These(BTreeSet::from([IDS[MEMBER]]));
     let batch = keepers.take_with(MEMBER, |subscription, _| subscription.members = members);
     assert_eq!(batch.expect("the member serves").events.len(), 0);
+}
+
+#[test]
+fn a_retry_that_wins_against_a_drop_stays_with_the_worker_that_runs_it() {
+    let mut keepers = Keepers::serving();
+    let take_as = |keepers: &mut Keepers, name: &str| {
+        let batch = keepers.take_with(MEMBER, |subscription, take| {
+            subscription.takes_over = true;
+            take.policy.park_after = 1;
+            take.worker = Some(WorkerReport { name: name.into(), slots: 1, free: 1, held: 0, problem: None });
+        });
+        batch.expect("the keeper serves")
+    };
+    let fail = |keepers: &mut Keepers, batch: &Batch| {
+        let settle = Request::Settle {
+            batch: batch.id.expect("the batch has events"),
+            results: BatchResults::Counts { processed: 0, failed: 1 },
+            reason: String::new(),
+            then: AfterResults::Continue,
+        };
+        assert!(matches!(keepers.ask(MEMBER, settle), Ok(Reply::Settled(true))));
+    };
+    keepers.publish(BERLIN, 1);
+    let first = take_as(&mut keepers, "a");
+    fail(&mut keepers, &first);
+    let replica = keepers.disks[MEMBER].store.cursors.replica(CURSOR).expect("the cursor exists");
+    let (id, entry) = replica.parked.present().next().expect("the transaction is parked");
+    let set_state = |keepers: &mut Keepers, state: ParkedState| {
+        let entries = vec![(*id, ParkedEntry { state, ..entry.clone() })];
+        assert!(matches!(keepers.ask(MEMBER, Request::SetParked(entries)), Ok(Reply::Done)));
+    };
+
+    set_state(&mut keepers, ParkedState::Retrying);
+    let running = take_as(&mut keepers, "a");
+    assert_eq!(running.events.len(), 1);
+    for state in [ParkedState::Gone, ParkedState::Retrying] {
+        set_state(&mut keepers, state);
+        assert_eq!(take_as(&mut keepers, "b").events.len(), 0, "{state:?}");
+    }
+    fail(&mut keepers, &running);
+    let replica = keepers.disks[MEMBER].store.cursors.replica(CURSOR).expect("the cursor exists");
+    let states: Vec<ParkedState> = replica.parked.present().map(|(_, entry)| entry.state).collect();
+    assert_eq!(states, [ParkedState::Parked], "the worker's result counts for the second retry");
 }
 
 #[test]
