@@ -295,11 +295,18 @@ impl ConsumerGroup {
         self.deadline = self.find_deadline(cx.now.time);
     }
 
-    /// Ends the leases that have expired, and notes which workers had them.
+    /// Ends the leases that have expired, and notes which workers had them. Once the group has lost the
+    /// cursor, an expiry is no failure, because the workers renew their leases at the next server.
     pub(crate) fn expire(&mut self, cx: &mut Context<'_>) {
         let now = cx.now.time;
-        let leases = self.pending.queue.leases().map(|(_, lease)| lease);
-        for lease in leases.filter(|lease| lease.until <= now && lease.count_open() > 0) {
+        let expired = self.pending.queue.leases().filter(|(_, lease)| lease.until <= now);
+        if !self.pending.session.is_current(cx.store) {
+            for number in expired.map(|(number, _)| number).collect::<Vec<_>>() {
+                self.pending.queue.revoke(number);
+            }
+            return;
+        }
+        for (_, lease) in expired.filter(|(_, lease)| lease.count_open() > 0) {
             let Some(holder) = &lease.holder else { continue };
             self.workers.note_expiry(&holder.name, lease.until);
             let cursor = &self.pending.session.name;

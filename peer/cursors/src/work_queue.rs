@@ -228,7 +228,7 @@ impl<T> WorkQueue<T> {
         Some(self.apply(batch, report, reason, now))
     }
 
-    /// Takes back a batch that has not reached its consumer.
+    /// Takes back a batch without counting a failure, for example if it has not reached its consumer.
     pub(crate) fn revoke(&mut self, batch: u64) {
         if let Some(lease) = self.leases.remove(&batch) {
             self.give_back(lease.into_jobs());

@@ -1,6 +1,6 @@
 //! Tests the failover of a cursor with a pattern, between two real cursor services on simulated disks. Only
-//! the first keeper is a member of all registers that the pattern matches. The last test gives a keeper a
-//! new disk.
+//! the first keeper is a member of all registers that the pattern matches. The later tests cover takeovers,
+//! parked transactions and a keeper with a new disk.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -384,6 +384,22 @@ fn a_retry_that_wins_against_a_drop_stays_with_the_worker_that_runs_it() {
     let replica = keepers.disks[MEMBER].store.cursors.replica(CURSOR).expect("the cursor exists");
     let states: Vec<ParkedState> = replica.parked.present().map(|(_, entry)| entry.state).collect();
     assert_eq!(states, [ParkedState::Parked], "the worker's result counts for the second retry");
+}
+
+#[test]
+fn a_lease_that_ends_at_the_previous_keeper_parks_nothing() {
+    let mut keepers = Keepers::serving();
+    keepers.publish(BERLIN, 1);
+    let left_behind = keepers.take_with(OUTSIDER, |subscription, take| {
+        subscription.takes_over = true;
+        take.policy.park_after = 1;
+        take.lease = Duration::from_secs(2);
+    });
+    assert_eq!(left_behind.expect("the keeper serves").events.len(), 1);
+    assert_eq!(keepers.take(MEMBER, true).expect("the keeper serves").events.len(), 1);
+    keepers.run(30);
+    let replica = keepers.disks[MEMBER].store.cursors.replica(CURSOR).expect("the cursor exists");
+    assert_eq!(replica.parked.present().count(), 0);
 }
 
 #[test]
