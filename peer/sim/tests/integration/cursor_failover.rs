@@ -120,6 +120,13 @@ fn a_success_that_is_ahead_of_the_reader_survives_a_hand_over() {
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, workers die with large batches, and retention removes a suspect that waits for its turn.
+#[test]
+fn a_suspect_that_outlasts_the_retention_is_a_true_gap() {
+    let report = run(961_002_552, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// Asserts that one of the first seeds catches an injected fault.
 fn assert_caught(injected: InjectedFault) {
     let report = run(1, 20, Some(injected));

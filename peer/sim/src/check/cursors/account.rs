@@ -79,6 +79,8 @@ pub(super) struct Account {
     /// outlast a life.
     pub(super) dropped: BTreeSet<usize>,
     pub(super) retried: BTreeSet<usize>,
+    /// The transactions that a named worker held when it died or stopped renewing their lease.
+    pub(super) suspects: BTreeSet<usize>,
     /// The erasures that a subscriber has got, by their marks.
     pub(super) erasures: BTreeSet<u64>,
 }

@@ -246,7 +246,10 @@ impl CursorChecker {
                     (Property::RepeatsAreBounded, self.find_wrong_repeat(at, name, source, index)?)
                 }
             }
-            Event::Gap(run, GapCause::Removed) if self.is_expired_retry(name, source, *run, store) => {
+            Event::Gap(run, GapCause::Removed)
+                if self.is_expired_retry(name, source, *run, store)
+                    || self.are_expired_suspects(name, source, *run, store) =>
+            {
                 self.count("gaps after retention");
                 return None;
             }
@@ -274,6 +277,22 @@ impl CursorChecker {
         let is_owed =
             |index: &usize| account.retried.contains(index) && !record.acknowledged.contains_key(index);
         from == to && removed.first().is_some_and(is_owed)
+    }
+
+    /// Whether a gap consists of suspects that were neither acknowledged, parked nor dropped. Workers run
+    /// them one at a time, so those of a large batch can outlast the retention.
+    fn are_expired_suspects(&self, name: &str, source: &Source, (from, to): Run, store: &Store) -> bool {
+        let account = &self.accounts[name];
+        let Some(record) = account.identities.get(&source.tenure.identity) else { return false };
+        let replica = store.cursors.replica(name).unwrap_or_default();
+        let is_owed = |index: &usize| {
+            account.suspects.contains(index)
+                && !record.acknowledged.contains_key(index)
+                && !account.dropped.contains(index)
+                && !replica.parked.present().any(|(id, _)| self.catalog.index_of(id) == Some(*index))
+        };
+        let removed = self.catalog.indices(store.log.removed_within((from, to)));
+        removed.len() as u64 == to - from + 1 && removed.iter().all(is_owed)
     }
 
     /// Describes a delivery if it repeats an acknowledged transaction without an excuse.
@@ -338,6 +357,12 @@ impl CursorChecker {
     pub fn note_retried(&mut self, name: &str, id: &TxId) {
         let index = self.catalog.index_of(id);
         self.account(name).retried.extend(index);
+    }
+
+    /// A named worker stops renewing the lease of a transaction.
+    pub fn note_suspect(&mut self, name: &str, id: &TxId) {
+        let index = self.catalog.index_of(id);
+        self.account(name).suspects.extend(index);
     }
 
     fn account(&mut self, name: &str) -> &mut Account {

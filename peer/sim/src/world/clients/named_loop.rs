@@ -272,6 +272,7 @@ impl NamedRun<'_> {
         batch.has_lapsed = true;
         let ids: Vec<_> = batch.events.iter().filter_map(|(delivery, _)| delivery.id()).collect();
         for id in ids {
+            self.state.observe_cursors(|checker, _| checker.note_suspect(&self.worker.cursor.name, &id));
             self.note(|checker, cursor, worker| checker.note_end(cursor, id, worker));
         }
     }
