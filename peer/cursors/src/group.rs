@@ -23,6 +23,7 @@ use crate::error::CursorError;
 use crate::event::RequestId;
 use crate::expiry_log::ExpiryLog;
 use crate::lease::{BatchId, BatchResults};
+use crate::limits::fails_over;
 use crate::parking::LOOK_UP_INTERVAL;
 use crate::pending_events::PendingEvents;
 use crate::read_ahead::count_room;
@@ -68,7 +69,7 @@ pub(crate) struct ConsumerGroup {
     /// The last consumer heard from has said that it stops or has cancelled its request, or the leases were
     /// released.
     has_left: bool,
-    /// When `advance` has to run next.
+    /// When the waiting consumers next need `advance`.
     deadline: Option<Time>,
 }
 
@@ -372,8 +373,8 @@ impl ConsumerGroup {
         waiter.since + waiter.trial_age.map_or(wait, |age| age.max(TRIAL_WAIT_MIN).min(wait))
     }
 
-    /// When `advance` has to run next. `None` while no consumer waits, so a consumer can still extend a lease
-    /// that has just run out.
+    /// When the waiting consumers next need `advance`. `None` while none waits, so a consumer can still
+    /// extend a lease that has just run out.
     fn find_deadline(&self, now: Time) -> Option<Time> {
         self.waiters.front()?;
         let mut times = vec![now + LOOK_UP_INTERVAL];
@@ -391,8 +392,10 @@ impl ConsumerGroup {
         times.into_iter().filter(|time| *time > now).chain(self.pending.queue.next_expiry()).min()
     }
 
+    /// When `advance` has to run next. Successes are shared even while no consumer waits.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.deadline
+        let look_up = self.pending.resumption.next_look_up().filter(|_| fails_over(&self.session().name));
+        self.deadline.into_iter().chain(look_up).min()
     }
 
     pub(crate) fn has_waiters(&self) -> bool {

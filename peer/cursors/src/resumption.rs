@@ -169,6 +169,11 @@ impl Resumption {
         due
     }
 
+    /// When [`Self::take_look_ups`] next returns something.
+    pub(crate) fn next_look_up(&self) -> Option<Time> {
+        self.successes.values().filter_map(|success| success.look_up_at).min()
+    }
+
     /// Notes that the store has a transaction from [`Self::take_look_ups`].
     pub(crate) fn note_found(&mut self, id: TxId) {
         if let Some(success) = self.successes.get_mut(&id) {

@@ -120,6 +120,14 @@ fn a_success_that_is_ahead_of_the_reader_survives_a_hand_over() {
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, a transaction reaches a keeper with a new disk just after its success. The worker asks for
+/// nothing more before that keeper crashes.
+#[test]
+fn a_success_is_shared_while_no_consumer_waits() {
+    let report = run(963_000_705, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// In this seed, workers die with large batches, and retention removes a suspect that waits for its turn.
 #[test]
 fn a_suspect_that_outlasts_the_retention_is_a_true_gap() {
