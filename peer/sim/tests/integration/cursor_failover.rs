@@ -128,6 +128,13 @@ fn a_success_is_shared_while_no_consumer_waits() {
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, a worker resumes a private transaction at a keeper that learns of the register 100 s later.
+#[test]
+fn a_success_at_a_keeper_that_does_not_know_the_register_may_be_repeated() {
+    let report = run(962_001_305, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// In this seed, workers die with large batches, and retention removes a suspect that waits for its turn.
 #[test]
 fn a_suspect_that_outlasts_the_retention_is_a_true_gap() {

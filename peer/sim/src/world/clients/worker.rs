@@ -206,8 +206,19 @@ impl Worker {
             .observe_cursors(|checker, _| checker.note_handled(&self.cursor.name, source, &delivery.receipt));
     }
 
-    /// A keeper has confirmed the acknowledgement of an event.
+    /// A keeper has confirmed the acknowledgement of an event. That does not count for a resumed transaction
+    /// of a private register that the keeper does not know, because only members store progress in it.
     pub(super) fn note_acknowledged(&self, state: &mut State, source: &Source, delivery: &Delivery) {
+        if let Event::Transaction { stored, .. } = &delivery.event
+            && stored.envelope.header().private.is_some()
+            && state.machines[source.disk.keeper]
+                .disk
+                .store
+                .private_id(&stored.envelope.header().register)
+                .is_none()
+        {
+            return;
+        }
         let now = state.now;
         let name = &self.cursor.name;
         state.observe_cursors(|checker, _| checker.note_acknowledged(now, name, source, &delivery.receipt));
