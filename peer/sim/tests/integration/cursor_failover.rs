@@ -135,6 +135,14 @@ fn a_success_at_a_keeper_that_does_not_know_the_register_may_be_repeated() {
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, a second retry wins against the success of the first, and retention then removes the
+/// transaction.
+#[test]
+fn a_second_retry_that_outlasts_the_retention_is_a_true_gap() {
+    let report = run(962_004_593, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// In this seed, workers die with large batches, and retention removes a suspect that waits for its turn.
 #[test]
 fn a_suspect_that_outlasts_the_retention_is_a_true_gap() {

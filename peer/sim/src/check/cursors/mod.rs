@@ -274,8 +274,17 @@ impl CursorChecker {
         let account = &self.accounts[name];
         let Some(record) = account.identities.get(&source.tenure.identity) else { return false };
         let removed = self.catalog.indices(store.log.removed_within((from, to)));
-        let is_owed =
-            |index: &usize| account.retried.contains(index) && !record.acknowledged.contains_key(index);
+        let replica = store.cursors.replica(name).unwrap_or_default();
+        // A retry at another keeper can win against the success of an earlier retry.
+        let is_retrying = |index: usize| {
+            replica.parked.present().any(|(id, entry)| {
+                entry.state == ParkedState::Retrying && self.catalog.index_of(id) == Some(index)
+            })
+        };
+        let is_owed = |index: &usize| {
+            account.retried.contains(index)
+                && (!record.acknowledged.contains_key(index) || is_retrying(*index))
+        };
         from == to && removed.first().is_some_and(is_owed)
     }
 
