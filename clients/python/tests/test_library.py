@@ -27,6 +27,7 @@ import uuid
 from sorcha import AsyncPeer, Closed, Peer, Pending, Refused, Unavailable, UsageError
 from sorcha.connect_timeout import ConnectTimeout
 from sorcha.connection import Connection
+from sorcha.duration import to_seconds
 from sorcha.endpoint import Endpoint, Settings
 from sorcha.route import Route
 from sorcha.runtime import Stop
@@ -444,6 +445,15 @@ class BlockingTest(unittest.TestCase):
             self.peer.move_cursor(self.name, "earliest", patience=minute)
         self.peer.consume(self.name, self.name, handler=lambda _: self.peer.close(), **terms)
         self.assertEqual(self.peer.cursor(self.name, patience=minute).behind, 3)
+
+    def test_a_duration_may_be_a_text_and_a_wrong_one_is_named(self):
+        for text in ("5400", "5.4e3", "5400s", " 90 M ", "5400000ms", "1.5h", "0.0625d"):
+            self.assertEqual(to_seconds(text), 5400, text)
+        with self.peer.fetch(self.name, self.name, size=1, lease="30s", timeout="1m") as batch:
+            self.assertEqual(len(batch), 1)
+        for lease in ("", "s", "2 months", "1m30s"):
+            with self.assertRaisesRegex(ValueError, f"{lease!r} is no duration"):
+                self.peer.fetch(self.name, self.name, lease=lease)
 
     def test_only_an_empty_list_of_registers_causes_a_warning(self):
         def fetch(**selection):

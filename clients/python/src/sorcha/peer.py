@@ -36,7 +36,8 @@ class Peer(Client):
     """The peer at `HOST:PORT`, or the peers at one or more `https://HOST:PORT` with commas between them.
 
     `token_file` is read for each request, so the token may change. With `ca` (PEM text) or `ca_file`, only these roots
-    are trusted. Any number of threads may use one `Peer`. A duration is a number of seconds or a `timedelta`.
+    are trusted. Any number of threads may use one `Peer`. A duration is a number of seconds, a `timedelta`,
+    or a text such as "30s".
     """
 
     @property
