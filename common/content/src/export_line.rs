@@ -166,6 +166,11 @@ pub fn detect_export(body: &[u8]) -> Option<ExportKind> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
 
     #[test]
@@ -223,6 +228,31 @@ mod tests {
             let mut read: ExportLine = serde_json::from_str(line).unwrap();
             assert_eq!((read.text.is_some(), read.private, &read.headers), (is_text, true, &headers));
             assert_eq!(read.take_body().unwrap(), body);
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(43), ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_line_returns_whole_and_is_refused_if_it_is_cut_off(
+            body in prop_oneof![vec(any::<u8>(), 0..40), ".{0,40}".prop_map(String::into_bytes)],
+            headers in btree_map("text|body|private|.{1,4}", ".{0,8}", 0..4),
+            cut: Index,
+        ) {
+            let origin = "spiffe://acme/net/till".to_owned();
+            let transaction =
+                Transaction { origin, body: body.into(), headers, private: true, ..Transaction::default() };
+            let mut written = Vec::new();
+            write_line(&mut written, &transaction).unwrap();
+            let mut read: ExportLine = serde_json::from_slice(&written).unwrap();
+            prop_assert_eq!(read.take_body().unwrap(), transaction.body);
+            prop_assert_eq!(read.headers, transaction.headers);
+            prop_assert_eq!(detect_export(&written), Some(ExportKind::Private));
+
+            let beginning = &written[..cut.index(written.len() - 1)];
+            prop_assert!(serde_json::from_slice::<ExportLine>(beginning).is_err());
+            prop_assert_ne!(detect_export(beginning), Some(ExportKind::Open));
         }
     }
 }

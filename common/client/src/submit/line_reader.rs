@@ -150,6 +150,11 @@ fn is_utf8(units: &[u16]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
 
     fn read_all(file: &[u8]) -> Result<Vec<(u64, String)>, String> {
@@ -193,6 +198,36 @@ mod tests {
         ] {
             let error = read_all(&file).unwrap_err();
             assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(41), ..ProptestConfig::default() })]
+
+        #[test]
+        fn any_text_gives_its_lines_however_it_is_saved(
+            lines in vec("\\PC{0,12}|[ \t]{0,2}", 0..8),
+            end in select(&["\n", "\r\n", "\r"][..]),
+            has_last_end: bool,
+        ) {
+            let numbered = (1..).zip(lines.iter().cloned());
+            let expected: Vec<_> = numbered.filter(|(_, line)| !line.trim().is_empty()).collect();
+            let text = format!("{MARK}{}{}", lines.join(end), if has_last_end { end } else { "" });
+            for file in [to_utf16(&text, u16::to_le_bytes), to_utf16(&text, u16::to_be_bytes), text.into()] {
+                prop_assert_eq!(read_all(&file), Ok(expected.clone()));
+            }
+        }
+
+        #[test]
+        fn any_bytes_give_an_error_or_whole_lines_in_order(
+            mark in select(vec![&b""[..], b"\xff\xfe", b"\xfe\xff", b"\xef\xbb\xbf"]),
+            bytes in vec(select(&b"\0\n\r\x1a a\xc3\xa4\xd8\xdc\xfe\xff"[..]), 0..12),
+        ) {
+            let lines = read_all(&[mark, &bytes].concat()).unwrap_or_default();
+            prop_assert!(lines.is_sorted_by(|earlier, later| earlier.0 < later.0));
+            for (_, line) in lines {
+                prop_assert!(!line.trim().is_empty() && !line.contains(['\0', '\n']), "{:?}", line);
+            }
         }
     }
 }
