@@ -159,7 +159,8 @@ pub(crate) struct Lease<T> {
     /// The name by which the worker knows the batch, if the worker has resumed it.
     pub(crate) resumed: Option<BatchId>,
     /// Transactions that the worker is running, and whose jobs are not in this lease: the peer has not read
-    /// them yet, another consumer has them, or they were dropped. Each comes with its index in the batch.
+    /// them yet, another consumer has them, or an administrator has parked or dropped them. Each comes with
+    /// its index in the batch.
     pub(crate) reserved: Vec<(usize, TxId)>,
 }
 

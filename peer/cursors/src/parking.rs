@@ -61,7 +61,8 @@ impl Parking {
         let dropped: BTreeSet<TxId> =
             self.queued.extract_if(.., |id| state_of(id) == ParkedState::Gone).collect();
         if !dropped.is_empty() {
-            remove_dropped(queue, &dropped);
+            // A simultaneous retry at another peer can still win against the drop.
+            remove_reserving(queue, &dropped);
         }
         let listed = || replica.parked.present().map(|(id, _)| *id);
         // The stored list lacks the entries that are still being written, so counting it now would overstate
@@ -174,14 +175,17 @@ impl Parking {
     }
 }
 
-/// Takes dropped transactions out of the queue. A named worker that has one keeps a reservation for it,
-/// because a simultaneous retry at another peer can win against the drop while the worker still runs it.
-fn remove_dropped(queue: &mut WorkQueue<QueuedEvent>, dropped: &BTreeSet<TxId>) {
-    let dropped_id = |job: &Job<QueuedEvent>| job.item.id().filter(|id| dropped.contains(id));
+/// Takes transactions out of the queue that a retry may bring back. A named worker that is running one keeps
+/// a reservation for it, so that the retry goes to no other worker meanwhile.
+pub(crate) fn remove_reserving(
+    queue: &mut WorkQueue<QueuedEvent>,
+    ids: &BTreeSet<TxId>,
+) -> Vec<Job<QueuedEvent>> {
+    let removed_id = |job: &Job<QueuedEvent>| job.item.id().filter(|id| ids.contains(id));
     for (_, lease) in queue.leases_mut().filter(|(_, lease)| lease.holder.is_some()) {
-        lease.reserved.extend(lease.jobs.iter().filter_map(|(index, job)| Some((*index, dropped_id(job)?))));
+        lease.reserved.extend(lease.jobs.iter().filter_map(|(index, job)| Some((*index, removed_id(job)?))));
     }
-    queue.remove(|job| dropped_id(job).is_some());
+    queue.remove(|job| removed_id(job).is_some())
 }
 
 /// Stores changed entries of a cursor's list of parked transactions, each dated so that it wins against the

@@ -14,7 +14,7 @@ use crate::diagnosis::Diagnosis;
 use crate::effects::{Context, GroupRead, ReadPurpose};
 use crate::event::RequestId;
 use crate::limits::fails_over;
-use crate::parking::Parking;
+use crate::parking::{Parking, remove_reserving};
 use crate::queued_event::QueuedEvent;
 use crate::read_ahead::ReadAhead;
 use crate::reader::{Event, GapCause, Reader};
@@ -176,13 +176,16 @@ impl PendingEvents {
         self.refresh_parked(cx);
         let room = if action == SetAside::Park { self.queue.parking_room } else { usize::MAX };
         let chosen: BTreeSet<TxId> = self.failing_ids().filter(|id| ids.contains(id)).take(room).collect();
-        let jobs = self.queue.remove(|job| job.item.id().is_some_and(|id| chosen.contains(&id)));
         match action {
             SetAside::Park => {
+                let jobs = remove_reserving(&mut self.queue, &chosen);
                 self.queue.parking_room -= chosen.len();
                 self.parking.park(cx, &mut self.session, jobs);
             }
-            SetAside::Drop => self.acknowledge(cx, jobs.into_iter().map(|job| job.item).collect()),
+            SetAside::Drop => {
+                let jobs = self.queue.remove(|job| job.item.id().is_some_and(|id| chosen.contains(&id)));
+                self.acknowledge(cx, jobs.into_iter().map(|job| job.item).collect());
+            }
         }
         let reply = Reply::SetAside { count: chosen.len(), remaining: self.failing_ids().count() };
         self.session.save(cx, Some((id, reply)));

@@ -133,6 +133,27 @@ async fn a_retry_does_not_run_beside_the_delivery_of_a_moved_cursor() {
 }
 
 #[tokio::test]
+async fn a_transaction_that_is_parked_by_hand_and_retried_stays_with_the_worker_that_runs_it() {
+    for is_retried in [true, false] {
+        let peer = start_with_orders(1).await;
+        let take = "take?parkAfter=9&backoff=1ms";
+        let failed = post(&peer, &format!("{take}&wait=20s&worker=a")).await;
+        let running =
+            post(&peer, &format!("{take}&wait=20s&worker=a&results=f&done={}", name(&failed))).await;
+        assert_eq!(ids(&running), ids(&failed));
+        post(&peer, "failing/park?all=true").await;
+        assert_eq!(cursor(&peer).await["parked"], 1);
+        if is_retried {
+            post(&peer, &format!("parked/retry?id={}", ids(&failed)[0])).await;
+        }
+        assert_eq!(name(&post(&peer, &format!("{take}&wait=500ms&worker=b")).await), "");
+        post(&peer, &format!("take?max=0&worker=a&done={}", name(&running))).await;
+        let shown = cursor(&peer).await;
+        assert!(shown["behind"] == 0 && shown["parked"] == 0, "the success counts: {shown}");
+    }
+}
+
+#[tokio::test]
 async fn after_a_crash_each_suspect_runs_alone_and_only_the_killer_is_parked() {
     let peer = start_with_orders(3).await;
     let take = "take?slots=8&parkAfter=1";
