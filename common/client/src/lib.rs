@@ -17,6 +17,7 @@ pub mod export;
 pub mod get;
 mod headers;
 pub mod ids;
+mod lag;
 pub mod links;
 pub mod members;
 mod meter;

@@ -10,6 +10,7 @@ use sorcha_proto::v1::{DeliveryWait, GetStatusRequest, ListRegistersRequest, Reg
 use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, PeerConnector, TIMEOUT_DEFAULT};
+use crate::lag::find_lag;
 use crate::wait_until;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -88,17 +89,12 @@ async fn read_state(
 
 /// Why the peer is not in sync; `None` if it is.
 fn find_obstacle(status: &Status, registers: &[RegisterInfo]) -> Option<String> {
-    let lagging = registers.iter().find(|register| register.is_member && !register.caught_up);
     if status.peers_linked == 0 {
         Some("the peer is not connected to any other peer".to_owned())
     } else if !status.delivery_waits.is_empty() {
         Some(format!("undelivered: {}", escape::text(&describe_deliveries(status))))
-    } else if status.confined_to_lan {
-        Some("the peer is connected only to peers on its own LAN".to_owned())
-    } else if !status.caught_up {
-        Some("the peer has not caught up with the other peers".to_owned())
-    } else if let Some(register) = lagging {
-        Some(format!("the peer has not caught up in {}", escape::text(&register.name)))
+    } else if let Some(lag) = find_lag(status, registers) {
+        Some(lag.to_string())
     } else if status.outbox > 0 {
         Some(format!("no other peer has confirmed {} in the outbox", count(status.outbox, "transaction")))
     } else {

@@ -8,7 +8,8 @@ use sorcha_e2e::client::{SOON, await_answer, await_answer_within, await_count, g
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{await_linked, bootstrap, network, start_linked};
 use sorcha_e2e::process::Process;
-use sorcha_e2e::wait;
+use sorcha_e2e::small_disk::SmallDisk;
+use sorcha_e2e::{skip, wait};
 
 use crate::joining::{manage, prepare_machine, set_up};
 
@@ -143,4 +144,25 @@ fn removing_the_office_from_the_network_ends_the_wait() -> anyhow::Result<()> {
 
     manage(issuer, &["remove", "office"])?.ok()?;
     await_synced(till)
+}
+
+#[test]
+fn a_till_without_room_for_a_transaction_is_not_in_sync() -> anyhow::Result<()> {
+    let [office, till] = &network(["office", "till"])?;
+    fs::create_dir_all(till.state())?;
+    let Some(disk) = SmallDisk::mount(&till.state(), 64) else {
+        skip!("a_till_without_room_for_a_transaction_is_not_in_sync", "mounting a tmpfs needs root");
+    };
+    let _running = start_linked([office, till])?;
+    await_synced(till)?;
+    let filler = disk.fill(16 << 20)?;
+    submit(office, "prices", &vec![7; 20 << 20])?;
+    await_answer(till, "/v1/status", |status| status["room"]["unfetchedBodyBytes"].as_u64() > Some(0))?;
+    ensure_times_out(till, "wait --synced --timeout 2s", "disk is full")?;
+    let exported = till.cli(&["export"])?.ok()?;
+    ensure!(exported.err.contains("disk is full"), "{exported:?}");
+
+    fs::remove_file(filler)?;
+    await_synced(till)?;
+    await_count(till, 1)
 }

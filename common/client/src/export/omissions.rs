@@ -1,11 +1,11 @@
 //! Warns of transactions that an export lacks, or may lack, because its peer does not hold them.
 
 use sorcha_cli::text::count;
-use sorcha_proto::v1::status::State;
 use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, SubscribeOpen};
 use sorcha_registers::wildcard::matches_pattern;
 
 use crate::client::{Client, is_before_0_3_0};
+use crate::lag::find_lag;
 use crate::register_list::LIST_BYTES_MAX;
 
 /// Reasons to think that other peers hold more of the requested registers than this one.
@@ -24,11 +24,9 @@ fn describe_doubts(status: &Status, private: &[RegisterInfo], request: &Subscrib
     };
     let mut requested = private.iter().filter(|register| is_requested(&register.name));
     let mut doubts = Vec::new();
-    let is_behind = requested.clone().any(|register| register.is_member && !register.caught_up);
-    if status.state() == State::Offline || !status.caught_up || is_behind {
-        let state = if status.state() == State::Offline { "was offline" } else { "had not caught up" };
+    if let Some(lag) = find_lag(status, requested.clone()) {
         doubts.push(format!(
-            "the peer {state}, so the export may lack transactions of other peers: run `wait --synced`, and export again"
+            "{lag}, so the export may lack transactions of other peers: run `wait --synced`, and export again"
         ));
     }
     if let Some(register) = requested.find(|register| !register.is_member) {
@@ -92,6 +90,8 @@ impl Omissions {
 
 #[cfg(test)]
 mod tests {
+    use sorcha_proto::v1::status::State;
+
     use super::*;
 
     #[test]
@@ -103,7 +103,9 @@ mod tests {
         };
         let sales = [RegisterInfo { name: "acme/sales".into(), is_member: true, ..RegisterInfo::default() }];
         assert_eq!(describe_doubts(&synced, &sales, &request("news*")), [""; 0]);
-        assert!(describe_doubts(&synced, &sales, &request("acme/*"))[0].contains("had not caught up"));
+        assert!(
+            describe_doubts(&synced, &sales, &request("acme/*"))[0].contains("not caught up in acme/sales")
+        );
         let behind = Status { caught_up: false, ..synced };
         assert!(describe_doubts(&behind, &[], &request("news*"))[0].contains("wait --synced"));
     }

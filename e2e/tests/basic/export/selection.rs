@@ -54,7 +54,7 @@ fn an_export_at_a_peer_without_its_network_has_a_warning() -> anyhow::Result<()>
     assert_eq!(export_texts(&till, "")?.len(), 100);
     till_running.stop()?;
     await_answer(&office, "/v1/status", |status| status["state"] == "offline")?;
-    ensure_ends(&office, "sorcha-peer export", 0, "the peer was offline")
+    ensure_ends(&office, "sorcha-peer export", 0, "the peer is offline")
 }
 
 #[test]
