@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{AckMode, CursorState, Progress, Run};
+use sorcha_peer_core::delivery::{AckMode, CursorState, Progress, Run, RunSet};
 use sorcha_peer_core::failover::{
     AcknowledgedNumbers, Claim, CursorChange, CursorIdentity, CursorReplica, FilterHistory, ParkedEntry,
 };
@@ -58,7 +58,7 @@ pub(crate) struct Session {
     has_saved_holes: bool,
     history: FilterHistory,
     /// The positions that are held back for an earlier filter.
-    held: Vec<Run>,
+    held: RunSet,
     /// Changes of the replica that are not durable yet.
     unsaved: Option<CursorReplica>,
     /// The first write that contains all of `unsaved`; `None` if none was requested since the last change.
@@ -85,7 +85,7 @@ impl Session {
             has_saved_holes: !state.ahead.is_empty(),
             progress: Progress::new(state, mode),
             history: replica.history.clone(),
-            held: Vec::new(),
+            held: RunSet::default(),
             unsaved: None,
             saving: None,
         }
@@ -176,10 +176,7 @@ impl Session {
         if self.held.is_empty() && !is_overdue {
             cx.notify(Notice::HoldsBack(Arc::clone(&self.name)));
         }
-        match self.held.last_mut() {
-            Some((_, last)) if *last + 1 == run.0 => *last = run.1,
-            _ => self.held.push(run),
-        }
+        self.held.add(run);
         if is_overdue || self.held.len() > HELD_RUNS_MAX {
             self.stop_holding(cx)?;
         }
@@ -191,7 +188,7 @@ impl Session {
         cx.notify(Notice::Passes(Arc::clone(&self.name)));
         self.history.mark_passed(cx.now.wall);
         self.change_replica().history = self.history.clone();
-        std::mem::take(&mut self.held).into_iter().try_for_each(|run| self.skip(run))
+        std::mem::take(&mut self.held).iter().try_for_each(|run| self.skip(*run))
     }
 
     /// Acknowledges a delivery of a stream, and everything that the stream has sent before it.

@@ -3,6 +3,7 @@
 //! signatures.
 
 use sorcha_cli::Failure;
+use sorcha_peer_core::delivery::RunSet;
 use sorcha_proto::v1::ReadTransactionsRequest;
 
 use crate::calls::Peer;
@@ -53,7 +54,7 @@ pub(super) async fn find_signed_again(
             signed.extend(join_positions(pack.batch.transactions.iter().map(|one| one.position).filter(
                 |position| {
                     !outside.contains(position)
-                        && waiting.iter().any(|it| (it.after + 1..=it.until).contains(position))
+                        && waiting.iter().any(|name| (name.after + 1..=name.until).contains(position))
                 },
             )));
             after = pack.batch.until.max(after + 1);
@@ -62,14 +63,8 @@ pub(super) async fn find_signed_again(
     Ok(signed)
 }
 
-/// Joins the consecutive ones of these sorted positions.
+/// Joins consecutive positions.
 fn join_positions(positions: impl IntoIterator<Item = u64>) -> Vec<Stretch> {
-    let mut stretches: Vec<Stretch> = Vec::new();
-    for position in positions {
-        match stretches.last_mut() {
-            Some((_, until)) if *until + 1 == position => *until = position,
-            _ => stretches.push((position.saturating_sub(1), position)),
-        }
-    }
-    stretches
+    let runs: RunSet = positions.into_iter().collect();
+    runs.iter().map(|(first, last)| (first.saturating_sub(1), *last)).collect()
 }
