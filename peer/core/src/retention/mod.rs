@@ -18,7 +18,7 @@
 //! (`declared.rs`).
 //!
 //! `retention.privateAge` does not narrow a window: the peer still accepts an older transaction. It only does
-//! not fetch one, and deletes one that a full member holds (`durability/trimming/`).
+//! not fetch one, and deletes one that a full member holds (`may_trim_before`, `durability/trimming/`).
 
 mod declared;
 mod holder;
@@ -35,7 +35,7 @@ pub(crate) use self::holder::{CopyHolder, HolderRank};
 pub use self::holder::{Distance, KnownHolder};
 pub use self::limits::RetentionLimits;
 pub(crate) use self::stored_floor::{RunKind, StoredFloor};
-pub(crate) use self::window::{CopyValue, ExpiryCause, RetentionWindow, subtract};
+pub(crate) use self::window::{CopyValue, ExpiryCause, RetentionWindow, may_trim_before, subtract};
 
 /// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need
 /// not be exact to the second.

@@ -167,6 +167,12 @@ impl RetentionWindow {
     }
 }
 
+/// The publication time before which a peer with `retention.privateAge` may delete what a full member holds;
+/// `None` until the clock has been steady for long enough.
+pub(crate) fn may_trim_before(private_age: Duration, time: TimeBounds) -> Option<WallTime> {
+    time.trusted_for(private_age).map(|time| subtract(time.date(), private_age))
+}
+
 /// The time that lies `age` before `time`, but not before the Unix epoch.
 pub(crate) fn subtract(time: WallTime, age: Duration) -> WallTime {
     let age_ms = age.as_secs().saturating_mul(1000).saturating_add(age.subsec_millis().into());

@@ -25,7 +25,7 @@ use crate::data::register::{RegisterId, Selection};
 use crate::event::{Event, Output, RangeDetail, RangeQuery, RangeView, RetentionStep};
 use crate::links::{Links, Session};
 use crate::message::{Message, SyncBound};
-use crate::retention::{RUN_INTERVAL, subtract};
+use crate::retention::{RUN_INTERVAL, may_trim_before, subtract};
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUBLISHED_AHEAD_MS_MAX};
 use crate::types::{LinkId, OpId, PeerId, Time, TxId, WallTime};
 
@@ -279,7 +279,7 @@ impl Trimming {
         }
         pass.missing.take_if(|missing| missing.len() > MISSING_MAX);
         let age = find_trimming_age(pass.register, links, ctx).filter(|_| is_full && !confirmed.is_empty());
-        let cutoff = age.and_then(|age| Some(subtract(ctx.time_bounds().trusted_for(age)?.date(), age)));
+        let cutoff = age.and_then(|age| may_trim_before(age, ctx.time_bounds()));
         let Some(cutoff) = cutoff else { return ctx.wake_at(Timer::Trim, ctx.now.time) };
         // The store looks at every transaction before this time, so the time is no later than the page's end.
         let page_end = pass.next.map_or(u64::MAX, |next| next.published.as_unix_ms().saturating_add(1));
