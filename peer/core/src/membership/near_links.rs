@@ -95,7 +95,8 @@ impl NearLinks {
         let mut own = Vec::new();
         let mut nearest = BTreeMap::new();
         for session in links.active().filter(can_be_head) {
-            let (peer, Some(round_trip)) = (session.peer.id, session.rtt.smoothed()) else { continue };
+            let Some(round_trip) = session.rtt.smoothed() else { continue };
+            let peer = session.peer.id;
             if grid.row(&peer) == own_row {
                 own.push(round_trip);
             } else {

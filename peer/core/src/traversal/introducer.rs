@@ -23,7 +23,8 @@ const OBSERVE_PAUSE: Duration = Duration::from_secs(10);
 /// the answer names the other such peers, and on the first request those are told about the sender too.
 pub(super) fn report_address(link: LinkId, finds_neighbours: bool, net: &mut Topology<'_>) {
     let Some(session) = net.links.get_mut(link) else { return };
-    let (peer, Some(address)) = (session.peer.id, session.public_address()) else { return };
+    let Some(address) = session.public_address() else { return };
+    let peer = session.peer.id;
     let is_new = !session.traversal.finds_neighbours;
     session.traversal.finds_neighbours |= finds_neighbours;
     let mut others: Vec<_> = net

@@ -428,7 +428,8 @@ impl Punches {
     }
 
     pub(super) fn link_ready(&mut self, session: &Session, ctx: &mut Context) {
-        let (peer, Some(address)) = (session.peer.id, session.public_address()) else { return };
+        let Some(address) = session.public_address() else { return };
+        let peer = session.peer.id;
         if session.path == LinkPath::Punched {
             // The punch has succeeded, so it does not count towards the limit on failed punches.
             if self.pairs.remove(&peer).is_some_and(|pair| pair.op().is_some()) {
