@@ -1,6 +1,6 @@
 //! Runs an asynchronous command, and notices the signals that stop it.
 
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::console::Failure;
 
@@ -23,4 +23,16 @@ pub fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
             _ = interrupt.recv() => {}
         }
     })
+}
+
+/// Handles SIGHUP, which a closed terminal sends. `None` under `nohup`, where the program must keep running.
+pub fn hang_up_signal() -> std::io::Result<Option<Signal>> {
+    (!ignores_hang_up()).then(|| signal(SignalKind::hangup())).transpose()
+}
+
+/// Whether SIGHUP, signal 1, is ignored (`SigIgn` of proc_pid_status(5)).
+fn ignores_hang_up() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }

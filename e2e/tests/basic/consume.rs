@@ -1,5 +1,7 @@
 //! `sorcha-peer consume --exec`, as a user without a client library runs it.
 
+use std::process::Command;
+
 use anyhow::ensure;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -75,6 +77,49 @@ fn a_script_that_hangs_is_killed_and_its_transaction_is_parked_with_the_reason()
 }
 
 #[test]
+fn a_script_that_hangs_may_clean_up_and_leaves_no_child_in_another_process_group() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"bad")?;
+    let hangs_on = peer.path().join("hangs");
+    std::fs::write(&hangs_on, "")?;
+    let stubborn = format!("trap '' TERM; tail -f {}", hangs_on.display());
+    let script = format!(r#"trap 'echo cleaned; exit 0' TERM; timeout 600 sh -c "{stubborn}" & wait"#);
+    let worker = consume(&peer, &script, &["--park-after", "1", "--timeout", "3s"])?;
+    await_answer(&peer, CURSOR, |cursor| cursor["parked"] == 1)?;
+    assert_eq!(stop(worker)?, "cleaned\n");
+    wait::until("no handler is left", SOON, || programs::processes_in(&hangs_on).is_empty().then_some(()))
+}
+
+#[test]
+fn a_closed_terminal_stops_a_worker_after_its_script_unless_it_runs_under_nohup() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let hold = peer.path().join("hold");
+    let script = "cat; while [ -e hold ]; do sleep 0.05; done";
+    // `env` resets the signal in case these tests themselves run under `nohup`.
+    for (launcher, is_stopped) in [(["env", "--default-signal=HUP"], true), (["nohup", "--"], false)] {
+        std::fs::write(&hold, "")?;
+        submit(&peer, "orders", b"first")?;
+        let mut command = Command::new(launcher[0]);
+        command.arg(launcher[1]).arg(programs::command("sorcha-peer").get_program());
+        command.args(["--api", &peer.api(), "consume", "billing", "--exec", script]);
+        let worker = Worker::start(command.current_dir(peer.path()))?;
+        await_output(&worker, "first")?;
+        process::kill(worker.pid(), Signal::HUP);
+        std::fs::remove_file(&hold)?;
+        await_answer(&peer, CURSOR, |cursor| cursor["behind"] == 0)?;
+        if is_stopped {
+            worker.finish(SOON)?.ok()?;
+        } else {
+            submit(&peer, "orders", b"second")?;
+            await_output(&worker, "second")?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn a_signal_lets_the_running_script_finish_and_a_second_signal_does_not() -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
     let _running = peer.start()?;
@@ -144,7 +189,11 @@ fn a_mistake_is_named_and_acknowledges_nothing() -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
     let _running = peer.start()?;
     submit(&peer, "orders", b"order")?;
-    let mistakes: [(&[&str], i32, &str); 6] = [
+    let from_notepad = peer.path().join("bill.sh");
+    std::fs::write(&from_notepad, "cat > invoice\r\n")?;
+    let by_shell = format!("sh {}", from_notepad.display());
+    let mistakes: [(&[&str], i32, &str); 7] = [
+        (&["billing", "--exec", &by_shell], 2, "has Windows line ends"),
         (&["billing", "--exec", "./bil.sh"], 2, "'./bil.sh' is not a program"),
         (&["billing", "--exec", " "], 2, "the command is empty"),
         (&["billing", "--post", "localhost:8080"], 2, "write it as http://"),

@@ -1,6 +1,7 @@
 //! Listens for the signals that stop a local network.
 
 use sorcha_cli::Failure;
+use sorcha_cli::runtime::hang_up_signal;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The signals that stop the network.
@@ -13,13 +14,11 @@ pub(super) struct Signals {
 
 impl Signals {
     pub(super) fn new() -> Result<Self, Failure> {
-        let listen = |kind| {
-            signal(kind).map_err(|error| Failure::Failed(format!("listening for signals failed: {error}")))
-        };
+        let failed = |error| Failure::Failed(format!("listening for signals failed: {error}"));
         Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-            hang_up: if ignores_hang_up() { None } else { Some(listen(SignalKind::hangup())?) },
+            interrupt: signal(SignalKind::interrupt()).map_err(failed)?,
+            terminate: signal(SignalKind::terminate()).map_err(failed)?,
+            hang_up: hang_up_signal().map_err(failed)?,
         })
     }
 
@@ -30,11 +29,4 @@ impl Signals {
             Some(()) = async { self.hang_up.as_mut()?.recv().await } => "the terminal was closed",
         }
     }
-}
-
-/// Whether SIGHUP, signal 1, was ignored when this program started (`SigIgn` of proc_pid_status(5)).
-fn ignores_hang_up() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }

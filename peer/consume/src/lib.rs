@@ -28,13 +28,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_cli::runtime::stop_signal;
+use sorcha_cli::runtime::{hang_up_signal, stop_signal};
 use sorcha_cli::{Console, Failure};
 
 pub use self::args::ConsumeArgs;
 use self::dispatcher::Dispatcher;
 use self::handler::Handlers;
-use self::peer::Endpoint;
+use self::peer::{Endpoint, find_empty_registers};
 use self::worker::Worker;
 
 /// The default of `--timeout`: as `work_max` in the client libraries.
@@ -55,8 +55,8 @@ pub struct ConsumeOptions {
     pub timeout: Option<Duration>,
 }
 
-/// Works until SIGTERM or SIGINT, or until an error that no retry can fix. Running handlers finish first,
-/// unless a further signal arrives.
+/// Works until SIGTERM, SIGINT or SIGHUP, or until an error that no retry can fix. Running handlers finish
+/// first, unless a further SIGTERM or SIGINT arrives.
 pub async fn consume(
     options: ConsumeOptions,
     args: &ConsumeArgs,
@@ -65,6 +65,7 @@ pub async fn consume(
     let endpoint = Arc::new(Endpoint::new(&options.api, options.token_file)?);
     let handlers = Handlers::new(args, options.timeout.unwrap_or(HANDLER_TIMEOUT_DEFAULT)).await?;
     let first_signal = stop_signal()?;
+    let mut hang_up = hang_up_signal()?;
     let console = RefCell::new(console);
     let warn = |warning: &str| console.borrow_mut().warn(warning);
     let worker = Worker::new(args, &warn);
@@ -77,7 +78,10 @@ pub async fn consume(
         }
     };
     let signals = async {
-        first_signal.await;
+        tokio::select! {
+            () = first_signal => {}
+            Some(()) = async { hang_up.as_mut()?.recv().await } => {}
+        }
         worker.stop();
         tokio::time::sleep(REPEATED_SIGNAL_WINDOW).await;
         let second_signal = stop_signal();
@@ -87,8 +91,13 @@ pub async fn consume(
         second_signal?.await;
         std::io::Result::Ok(())
     };
+    let checking = async {
+        warn_of_empty_registers(&worker, &endpoint).await;
+        std::future::pending::<()>().await;
+    };
     tokio::select! {
         () = Box::pin(dispatcher.run()) => {}
+        () = Box::pin(checking) => {}
         () = Box::pin(running) => {}
         received = signals => {
             received?;
@@ -97,4 +106,14 @@ pub async fn consume(
         }
     }
     worker.take_failure().map_or(Ok(()), Err)
+}
+
+/// Only for the port for applications. On the local API, the caller checks the names in more detail.
+async fn warn_of_empty_registers(worker: &Worker<'_>, endpoint: &Endpoint) {
+    if !endpoint.is_application_port() {
+        return;
+    }
+    for register in find_empty_registers(endpoint, &worker.args.registers).await {
+        worker.warn(&format!("this peer has no transaction in register {register}: check the name"));
+    }
 }

@@ -112,6 +112,17 @@ pub(crate) fn the_worker_leaves_a_serving_peer_that_is_frozen(client: &Client) -
     })
 }
 
+pub(crate) fn an_empty_register_gets_a_warning_on_the_port_for_applications(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let pool = Pool::prepare(2)?;
+    let _running = pool.start()?;
+    let mut worker = pool.connect(client, 0).handle("env", &json!({}))?;
+    await_while(std::slice::from_mut(&mut worker), "the warning", |workers| {
+        workers[0].errors().contains("no transaction in register events")
+    })
+}
+
 pub(crate) fn a_wrong_root_or_token_ends_the_worker(client: &Client) -> anyhow::Result<()> {
     let pool = Pool::prepare(2)?;
     let _running = pool.start()?;

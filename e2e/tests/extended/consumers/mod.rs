@@ -215,6 +215,7 @@ suite! { [asyncio: Python] {
 suite! { [command: Python] {
     command_line::the_worker_leaves_a_serving_peer_that_is_cut_off,
     command_line::the_worker_leaves_a_serving_peer_that_is_frozen,
+    command_line::an_empty_register_gets_a_warning_on_the_port_for_applications,
     command_line::a_wrong_root_or_token_ends_the_worker,
     slow_lines::a_batch_whose_download_outlasts_its_lease_comes_once,
     slow_lines::a_large_body_whose_download_outlasts_its_lease_comes_once,

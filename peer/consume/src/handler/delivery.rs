@@ -1,5 +1,9 @@
 //! What a handler gets, and how it can fail.
 
+use std::time::Duration;
+
+use sorcha_text::format_duration;
+
 use crate::event::Transaction;
 
 /// What the body that a handler gets belongs to.
@@ -20,4 +24,10 @@ pub(crate) enum HandlerError {
     Failed(String),
     /// The command cannot be started, or the service accepts no connection.
     Unavailable(String),
+}
+
+impl HandlerError {
+    pub(super) fn timed_out(timeout: Duration) -> Self {
+        Self::Failed(format!("the handler took longer than --timeout {}", format_duration(timeout)))
+    }
 }

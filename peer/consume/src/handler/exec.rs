@@ -3,20 +3,25 @@
 //! No part of a transaction ever enters the command line. The metadata is in environment variables.
 
 use std::fs::File;
-use std::io::{self, Seek as _, Write as _};
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
 use sorcha_cli::Failure;
 use sorcha_text::{excerpt, format_time};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
 use super::delivery::{Delivery, HandlerError};
+use super::process_tree::ProcessTree;
 
 const SHELL: &str = "/bin/sh";
 /// Succeeds if the shell can run the program `$1`.
 const FIND_PROGRAM: &str = r#"case $1 in */*) test -f "$1" && test -x "$1" ;; *) command -v "$1" ;; esac"#;
+/// The programs whose first argument is a shell script.
+const SHELLS: [&str; 3] = ["sh", "bash", "dash"];
+/// Bytes of a script in which its first line must end (guess).
+const FIRST_LINE_BYTES_MAX: u64 = 4096;
 /// The shell's exit code for a program that it does not find.
 const NOT_FOUND: i32 = 127;
 
@@ -43,42 +48,63 @@ impl ShellCommand {
                 excerpt(program)
             )));
         }
+        if let Some(script) = find_script(command).filter(|script| has_windows_line_ends(script)) {
+            return Err(Failure::Usage(format!(
+                "'{}' has Windows line ends, which the shell would take for a part of each line: convert it with dos2unix",
+                excerpt(script)
+            )));
+        }
         Ok(Self(command.to_owned()))
     }
 
-    pub(super) async fn run(&self, delivery: Delivery<'_>, body: &[u8]) -> Result<(), HandlerError> {
+    pub(super) async fn run(
+        &self,
+        delivery: Delivery<'_>,
+        body: &[u8],
+        timeout: Duration,
+    ) -> Result<(), HandlerError> {
         let started = self.start(delivery, body);
-        let child = started
+        let mut processes = started
             .map_err(|error| HandlerError::Unavailable(format!("the command cannot be started: {error}")))?;
-        let mut group = ProcessGroup(child);
-        match group.0.wait().await {
+        let Ok(ended) = tokio::time::timeout(timeout, processes.wait()).await else {
+            // Even exit code 0 is now a failure, because a script may answer SIGTERM with it.
+            processes.terminate().await;
+            return Err(HandlerError::timed_out(timeout));
+        };
+        match ended {
             Ok(status) if status.success() => Ok(()),
             Ok(status) => Err(HandlerError::Failed(describe_exit(status))),
             Err(error) => Err(HandlerError::Failed(format!("the command's exit code is unknown: {error}"))),
         }
     }
 
-    fn start(&self, delivery: Delivery<'_>, body: &[u8]) -> io::Result<Child> {
+    fn start(&self, delivery: Delivery<'_>, body: &[u8]) -> io::Result<ProcessTree> {
         // With a pipe, the command would take a part of the body for the whole if this worker were killed.
         let mut input = create_anonymous_file()?;
         input.write_all(body)?;
         input.rewind()?;
         let mut command = Command::new(SHELL);
         command.args(["-c", self.0.as_str()]).stdin(input).envs(list_variables(delivery));
-        // Ctrl-C in a terminal then reaches only the worker, which lets the command finish.
-        command.process_group(0).spawn()
+        ProcessTree::spawn(&mut command)
     }
 }
 
-/// Kills a command with its children if it is dropped before the command has ended.
-struct ProcessGroup(Child);
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        if let Some(leader) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-            let _ended = kill_process_group(leader, Signal::KILL);
-        }
+/// The file that a command runs, if the command names it by a path or gives it to a shell.
+fn find_script(command: &str) -> Option<&str> {
+    let mut words = command.split_whitespace();
+    let program = words.next()?;
+    if program.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name)) {
+        return words.next();
     }
+    program.contains('/').then_some(program)
+}
+
+fn has_windows_line_ends(path: &str) -> bool {
+    let mut start = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(FIRST_LINE_BYTES_MAX).read_to_end(&mut start));
+    let first_line = start.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
+    // A compiled program has zero bytes.
+    read.is_ok() && first_line.ends_with(b"\r\n") && !first_line.contains(&0)
 }
 
 /// The file is in memory, so that no private body reaches a disk.

@@ -3,6 +3,7 @@
 mod delivery;
 mod exec;
 mod post;
+mod process_tree;
 
 use std::time::Duration;
 
@@ -61,15 +62,12 @@ enum Target {
 impl Handler {
     /// Dropping the future kills the command, or closes the request's connection.
     pub(crate) async fn run(&self, delivery: Delivery<'_>, body: Bytes) -> Result<(), HandlerError> {
-        let running = async {
-            match &self.target {
-                Target::Exec(command) => command.run(delivery, &body).await,
-                Target::Post(service) => service.post(delivery, body).await,
+        match &self.target {
+            Target::Exec(command) => command.run(delivery, &body, self.timeout).await,
+            Target::Post(service) => {
+                let posted = tokio::time::timeout(self.timeout, service.post(delivery, body)).await;
+                posted.unwrap_or_else(|_| Err(HandlerError::timed_out(self.timeout)))
             }
-        };
-        tokio::time::timeout(self.timeout, running).await.unwrap_or_else(|_| {
-            let limit = sorcha_text::format_duration(self.timeout);
-            Err(HandlerError::Failed(format!("the handler took longer than --timeout {limit}")))
-        })
+        }
     }
 }

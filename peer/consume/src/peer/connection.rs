@@ -41,7 +41,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(super) fn new(endpoint: Arc<Endpoint>) -> Self {
-        let can_fail_over = endpoint.tls.is_some();
+        let can_fail_over = endpoint.is_application_port();
         Self {
             route: Route::new(endpoint.addresses.clone(), can_fail_over),
             endpoint,
@@ -65,7 +65,7 @@ impl Connection {
     }
 
     pub(crate) fn can_fail_over(&self) -> bool {
-        self.endpoint.tls.is_some()
+        self.endpoint.is_application_port()
     }
 
     /// How long requests have been failing.

@@ -30,6 +30,11 @@ pub(crate) struct Endpoint {
 }
 
 impl Endpoint {
+    /// Only that port has TLS and failover.
+    pub(crate) fn is_application_port(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// Also reads the variables `SORCHA_TOKEN`, `SORCHA_CA` and `SORCHA_CA_FILE`.
     pub(crate) fn new(api: &str, token_file: Option<PathBuf>) -> Result<Self, Failure> {
         let mut tls = None;
