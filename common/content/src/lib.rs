@@ -3,4 +3,5 @@
 
 pub mod export_line;
 pub mod header_matcher;
+mod json_style;
 pub mod text_matcher;

@@ -1,11 +1,12 @@
 //! Finds the texts of a search in the bytes of a body or a header, in any letter case.
 //!
-//! Many JSON libraries write `ü` as `\u00fc`, so a text also matches its escaped forms.
+//! JSON libraries may write `ü` as `\u00fc`, or `/` as `\/`, so a text also matches its escaped forms.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 use memchr::memmem::Finder;
+
+use crate::json_style::JSON_STYLES;
 
 /// Bytes of a large body that are searched at a time.
 pub const BODY_PART_BYTES: usize = 1024 * 1024;
@@ -77,25 +78,18 @@ fn list_spellings(text: &str) -> Vec<Finder<'static>> {
     let capitalised: String = upper.chars().take(1).chain(lower.chars().skip(1)).collect();
     let mut spellings = BTreeSet::new();
     for case in [text, lower.as_str(), capitalised.as_str(), upper.as_str()] {
-        for spelling in [case.to_owned(), escape_as_json(case)] {
+        // The quotes of a text may be JSON's own, as in `"name":"Zoë"`, or lie within one of its strings.
+        let escaped = JSON_STYLES.iter().flat_map(|style| {
+            let between_quotes: Vec<String> = case.split('"').map(|part| style.escape(part)).collect();
+            [between_quotes.join("\""), style.escape(case)]
+        });
+        for spelling in escaped.chain([case.to_owned()]) {
             let mut bytes = Vec::new();
             append_lowercase(spelling.as_bytes(), &mut bytes);
             spellings.insert(bytes);
         }
     }
     spellings.iter().map(|bytes| Finder::new(bytes).into_owned()).collect()
-}
-
-/// Writes each character beyond ASCII as `\uXXXX` (RFC 8259, section 7).
-fn escape_as_json(text: &str) -> String {
-    let mut escaped = String::new();
-    for unit in text.encode_utf16() {
-        match u8::try_from(unit) {
-            Ok(byte) if byte.is_ascii() => escaped.push(char::from(byte)),
-            _ => write!(escaped, "\\u{unit:04x}").expect("a string accepts any text"),
-        }
-    }
-    escaped
 }
 
 /// Keeps all offsets: the few letters whose lower case has another length stay as they are, as do bytes that
@@ -138,5 +132,21 @@ mod tests {
         assert_eq!(find("é", b"\xff\xc3\xc3\x89"), Some(2));
         assert_eq!(find("a.c", "abc"), None);
         assert_eq!(find("müller", "muller"), None);
+    }
+
+    #[test]
+    fn a_text_is_found_as_each_common_library_writes_it() {
+        for written in [
+            r#"Zoë's \"M&M\" a/b\\c\n"#,
+            r#"Zo\u00eb's \"M&M\" a/b\\c\n"#,
+            r#"Zo\u00eb's \"M&M\" a\/b\\c\n"#,
+            r#"Zoë's \"M\u0026M\" a/b\\c\n"#,
+            r#"Zoë\u0027s \"M\u0026M\" a/b\\c\n"#,
+            r"Zo\u00EB\u0027s \u0022M\u0026M\u0022 a/b\\c\n",
+        ] {
+            assert_eq!(find("zoë's \"M&M\" a/b\\c\n", written), Some(0), "{written}");
+        }
+        assert_eq!(find(r#""name":"Zoë/2""#, r#"{"name":"Zo\u00eb\/2"}"#), Some(1));
+        assert_eq!(list_spellings("order 1001").len(), 1, "a plain text is searched once");
     }
 }
