@@ -116,7 +116,7 @@ pub(crate) async fn warn_of_empty_registers(
 
 /// The most similar register. A mistyped name begins with every short name, such as the empty one, so a name
 /// of about the same length is preferred.
-fn suggest_register<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn suggest_register<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
     names.sort_by_key(|name| name.len().abs_diff(given.len()));
     sorcha_text::nearest(given, names.into_iter().map(|name| (name, name)))

@@ -16,7 +16,7 @@ use tonic::Code;
 
 use super::args::SubmitArgs;
 use super::input::Input;
-use super::readers::{confirm_readers, doubt_bare_label};
+use super::readers::{confirm_readers, doubt_bare_label, doubt_new_label};
 use super::records::RecordReader;
 use super::second_copy::Samples;
 use super::upload::{Upload, UploadPlan};
@@ -228,13 +228,19 @@ async fn confirm(
         )));
     }
     let mut doubts = Vec::from_iter(second_copy);
+    // Only the submission shows which lines the peer has from an earlier attempt.
+    let transactions = format!("up to {}", count(survey.transactions, "transaction"));
     if survey.has_several_registers {
-        let action =
-            format!("publish {} to their original registers", count(survey.transactions, "transaction"));
+        let action = format!("publish {transactions} to their original registers");
         return args.confirm.confirm(console, &Effect::new(action).with_doubts(doubts));
     }
     if survey.private == 0 {
         doubts.extend(doubt_bare_label(client, register).await?);
     }
-    confirm_readers(client, args, register, survey.transactions, doubts, console).await
+    // The register of an exported line was not typed.
+    let is_typed = !args.import || args.register.is_some();
+    if survey.private == 0 && is_typed && doubts.is_empty() {
+        doubts.extend(doubt_new_label(client, register).await);
+    }
+    confirm_readers(client, args, register, &transactions, doubts, console).await
 }

@@ -8,15 +8,17 @@ use sorcha_proto::v1::{CheckLabelsRequest, ListRegistersRequest, RegisterInfo};
 
 use super::args::SubmitArgs;
 use crate::client::Client;
+use crate::name_hints::list_open_briefly;
 use crate::register_list::quote_name;
+use crate::tail_warnings::suggest_register;
 
 /// Shows who will be able to read the transactions in the register `label`, in a dry run or if there are
-/// doubts.
+/// doubts. `transactions` says how many they are, in words.
 pub(super) async fn confirm_readers(
     client: &Client,
     args: &SubmitArgs,
     label: &str,
-    transactions: u64,
+    transactions: &str,
     doubts: Vec<String>,
     console: &mut Console<'_>,
 ) -> Result<Decision, Failure> {
@@ -27,7 +29,6 @@ pub(super) async fn confirm_readers(
         Some((_, short_name)) => list_private_registers(client, short_name).await?,
         None => Vec::new(),
     };
-    let transactions = count(transactions, "transaction");
     let action = match namesakes.iter().find(|register| register.name == label) {
         Some(register) => {
             format!(
@@ -69,6 +70,25 @@ pub(super) async fn doubt_bare_label(client: &Client, label: &str) -> Result<Opt
         "'{label}' is an open register, which every peer can read; for the private one write --register {}",
         register.name
     )))
+}
+
+/// The warning if the transactions would begin a new open register, although the peer has one that was
+/// probably meant.
+pub(super) async fn doubt_new_label(client: &Client, label: &str) -> Option<String> {
+    let listed = list_open_briefly(client, "").await.filter(|listed| !listed.incomplete)?;
+    let mut names = listed.open_registers.iter().map(|register| register.name.as_str());
+    if label.contains('/') || names.clone().any(|name| name == label) {
+        return None;
+    }
+    if label.is_empty() {
+        let example = quote_name(names.next()?);
+        return Some(format!(
+            "the lines go to the register without a name: for another, add --register {example}"
+        ));
+    }
+    // A name that continues an existing one, such as `orders-test`, is no typo.
+    let meant = suggest_register(label, names).filter(|name| label.len() <= name.len() + 1)?;
+    Some(format!("register {} is new: did you mean {}?", quote_name(label), quote_name(meant)))
 }
 
 /// The private registers with this name in any trust domain. Only a timeout is an error, because peers of

@@ -17,6 +17,8 @@ use crate::headers;
 
 /// The extensions of files in which each line must be JSON.
 const JSON_EXTENSIONS: [&str; 3] = ["jsonl", "ndjson", "json"];
+/// What spreadsheets write between the cells of a row, depending on the language.
+const CELL_SEPARATORS: [char; 3] = [',', ';', '\t'];
 
 /// One transaction to submit.
 #[derive(Debug)]
@@ -48,6 +50,7 @@ pub(super) struct RecordReader<'a> {
     headers: BTreeMap<String, String>,
     /// Whether each line must be JSON; `None` before the first line.
     is_json: Option<bool>,
+    is_csv: bool,
     digest: Sha256,
 }
 
@@ -58,19 +61,29 @@ impl<'a> RecordReader<'a> {
         let lines = input.rewind().map_err(LineError::Io).and_then(LineReader::new);
         let lines = lines.map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
         let headers = headers::parse(&args.headers)?;
-        Ok(Self { lines, name, args, headers, is_json: None, digest: Sha256::new() })
+        let is_csv = has_extension(&name, "csv");
+        Ok(Self { lines, name, args, headers, is_json: None, is_csv, digest: Sha256::new() })
     }
 
     /// The next record; `None` at the end of the file.
     pub(super) fn next_record(&mut self) -> Result<Option<Record>, Failure> {
-        let next =
-            self.lines.next_line().map_err(|error| Failure::Usage(format!("{}: {error}", self.name)))?;
+        let next = self.next_line().map_err(|error| Failure::Usage(format!("{}: {error}", self.name)))?;
         let Some((line, text)) = next else { return Ok(None) };
         self.digest.update(line.to_be_bytes());
         self.digest.update(&text);
         let record =
             if self.args.import { self.parse_export(line, &text) } else { self.parse_body(line, text) };
         record.map(Some).map_err(|fault| Failure::Usage(format!("{}: line {line} {fault}", self.name)))
+    }
+
+    /// Skips the empty rows of a CSV file, which have only separators.
+    fn next_line(&mut self) -> Result<Option<(u64, String)>, LineError> {
+        while let Some((line, text)) = self.lines.next_line()? {
+            if !self.is_csv || !text.trim_matches(CELL_SEPARATORS).is_empty() {
+                return Ok(Some((line, text)));
+            }
+        }
+        Ok(None)
     }
 
     /// The digest of the lines that were read, with their numbers. The encoding and the line ends of the file
@@ -93,6 +106,12 @@ impl<'a> RecordReader<'a> {
                 "is not JSON ({}): correct it, write one value in each line as `jq -c` does, or add --yes to submit it as it is",
                 describe_json_error(&error)
             ));
+        }
+        if self.is_csv && !self.args.confirm.yes && ends_within_quotes(&text) {
+            return Err(
+                "ends within a quoted cell, so its row would become several transactions: remove the line break from the cell, or add --yes"
+                    .to_owned(),
+            );
         }
         let register = self.args.register_name().to_owned();
         Ok(Record { line, register, headers: self.headers.clone(), body: text.into(), exported: None })
@@ -120,12 +139,32 @@ impl<'a> RecordReader<'a> {
 
 /// Whether a file is meant as JSON, by its name or by its first line. A log may begin with `[`.
 fn looks_like_json(name: &str, first_line: &str) -> bool {
-    let extension = Path::new(name).extension().unwrap_or_default();
     let start = first_line.trim();
-    JSON_EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))
+    JSON_EXTENSIONS.iter().any(|known| has_extension(name, known))
         || start.starts_with('{')
         || start.starts_with("[{")
         || start == "["
+}
+
+fn has_extension(name: &str, wanted: &str) -> bool {
+    Path::new(name).extension().is_some_and(|extension| extension.eq_ignore_ascii_case(wanted))
+}
+
+/// Whether a row of a CSV file continues in the next line (RFC 4180, section 2). A quote within an unquoted
+/// cell, as in `24" screen`, is plain text.
+fn ends_within_quotes(row: &str) -> bool {
+    let mut is_quoted = false;
+    // At the beginning of a cell, and after a closing quote, where `""` stands for one quote.
+    let mut may_open = true;
+    for letter in row.chars() {
+        if letter == '"' && (is_quoted || may_open) {
+            is_quoted = !is_quoted;
+            may_open = true;
+        } else {
+            may_open = CELL_SEPARATORS.contains(&letter);
+        }
+    }
+    is_quoted
 }
 
 /// The error without its line, which is always 1 for the parser.

@@ -61,7 +61,7 @@ pub(super) async fn submit_one(
     let doubt = if args.private { None } else { doubt_bare_label(&client, register).await? };
     let has_warned = doubt.is_some();
     let doubts = doubt_export(&client, &mut source).await?.into_iter().chain(doubt).collect();
-    if confirm_readers(&client, args, register, 1, doubts, console).await?.is_dry_run() {
+    if confirm_readers(&client, args, register, "1 transaction", doubts, console).await?.is_dry_run() {
         return Ok(());
     }
     let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);

@@ -22,7 +22,7 @@ fn equal_lines_stay_and_the_same_file_is_submitted_once_however_it_is_saved() ->
 
     let dry_run = run_script(peer, &format!("{SUBMIT} unix.csv --dry-run"))?.ok()?.text();
     ensure!(
-        dry_run.starts_with("This would publish 3 transactions to all peers, in the open register "),
+        dry_run.starts_with("This would publish up to 3 transactions to all peers, in the open register "),
         "{dry_run}"
     );
     let first = run_script(peer, &format!("{SUBMIT} powershell.csv --header kind:price"))?.ok()?;
@@ -40,10 +40,29 @@ fn equal_lines_stay_and_the_same_file_is_submitted_once_however_it_is_saved() ->
 }
 
 #[test]
+fn empty_rows_are_skipped_and_a_missing_or_mistyped_register_gets_a_warning() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    std::fs::write(peer.path().join("rows.CSV"), "tea;;3\r\n;;\r\n,,\r\n")?;
+    for register in ["prices", "prices-test", "news"] {
+        let script = format!("sorcha-peer submit --register {register} --each-line rows.CSV");
+        let output = run_script(peer, &script)?.ok()?;
+        assert_eq!((output.text().as_str(), output.err.as_str()), ("submitted 1 transaction\n", ""));
+    }
+    ensure_ends(peer, "sorcha-peer submit --register price --each-line rows.CSV", 0, "did you mean prices?")?;
+    ensure_ends(peer, "sorcha-peer submit --each-line rows.CSV", 0, "add --register")
+}
+
+#[test]
 fn a_bad_line_is_named_and_nothing_is_submitted() -> anyhow::Result<()> {
     let peer = &Solo::prepare("office")?;
     let _running = peer.start()?;
-    let files: [(&str, &[u8], &str); 4] = [
+    let files: [(&str, &[u8], &str); 5] = [
+        (
+            "cells.csv",
+            b"1;24\" screen\r\n2;\"a \"\"b\"\"\"\r\n3;\"Main St.\nBerlin\"\r\n",
+            "line 3 ends within a quoted cell",
+        ),
         ("prices.jsonl", b"1\n\n{\"tea\": 3\n", "prices.jsonl: line 3 is not JSON"),
         ("pretty.txt", b"{\n  \"tea\": 3\n}\n", "line 1 is not JSON"),
         ("ansi.csv", b"tea\r\ncaf\xe9\r\n", "line 2 is not UTF-8"),
