@@ -2,6 +2,7 @@
 //! with `retention.privateAge` keeps less than the register declares.
 
 use anyhow::ensure;
+use serde_json::Value;
 use sorcha_e2e::client::{
     SOON, await_answer, await_answer_within, await_register, items, run_register_command, submit,
 };
@@ -71,4 +72,25 @@ fn a_till_deletes_what_the_office_holds_and_fetches_only_recent_sales_after_a_re
     let stored = stored_ids(till, ORDERS)?;
     ensure!(stored.iter().eq([&recent]), "{stored:?}");
     await_register(office, ORDERS, |known| known["transactions"] == 2).map(drop)
+}
+
+#[test]
+fn the_loss_of_the_last_full_member_is_announced_and_reported() -> anyhow::Result<()> {
+    let [office, first, second] = &network(["office", "till-1", "till-2"])?;
+    for till in [first, second] {
+        till.configure(&format!("{}retention: {{privateAge: 7d}}\n", bootstrap([office])))?;
+    }
+    let _running = start_linked([office, first, second])?;
+    create(first, ORDERS, &[office, second])?;
+    let is_warned = |known: &Value| known["warnings"].to_string().contains("no full member");
+    await_register(first, ORDERS, |known| items(&known["linked"]).len() == 2 && !is_warned(known))?;
+    for (member, is_doubted) in [("till-2", false), ("office", true)] {
+        let output = first.cli(&["register", "remove", ORDERS, member, "--dry-run"])?.ok()?;
+        let printed = output.text() + &output.err;
+        ensure!(printed.contains("no member would keep the whole register") == is_doubted, "{printed}");
+    }
+    run_register_command(first, &["remove", ORDERS, "office"])?;
+    await_register(second, ORDERS, is_warned)?;
+    await_answer(second, "/v1/problems", |problems| problems.to_string().contains("keeps all of it"))
+        .map(drop)
 }

@@ -11,6 +11,8 @@ pub(crate) enum RegisterCondition {
     SingleHolder,
     MemberTooOld,
     MemberLeft,
+    /// All members have a `retention.privateAge` below the register's retention.
+    NoFullMember,
     /// Members refuse each other's member lists.
     Disagreement,
     RemovalAwaitsRestore,

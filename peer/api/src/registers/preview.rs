@@ -13,6 +13,7 @@ use sorcha_registers::{Declaration, Role};
 
 use super::history::list_history;
 use super::removals::returning_writer_warning;
+use super::warnings::has_full_member;
 use crate::error::ApiError;
 use crate::store_reads::read_store;
 
@@ -27,6 +28,14 @@ pub(super) async fn describe_change(
     let mut preview = compare(node, &present, &next).await?;
     preview.doubts.extend(name_warnings.doubts);
     preview.warnings.extend(name_warnings.unknown_peers);
+    if let Some(view) = node.registers().find(present.name.clone()).await?
+        && has_full_member(&present, &view)
+        && !has_full_member(&next, &view)
+    {
+        let doubt =
+            "no member would keep the whole register, because all that remain have retention.privateAge";
+        preview.doubts.push(doubt.to_owned());
+    }
     if matches!(change, RegisterChange::Add { is_writer: true, .. }) {
         preview.warnings.extend(returning_writer_warning(&list_history(&next), next.number));
     }

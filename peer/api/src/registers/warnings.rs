@@ -7,7 +7,7 @@ use sorcha_peer_core::view::{Feature, RegisterView};
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_node::handle::{NodeHandle, WaitingRetention};
 use sorcha_peer_node::registers::{ShutOut, summarize_names};
-use sorcha_registers::{Role, trust_domain_of};
+use sorcha_registers::{Declaration, Role, trust_domain_of};
 
 use super::condition::{RegisterCondition, RegisterWarning};
 
@@ -54,6 +54,12 @@ pub(crate) fn for_register(
             "a member has left: the register has no copy at {peers} any more; an owner ends this warning by removing that member"
         ))
     }));
+    if !has_full_member(&view.declaration, view) {
+        warnings.push(RegisterCondition::NoFullMember.warn(
+            "no full member: every member has retention.privateAge, so none fetches older transactions, and none can delete them; \
+             remove that setting at one member, or add a member without it",
+        ));
+    }
     warnings.extend(named(&|peer| view.refusing.contains(peer) && !view.left.contains(peer)).map(|peers| {
         RegisterCondition::Disagreement.warn(format!(
             "not shared: this peer's list of members is refused by {peers}, where transactions may not arrive, or go on to former members; \
@@ -73,6 +79,12 @@ pub(crate) fn for_register(
     let awaits_restore = node.transactions().running_restore().delays(&view.declaration.name);
     warnings.extend(pending_removal_warning(view, own, shut_out, awaits_restore));
     warnings
+}
+
+/// Whether a member of this declaration may keep the whole register, as far as this peer knows.
+pub(super) fn has_full_member(declaration: &Declaration, view: &RegisterView) -> bool {
+    view.keeping_less.is_empty()
+        || declaration.with_role(Role::Member).any(|uri| !view.keeping_less.contains(&PeerId::of_uri(uri)))
 }
 
 /// For an owner that has yet to remove members which the network has shut out.

@@ -128,6 +128,12 @@ impl<'a> RegisterViews<'a> {
         };
         let is_present = |peer: PeerId| peer == ctx.me || membership.directory.uri_of(&peer).is_some();
         let has_left = |peer: &PeerId| *peer != ctx.me && ctx.erasures.confirmation_of(&id, peer).has_left();
+        let keeps_less = |peer: &PeerId| {
+            let linked = links.active_link_to(peer).map(|session| &session.holder);
+            let announced = linked.or_else(|| ctx.holders.get(peer)).and_then(|holder| holder.keeping);
+            let keeping = if *peer == ctx.me { Some(ctx.config.keeping()) } else { announced };
+            keeping.is_some_and(|keeping| keeping.shortened_age(register.retention.age).is_some())
+        };
         // The removal of a writer is pending while the members report which of its transactions they hold.
         let mut removals = PendingRemovals::decode(declaration, &register.reports);
         // A member that has left holds nothing, so no removal waits for it.
@@ -147,6 +153,7 @@ impl<'a> RegisterViews<'a> {
             participation: ctx.registers.participation(&id),
             left: register.members.iter().copied().filter(has_left).collect(),
             uncovered: ctx.copy_checks.sole_copies(&id),
+            keeping_less: register.members.iter().copied().filter(keeps_less).collect(),
             linked: linked_with(&|_| true),
             is_caught_up: register.is_caught_up || register.members.len() == 1,
             conflict: register.conflict.as_ref().map(|conflict| conflict.signer.clone()),

@@ -252,6 +252,9 @@ pub struct RegisterView {
     /// [`Input::CheckCopies`](crate::Input::CheckCopies) holds. Some may belong to other registers. `None`:
     /// no member was compared.
     pub uncovered: Option<Vec<TxId>>,
+    /// The members, including this peer, that are known to keep less of the register than it declares,
+    /// because of their `retention.privateAge`.
+    pub keeping_less: Vec<PeerId>,
     /// Other members to which there is a link.
     pub linked: Vec<PeerId>,
     /// This peer has been found to hold what the linked members hold, or there is no other member.

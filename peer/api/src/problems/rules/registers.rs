@@ -58,6 +58,7 @@ fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {
         Condition::MemberLeft => {
             (Code::RegisterNotShared, "still lists a member that has discarded its copy")
         }
+        Condition::NoFullMember => (Code::RegisterNotShared, "has no member that keeps all of it"),
         Condition::Disagreement => (Code::RegisterNotShared, "has members that refuse each other's changes"),
         Condition::NameConflict => (Code::RegisterConflict, "has the same name as another register"),
         Condition::Claimed => (Code::RegisterConflict, "is claimed by a peer that asks to be its only owner"),
