@@ -18,7 +18,8 @@ pub struct DrainArgs {
     /// How long to wait for the drain to finish, such as 60s or 10m
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "60s")]
     pub wait: Duration,
-    /// After the drain, tell the other peers to forget this peer. The process keeps running
+    /// After the drain, tell the other peers to forget this peer. The process keeps running. In a network
+    /// created with `init`, the peer stays a member until you `remove` it
     #[arg(long)]
     pub leave: bool,
     /// Leave even if this peer is the only owner of a private register. A register without an owner cannot be
@@ -46,7 +47,8 @@ pub async fn drain(
             (true, true) => ", and then make the other peers forget it, even if a private register is left without an owner",
         };
         let unsent = count(status.outbox.max(status.undelivered), "unconfirmed transaction");
-        Effect::new(format!("make {} refuse submissions and hand over its store with {unsent}{ending}", status.name))
+        let store = format!("its store of {}, including {unsent} of its own", count(status.transactions, "transaction"));
+        Effect::new(format!("make {} refuse submissions and hand over {store}{ending}", status.name))
     });
     if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
         return Ok(());
@@ -78,8 +80,9 @@ pub async fn drain(
     }
     let why = if answer.reason.is_empty() { "it goes on".to_owned() } else { escape::text(&answer.reason) };
     Err(Failure::TimedOut(format!(
-        "not drained within {:?}: {} transactions are not yet confirmed by a peer that stays in the network; {why}. Try again with a longer --wait, or cancel the drain with {resume}",
-        args.wait, answer.remaining
+        "not drained within {:?}: no peer that stays in the network has confirmed about {}; {why}. Try again with a longer --wait, or cancel the drain with {resume}",
+        args.wait,
+        count(answer.remaining, "transaction")
     )))
 }
 

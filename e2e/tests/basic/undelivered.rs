@@ -85,6 +85,8 @@ fn sales_outlast_their_retention_and_a_drain_until_the_office_has_them() -> anyh
     ensure_times_out(first, "wait --synced --timeout 2s", "waiting for office")?;
     for till in [first, second] {
         ensure_times_out(till, "drain --wait 1s", "must reach office")?;
+        let status = get(till, "/v1/status")?;
+        ensure!(!status["stateReason"].to_string().contains("hold everything"), "{status}");
         till.cli(&["resume"])?.ok()?;
     }
 

@@ -73,7 +73,10 @@ pub(super) const HELP: Help = Help {
         ("Save a body; the beginning of the id is enough", "get 3fa81c07 order.json"),
         ("See how a transaction has arrived", "trace 3fa81c07"),
         ("Wait until two other peers have a transaction", "holders 3fa81c07 --wanted 2"),
-        ("Wait until the peer has fetched and delivered everything", "wait --synced --timeout 10m"),
+        (
+            "Wait until the peer has caught up and delivered its own transactions",
+            "wait --synced --timeout 10m",
+        ),
         ("Find the largest open registers", "register list --open --sort bytes"),
         ("See how far each subscriber is behind", "cursors list"),
         ("See what a subscriber has failed to process", "cursors parked billing"),

@@ -263,6 +263,11 @@ fn state_reason(view: &StatusView, is_removed: bool) -> String {
                 view.undelivered
             )
         }
+        // The outbox has only this peer's own transactions, while a drain hands over all that it holds.
+        (State::Draining, 0) if view.drain.as_ref().is_some_and(|drain| !drain.drained) => {
+            "submissions are refused; the drain has not finished, so this peer may have the only copy of some transactions"
+                .to_owned()
+        }
         (State::Draining, 0) => "submissions are refused; other peers hold everything".to_owned(),
         (State::Draining, left) => {
             format!("submissions are refused; transactions that no other peer holds yet: {left}")

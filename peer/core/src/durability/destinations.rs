@@ -68,7 +68,7 @@ pub(super) fn describe_wait(private: Option<RegisterId>, ctx: &Context) -> Strin
         list_awaited(private, ctx).take(NAMED_MAX).map(|uri| peer_name(uri, &ctx.uri)).collect();
     let register = private.and_then(|id| ctx.registers.get(&id));
     let what = register.map_or_else(
-        || "the transactions".to_owned(),
+        || "the open transactions".to_owned(),
         |register| format!("the transactions of {}", register.name),
     );
     if names.is_empty() {

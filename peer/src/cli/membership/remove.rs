@@ -181,6 +181,9 @@ impl RemovalPlan<'_> {
         let mut lines = vec![format!(
             "Removing {removed} ends its links. Other peers quarantine the open transactions that it dates after the removal."
         )];
+        if self.since.is_none() {
+            lines.push(format!("Transactions that {removed} has not sent yet may never arrive. If it still works, run `sorcha-peer drain` there first."));
+        }
         if !active_issuers_of(before, removed).is_empty() {
             lines.push(format!("{removed} stops issuing certificates. Members that it has admitted without this peer's knowledge lose access."));
         }
