@@ -13,6 +13,7 @@ use sorcha_proto::v1::{
     Cursor, Delivery, ListCursorsRequest, ListParkedRequest, MoveCursorRequest, SubscribeOpen,
     SubscribeRequest, subscribe_request,
 };
+use sorcha_registers::wildcard::matches_pattern;
 
 use crate::client::Client;
 use crate::patterns::accepts_patterns;
@@ -124,11 +125,16 @@ pub(crate) async fn describe_reading(client: &Client, name: &str) -> Result<Effe
 /// The warning for a reader that asks for a register or pattern which the cursor has passed over so far, as
 /// after a mistyped name.
 pub(crate) fn describe_added_register(cursor: &Cursor, registers: &[String]) -> Option<String> {
-    let earlier = select_registers(cursor);
-    if earlier.is_empty() || cursor.position == 0 {
+    let earlier = [cursor.registers.as_slice(), cursor.register_patterns.as_slice()].concat();
+    if cursor.all_registers || earlier.is_empty() || cursor.position == 0 {
         return None;
     }
-    let added = registers.iter().find(|register| !earlier.contains(register))?;
+    // A pattern that matches the text of another pattern also matches all registers of that one.
+    let was_read = |register: &String| {
+        cursor.registers.contains(register)
+            || cursor.register_patterns.iter().any(|pattern| matches_pattern(pattern, register))
+    };
+    let added = registers.iter().find(|register| !was_read(register))?;
     let name = &cursor.name;
     Some(format!(
         "cursor {name} last read only {}, so it may have passed transactions of {added}: to get all transactions again, run \
@@ -239,7 +245,7 @@ pub(crate) async fn describe_dropping_parked(
     }
     parked.retain(|entry| ids.is_empty() || ids.iter().any(|id| entry.id.starts_with(id)));
     let doubt = (ids.is_empty() && parked.iter().any(|entry| entry.retrying && entry.held))
-        .then(|| "--all includes transactions that wait for their retry".to_owned());
+        .then(|| "--all includes transactions that are being retried: a worker that is running one can still finish it".to_owned());
     let dropped = text::count(parked.len() as u64, "parked transaction");
     Ok(Effect::new(format!("make cursor {name} give up {dropped}")).with_doubts(doubt))
 }

@@ -46,10 +46,17 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
     assert_eq!(tail(office, &with_cursor)?.ok()?.text(), "paris");
     let both = tail(office, &["--register-pattern", "solo.test/*.berlin", "--register", "news"])?.ok()?;
     assert_eq!(both.text(), "berlinnews");
+    assert_eq!(tail(office, &["--register-pattern", "logs/*"])?.ok()?.err, "");
+    for (pattern, is_wider) in [("solo.test/sales.b*", false), (SALES, true), ("solo.test/sales.p*", false)] {
+        let output = tail(office, &["--cursor", "audit", "--register-pattern", pattern])?.ok()?;
+        ensure!(output.err.contains("may have passed") == is_wider, "{pattern}: {}", output.err);
+    }
 
     for (args, hint) in [
         (["--register", SALES], "--register-pattern"),
         (["--register-pattern", "sales.*"], "did you mean 'solo.test/sales.*'?"),
+        (["--register-pattern", "sole.test/sales.*"], "did you mean 'solo.test/sales.*'?"),
+        (["--register-pattern", "solo.test.sales.*"], "did you mean 'solo.test/sales.*'?"),
         (["--register-pattern", "solo.test/sale.*"], "no private register of this peer matches"),
     ] {
         let output = tail(office, &args)?.ok()?;

@@ -4,7 +4,7 @@
 use sorcha_peer_core::label::{Spelling, has_private_form};
 use sorcha_proto::v1::SubscribeOpen;
 use sorcha_registers::wildcard::matches_pattern;
-use sorcha_text::{excerpt, origin_warning};
+use sorcha_text::{excerpt, nearest, origin_warning};
 
 use crate::context::RequestContext;
 
@@ -61,9 +61,20 @@ pub(crate) fn for_pattern(context: &RequestContext, pattern: &str) -> Option<Str
             "no private register of this peer matches '{shown}' yet: check the pattern, and that this peer is a member"
         ));
     }
-    let mut parts = names.iter().filter_map(|name| name.split_once('/'));
-    let (domain, _) = parts.find(|(_, short)| matches_pattern(pattern, short))?;
-    Some(format!("'{shown}' matches no private register: did you mean '{domain}/{shown}'?"))
+    let meant = names.iter().find_map(|name| correct_domain(pattern, name))?;
+    Some(format!("'{shown}' matches no private register: did you mean '{}'?", excerpt(&meant)))
+}
+
+/// The pattern that matches a private register's `name` once its missing or mistyped trust domain is
+/// corrected.
+fn correct_domain(pattern: &str, name: &str) -> Option<String> {
+    let (domain, short_name) = name.split_once('/')?;
+    let is_mistyped = |written: &str| nearest(written, [(domain, ())]).is_some();
+    let short_pattern = match pattern.split_once('/') {
+        Some((written, rest)) => is_mistyped(written).then_some(rest)?,
+        None => pattern.strip_prefix(domain).and_then(|rest| rest.strip_prefix('.')).unwrap_or(pattern),
+    };
+    matches_pattern(short_pattern, short_name).then(|| format!("{domain}/{short_pattern}"))
 }
 
 /// The warning for a reader that would wait in vain for the transactions of a private register, or of the
