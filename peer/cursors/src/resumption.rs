@@ -6,9 +6,10 @@
 //! the batch's name. A reserved transaction goes into that lease as soon as the peer has read it, or another
 //! consumer returns it. If the worker reports a success before then, the transaction is acknowledged instead.
 //!
-//! The reader may hold a transaction back for a long time, while it waits for earlier ones of the same
-//! origin. A success for such a transaction is therefore *shared* at once: its sequence number is stored with
-//! the cursor, so that the other peers learn of it.
+//! The cursor's reader may hold a transaction back for a long time, while it waits for earlier ones of the
+//! same origin (publishing peer). A success for such a transaction is therefore *shared* as soon as the
+//! caller finds the transaction in the store: its sequence number is stored with the cursor, so that the
+//! other peers learn of it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -28,15 +29,18 @@ use crate::work_queue::WorkQueue;
 /// The limit on the leases, on the reservations, on the released batches and on the unmatched successes of
 /// one cursor. Each is far above what its workers can hold.
 const RESUMED_MAX: usize = 2 * UNFINISHED_MAX;
-/// How long a success waits for the peer to read its transaction. Guess: a keeper that serves has it by then.
+/// How long a success waits for the peer to read its transaction. Guess: the peer that serves the cursor has
+/// received the transaction by then.
 const SUCCESS_WAIT: Duration = Duration::from_secs(60);
-/// A generation has this many bits. The bits above them in [`BatchId::subscription`] count how often the
-/// cursor was moved or deleted.
+/// A *generation*, the number of one subscription to a cursor, has this many bits. The bits above them in
+/// [`BatchId::subscription`] count how often the cursor was moved or deleted.
 const GENERATION_BITS: u32 = 53;
 
 /// The value of [`BatchId::subscription`] for a new group of consumers. `generation` must differ between
 /// peers.
 pub(crate) fn name_subscription(generation: u64, identity: CursorIdentity) -> u64 {
+    // `life` is odd while the cursor is deleted, and a move is a deletion and a new creation. Each move, and
+    // each creation after a deletion, thus adds two.
     (generation % (1 << GENERATION_BITS)) | ((identity.life / 2) << GENERATION_BITS)
 }
 
@@ -53,7 +57,8 @@ struct Success {
 pub(crate) struct Resumption {
     /// The value of [`BatchId::subscription`] in the batches that are granted here.
     subscription: u64,
-    /// Whether batches of earlier subscriptions can belong to this cursor.
+    /// Whether batches of earlier subscriptions can belong to this cursor: it existed at this peer before, or
+    /// it fails over between peers.
     has_predecessor: bool,
     /// Batches whose leases an administrator has ended.
     released: BTreeSet<BatchId>,
@@ -153,6 +158,7 @@ impl Resumption {
         self.successes.extend(
             ids.into_iter().take(room).map(|id| (id, Success { reported: now, look_up_at: Some(now) })),
         );
+        // The setbacks count the batches without progress, to report a stuck cursor. A success is progress.
         queue.setbacks.clear();
         processed
     }

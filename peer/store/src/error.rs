@@ -94,7 +94,8 @@ pub(crate) enum StoreError {
     /// A damaged transaction was removed and is being fetched again: the reader should wait for it.
     #[error("a damaged transaction has not been fetched again yet")]
     Refetching,
-    /// A damaged transaction was removed, and no peer has sent it yet.
+    /// A damaged transaction was removed, and no peer has sent it yet. Unlike with `Refetching`, the reader
+    /// does not wait for it, and the caller gets this error.
     #[error(
         "transaction {0} was damaged on the disk of this peer, which has asked other peers for it: try again in a moment"
     )]
@@ -185,7 +186,7 @@ impl StoreError {
     }
 }
 
-/// Runs a call of a library that may panic on a damaged file. The error is the panic's message.
+/// Runs a call of a database library that may panic on a damaged file. The error is the panic's message.
 pub(crate) fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);

@@ -45,6 +45,7 @@ pub(crate) struct Counters {
     pub(crate) commits: AtomicU64,
     pub(crate) commits_us: AtomicU64,
     pub(crate) removed: AtomicU64,
+    /// Counts the transactions whose idempotency key already belonged to another transaction.
     pub(crate) overtaken_keys: AtomicU64,
     /// The bytes that compaction can free.
     pub(crate) reclaimable_bytes: AtomicU64,
@@ -78,7 +79,7 @@ impl Located {
 pub(crate) struct Shared {
     pub(crate) folder: Arc<Folder>,
     pub(crate) limits: Limits,
-    /// The peer holds only some open registers; see `StoreOptions::is_partial`.
+    /// The peer holds only some open (not private) registers; see `StoreOptions::is_partial`.
     pub(crate) is_partial: bool,
     /// The wall clock, for the age of idempotency keys.
     pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
@@ -182,6 +183,7 @@ impl Shared {
         self.contents.lock().view.clone()
     }
 
+    /// The *open* segment is the file of the log to which the writer appends.
     pub(crate) fn view_and_open_segment(&self) -> (View, FileName) {
         let contents = self.contents.lock();
         (contents.view.clone(), contents.open_segment.name)
@@ -266,8 +268,8 @@ impl Shared {
         self.folder.room.note_store_size(bytes, self.limits.segment_bytes);
     }
 
-    /// Measures the room for transactions. If that is less than `wanted_bytes` and a compaction can free
-    /// space, wakes the maintenance thread.
+    /// Measures the room for transactions. If that is less than `wanted_bytes`, the disk counts as full until
+    /// they fit, and the maintenance thread is woken if a compaction can free space.
     pub(crate) fn measure_room(&self, wanted_bytes: u64) {
         let lacks_room = self.folder.room.check(Purpose::Transactions, wanted_bytes.max(1)).is_err();
         if lacks_room && self.counters.reclaimable_bytes.load(Ordering::Relaxed) > 0 {

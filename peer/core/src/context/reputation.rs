@@ -18,8 +18,8 @@ const HALF_LIFE: Duration = Duration::from_secs(10 * 60);
 /// Points deducted for each transaction that the peer delivers first. Guess: a thousand deliveries offset one
 /// bad signature. Scores never go below zero.
 const FIRST_DELIVERY: f64 = 0.04;
-/// Length of the first evidence ban; each further one doubles, up to [`BAN_MAX`]. Guess: longer than a
-/// restart takes.
+/// Length of the first ban for penalty points; each further one doubles, up to [`BAN_MAX`]. Guess: longer
+/// than a restart takes.
 pub(crate) const BAN_MIN: Duration = Duration::from_secs(5 * 60);
 /// Length of the longest ban. Guess: an administrator has investigated by then.
 pub(crate) const BAN_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -121,7 +121,7 @@ impl Reputation {
         }
     }
 
-    /// Clears a peer's points and ban history.
+    /// Clears a peer's points and ban history when its bans are lifted.
     pub(crate) fn forgive(&mut self, peer: &PeerId) {
         self.scores.remove(peer);
     }

@@ -71,7 +71,8 @@ impl Default for BulkWindow {
 /// The queue of a link in which an item waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// The item is small, and the remote peer waits for it. It goes first.
+    /// The remote peer waits for the item, which is a chunk that follows its header or a transaction fetched
+    /// after an announcement. It goes first.
     Live,
     Normal,
 }
@@ -83,7 +84,8 @@ pub(crate) enum Item {
     Envelope(TxId),
     /// An envelope that the remote peer has requested after an announcement. It is urgent.
     Fetched(TxId),
-    /// As `Fetched`, but requested by short id. The remote peer may not be entitled to the whole id.
+    /// As `Fetched`, but requested by short id. If the transaction is missing, no answer names it, because
+    /// that could reveal the whole id of a private transaction.
     Announced(TxId),
     /// An envelope with its full certificate, because the remote peer could not resolve the short reference
     /// that was sent in place of the certificate.
@@ -113,7 +115,8 @@ impl Item {
         }
     }
 
-    /// Whether it is a transaction that urgent frames may overtake.
+    /// Whether it is a transaction that urgent frames may overtake. Besides the items of the backlog, that
+    /// includes a requested `Envelope`.
     pub(crate) fn is_backlog(self) -> bool {
         matches!(self, Self::Envelope(_) | Self::Paged(_) | Self::Deferred(_))
     }
@@ -304,6 +307,9 @@ impl Bulk {
         } else {
             0
         };
+        // Acknowledgements stall while TCP repairs a lost packet, and then arrive all at once. The window
+        // grows meanwhile so that the sender keeps its pace, because a burst afterwards would cause the next
+        // loss.
         let stall_bytes = line.stall_bytes(now);
         let window = self.window_bytes(line).max(line.window_bytes() + stall_bytes).max(window_min);
         let frames = u32::from(self.frames + self.loading);
@@ -314,12 +320,14 @@ impl Bulk {
         if !self.group.is_empty() {
             return false;
         }
+        // Where compression is worth its processor time, transactions are loaded in whole groups.
         if line.is_worth_packing() && self.loading > self.loading_chunks {
             // A group that has begun is filled, even beyond the window.
             return self.loading_bytes() < line.group_bytes();
         }
-        // Limit the number of frames too. Probes do not show a queue for the remote peer's processor or disk,
-        // and such a queue would also delay new transactions.
+        // Limit the number of frames too, to what the line carries in a round trip plus some headroom. Probes
+        // do not show a queue for the remote peer's processor or disk, and such a queue would also delay new
+        // transactions.
         let needed = (line.bytes_per_round_trip(line.round_trip() / 4 + QUEUE_DELAY_TARGET) + stall_bytes)
             / self.envelope_bytes();
         self.under_way() < window && frames < needed.clamp(FRAMES_MIN, FRAMES_MAX)
@@ -407,8 +415,8 @@ impl Bulk {
         now: Time,
     ) -> bool {
         let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_INTERVAL_MIN);
-        // Until the window has settled, a probe waits for the pending loads. It then follows a full window of
-        // data, which lets the window grow the most.
+        // Until the window has settled (ended its fast initial growth), a probe waits for the pending loads.
+        // It then follows a full window of data, which lets the window grow the most.
         let is_early = !self.window.settled && self.loading > 0 && total_bytes < total_window.bytes / 2;
         let is_lightly_loaded = self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2)
             && total_bytes < total_window.bytes / 2;

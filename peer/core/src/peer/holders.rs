@@ -1,9 +1,16 @@
 //! `HolderTracker`: follows the facts that decide whose copies of this peer's transactions count as a
 //! delivery. It learns them from links and from *records*, the peers' signed descriptions of themselves.
 //!
-//! A *holder* is a peer that may store such copies. Each link has the facts about its remote peer. The
-//! `HolderTable` remembers the holders that this peer must wait for even while they are away. A holder is
-//! forgotten only when it leaves the network, is removed, or is banned by the administrator.
+//! A *holder* is a peer that may store such copies, and only a copy at a holder of the best rank counts. A
+//! holder that keeps transactions for longer than this peer ranks first. If this peer reaches other sites
+//! only by dialling out, a holder outside its LAN also ranks above one inside.
+//!
+//! Each link has the facts about its remote peer. The `HolderTable` remembers the holders that this peer must
+//! wait for even while they are away. It forgets a holder that leaves the network, is removed, or is banned
+//! by the administrator.
+//!
+//! A holder's `keeping` is the retention that it announces. It also says whether the holder *drains*, which
+//! means that it is handing its own transactions over to other peers.
 
 use super::Peer;
 use crate::context::Context;
@@ -33,8 +40,9 @@ impl<'a> HolderTracker<'a> {
         Self { trust, membership, links, ctx }
     }
 
-    /// Loads the holders that an earlier run has `saved`. The stored records are read too, because this peer
-    /// may have a shorter retention now.
+    /// Loads the holders that an earlier run has `saved`. If this peer limits its retention, the stored
+    /// records are read too: the limit may be new, so that further peers now keep transactions for longer
+    /// than this one.
     pub(super) fn start(&mut self, saved: &[KnownHolder]) {
         for holder in saved {
             self.ctx.holders.update(PeerId::of_uri(&holder.uri), holder, &self.ctx.registers);
@@ -67,6 +75,8 @@ impl<'a> HolderTracker<'a> {
             holder.is_uplink = false;
         } else if session.transport != TransportKind::Relayed {
             holder.distance = Distance::Outside;
+            // An *uplink* is a peer that this peer has dialled outside its LAN, over a link that is neither
+            // punched nor relayed. It stays one until it is met on the LAN, even if it dials the next link.
             holder.is_uplink |= session.dialled && session.is_ordinary();
         }
         self.store(peer, holder);
@@ -113,6 +123,8 @@ impl<'a> HolderTracker<'a> {
         let known = linked.or_else(|| self.ctx.holders.get(&peer));
         let is_news = match known {
             Some(known) => known.keeping != record.keeping || known.is_partial != record.is_partial,
+            // A record shows no distance, so an unknown peer matters only if it can keep transactions for
+            // longer than this peer. That requires this peer to limit its own retention.
             None => self.ctx.holders.can_be_outlasted(),
         };
         if !is_news {

@@ -1,14 +1,14 @@
-//! Fills a long gap in this peer's transactions, as after a day offline: from its start and from one remote
-//! peer, pipelining id lists and requests. `Schedule` holds the `Gap`, and `gap_messages.rs` sends its
-//! requests.
+//! Fills a long gap in this peer's transactions, as after a day offline. It begins at the gap's oldest end
+//! and uses one remote peer, pipelining id lists and requests. `Schedule` holds the `Gap`, and
+//! `gap_messages.rs` sends its requests.
 //!
 //! A reconciliation round (one comparison with a remote peer) finds the start of the gap and requests one
 //! message's worth of transactions. This peer holds nothing from there up to the transactions that have
 //! arrived since it came back online, so no comparison is needed: the remote peer lists its ids, a few frames
 //! at a time, ahead of the requests. The next round finds anything that was missed.
 //!
-//! This is the fallback for a remote peer that cannot send pages. With other peers, a download fills the gap
-//! (`downloads.rs`).
+//! This is the fallback for a remote peer that cannot send *pages*, which are runs of transactions that are
+//! requested without their ids. With other peers, a download of pages fills the gap (`downloads.rs`).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX, SYNC_LISTS_MAX};
 use crate::types::{LinkId, Time, TxId};
 use crate::view::Size;
 
-/// Most ids that may be requested and still outstanding.
+/// Most ids that may be requested and still outstanding, in all rounds together. `Schedule` enforces it.
 pub(super) const WANTED_MAX: usize = 8192;
 /// More lists are requested when at most this many listed ids are left to request.
 const LISTED_LOW_WATERMARK: usize = 4096;
@@ -36,12 +36,14 @@ pub(super) fn detect(remote: &[SyncRange]) -> Option<SyncBound> {
     remote.iter().find(is_long).map(|range| range.upper)
 }
 
-/// The upper bound of the range, if the message has exactly one.
+/// The upper bound of the range, if the message has exactly one. A request for the lists of a gap has that
+/// form, and the answering peer passes the bound to `rest`.
 pub(super) fn single_range_upper(remote: &[SyncRange]) -> Option<SyncBound> {
     if let [range] = remote { Some(range.upper) } else { None }
 }
 
-/// The rest of a range that ends at `upper`, after `step` has listed its first part.
+/// The rest of a range that ends at `upper`, after the reply `step` has listed its first part. The answering
+/// peer treats the result as a further request, whose empty list asks for all ids in the range.
 pub(super) fn rest(upper: SyncBound, step: &Step) -> Option<SyncRange> {
     let [listed] = &step.ranges[..] else { return None };
     let goes_on = step.partial && matches!(listed.content, SyncContent::Ids(_)) && listed.upper < upper;

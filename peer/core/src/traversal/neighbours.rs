@@ -5,6 +5,10 @@
 //! LAN) was heard, if an *observer* (a linked peer) sees it at this peer's public address, or if the two have
 //! had a local link. A neighbour is *promising* while no attempt to reach it has failed.
 //!
+//! A *punched* link goes through NATs by hole punching, and a *relayed* link through a third peer. A link
+//! that is not local, punched or relayed is *ordinary*. Two neighbours that an observer has named *exchange*
+//! their local addresses over a relayed or punched link, and can then dial each other on the LAN.
+//!
 //! The neighbours of a LAN form a ring by id, and each links only to the next in both directions. So the
 //! traffic of an idle peer does not grow with the number of neighbours.
 
@@ -137,6 +141,7 @@ impl Neighbours {
             neighbour.proven = listening.or(neighbour.proven);
         } else if neighbour.observer.is_some() {
             neighbour.end_exchange();
+            // Each hint goes to the front of the list, so the reverse order preserves the sender's order.
             for address in addresses.iter().rev() {
                 self.add_hint(peer, *address, HintSource::Exchange, net);
             }
@@ -176,6 +181,7 @@ impl Neighbours {
         if is_hidden || !self.all.is_empty() {
             net.schedule_check(Timer::Neighbours);
         }
+        // Until it is *settled*, a peer that has just started may still find an address to advertise.
         let sends_beacons =
             is_hidden && !net.ctx.local_addresses.is_empty() && (net.is_settled() || !self.all.is_empty());
         let is_urgent = net.links.is_cut_off() || self.all.values().any(Neighbour::is_blocked);
@@ -255,7 +261,8 @@ impl Neighbours {
     }
 }
 
-/// Whether a neighbour has a link that a local one would not replace.
+/// Whether a neighbour has a link that a local one would not replace. An ordinary link counts even if it
+/// leaves the LAN, because it ranks above a local one.
 fn is_linked_on_lan(peer: &PeerId, net: &Topology<'_>) -> bool {
     net.links
         .active_link_to(peer)

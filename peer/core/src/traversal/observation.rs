@@ -9,8 +9,8 @@ use crate::links::Links;
 use crate::links::session::LinkPhase;
 use crate::network::path::{LinkPath, NatMapping, TraversalMessage};
 
-/// The least pause before an unanswered request is repeated. The pause grows with the link's age, because a
-/// peer behind a gateway never answers. Guess.
+/// The least pause before an unanswered request is repeated (a guess). The pause grows with the link's age,
+/// because a remote peer never answers if a proxy or gateway in front of it hides this peer's address.
 const REPEAT_AFTER_MIN: Duration = Duration::from_secs(3);
 /// Maximum number of observations that are compared. Guess: more would seldom change the result.
 const COMPARED_MAX: usize = 8;
@@ -30,7 +30,9 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
     let is_hidden = net.ctx.config.advertise.is_empty();
     let mut requests = Vec::new();
     for session in net.links.iter_mut() {
-        // If this peer has a LAN address, its only introducer may be a peer that has dialled that address.
+        // A peer that advertises an address gets here if only some members can dial it, as with a LAN
+        // address. Its only introducer (a peer that arranges a punch) may be one that has dialled it, so it
+        // asks on accepted links too.
         let is_useful = session.dialled || session.path == LinkPath::Punched || !is_hidden;
         let can_answer = session.phase == LinkPhase::Ready
             && session.capabilities.traverses
@@ -41,6 +43,8 @@ pub(crate) fn request_observations(net: &mut Topology<'_>) {
             .is_none_or(|at| now.since(at) >= REPEAT_AFTER_MIN.max(at.since(session.since.time)));
         if is_useful && can_answer && is_due && session.traversal.observed.is_none() {
             session.traversal.asked_at = Some(now);
+            // A peer that advertises no address also asks which peers share its public address, because they
+            // may be on its LAN. It asks that only on *ordinary* links: not local, punched or relayed.
             requests.push((session.link, is_hidden && net.ctx.config.discovery.lan && session.is_ordinary()));
         }
     }

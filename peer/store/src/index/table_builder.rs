@@ -1,8 +1,13 @@
 //! Builds the bytes of a log segment's index table from its entries; `table_format` describes the result. The
 //! same records always give the same bytes, so a table can be checked by building it again.
 //!
-//! A *slot* is a transaction's index in the order of positions. A *label* has the register, origin and
-//! incarnation that many transactions share.
+//! A table lets the store answer queries without scanning the segment. It is built when a segment is complete
+//! or rewritten, and when recovery scans a segment.
+//!
+//! A *slot* is a transaction's index in the order of positions (the order of arrival). A *label* has the
+//! register, origin (publishing peer) and incarnation (start number) that many transactions share. An *open*
+//! register is one that is not private. A *fingerprint* is the count and sum of a set of ids, which peers
+//! compare to find the transactions that one of them lacks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,8 +27,8 @@ use super::table_format::{
 /// every 16 rows.
 const FEW_RUNS: usize = 64;
 
-/// Returns the content of a table, with zeros in place of its id. `header` comes with the facts about the
-/// segment that the entries do not give; the other fields are filled in here.
+/// Returns the content of a table, with zeros in place of its id, which is a hash of the rest. `header` comes
+/// with the facts about the segment that the entries do not give; the other fields are filled in here.
 pub(super) fn build(entries: &Entries, mut header: TableHeader) -> Vec<u8> {
     let transactions = &entries.transactions;
     let mut sections: [Vec<u8>; SECTIONS] = Default::default();
@@ -35,10 +40,12 @@ pub(super) fn build(entries: &Entries, mut header: TableHeader) -> Vec<u8> {
     // The sort is stable, so each register stays sorted by time.
     let mut by_register = by_time.clone();
     by_register.sort_by_cached_key(|slot| transactions[*slot as usize].label.register);
+    // The order by time serves the comparison of all open registers. Private ones are compared by register.
     by_time.retain(|slot| !transactions[*slot as usize].label.register.is_private);
 
     let runs = sequence_runs(transactions);
     header.has_runs = runs.len() <= FEW_RUNS.max(transactions.len() / 16);
+    // These are idempotency keys, whereas `row.key` is a transaction's publication time and id.
     let mut keys = entries.keys.clone();
     keys.sort_unstable();
     keys.dedup();
@@ -54,6 +61,7 @@ pub(super) fn build(entries: &Entries, mut header: TableHeader) -> Vec<u8> {
     sections[Section::Names as usize] = names;
     sections[Section::Runs as usize] = encode(runs.into_iter().filter(|_| header.has_runs));
     sections[Section::Keys as usize] = encode(keys);
+    // The table has only a hash of each certificate.
     sections[Section::Certificates as usize] = encode(entries.certificates.iter().copied());
 
     add_totals(&mut header, entries);
@@ -126,7 +134,8 @@ fn describe_labels(
     (rows, names)
 }
 
-/// The running sums of the ids in `order`: the empty sum, and one more after each `SUM_INTERVAL` slots.
+/// The running sums of the ids in `order`: the empty sum, and one more after each `SUM_INTERVAL` slots. The
+/// fingerprint of any range then needs only two sums and the rows at its ends.
 fn sums(transactions: &[Entry], order: &[u32]) -> Vec<Fingerprint> {
     let mut sums = vec![Fingerprint::default()];
     let mut sum = Fingerprint::default();
@@ -158,6 +167,7 @@ fn add_totals(header: &mut TableHeader, entries: &Entries) {
         totals.add(row, label.register.is_private);
         times.add(row.key.published, label.register.is_private);
         positions.insert(row.position);
+        // The flag marks a transaction that arrived long after its publication.
         header.has_reconciled |= row.is_reconciled;
     }
     header.positions = (&positions).into();

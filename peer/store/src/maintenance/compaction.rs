@@ -9,8 +9,9 @@
 //! delayed. This limits write amplification, and still no removed byte stays on disk for more than an hour,
 //! unless the rewrite fails or is blocked, for example by a lack of disk space.
 //!
-//! On a full disk the delay is dropped. If there is no room to copy all that must stay, the segment is
-//! compacted piece by piece (`split`).
+//! On a full disk a rewrite that frees enough starts at once, and any other has only the shortest delay. If
+//! there is no room to copy all that must stay, the segment is compacted piece by piece (`split`). It then
+//! consists of several files, until a later rewrite joins them.
 //!
 //! A segment's bytes are *needed*, *removed* (transactions that have left the store) or *obsolete* (expired
 //! idempotency keys, and state changes that a snapshot replaces). Removed and obsolete bytes are its
@@ -93,7 +94,7 @@ impl Compactor {
     ///
     /// Only segments before `snapshot_segment` are changed, because a snapshot of the store's state covers
     /// them. If a later segment is due and `may_seal` is set, this seals the open segment, which leads to a
-    /// new snapshot.
+    /// new snapshot. The caller clears `may_seal` while an earlier snapshot is still unwritten.
     pub(super) fn step(
         &mut self,
         shared: &Shared,
@@ -108,9 +109,9 @@ impl Compactor {
         let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
         let mut segments: Vec<Usage> = segments.map(|parts| Usage::of(parts, keys_from)).collect();
         drop(view);
-        // A subscriber that fails to process a transaction may store a reason, which can quote the body. A
-        // purge of erased bodies lists the segments that may have such a reason. Count one removed byte for
-        // such a segment, so that it is rewritten.
+        // A subscriber that fails to process a transaction may store an error text, the *reason*. That text
+        // can quote the body, so it must leave the disk too when the body is erased. Count one removed byte
+        // for each segment that may have such a reason, so that the segment is rewritten.
         let with_reasons = shared.contents.lock().state.reasons.to_rewrite.clone();
         for usage in &mut segments {
             usage.removed_bytes += u64::from(usage.names.iter().any(|name| with_reasons.contains(name)));

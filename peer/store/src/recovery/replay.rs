@@ -7,9 +7,13 @@
 //!
 //! Damaged records are taken from the segment's *outline*, a second file with its state changes and its
 //! transactions' positions and ids. Without an outline, the lost transactions can still be counted, because
-//! positions are consecutive. If position 7 is followed by damage and then by position 10, the damaged bytes
-//! held 8 and 9. For the end of the log, `tail` gives the last position. Such positions are *claimed*: they
-//! are noted as held, and the caller finds them lost because no segment has their records.
+//! positions are consecutive between two starts of the peer. If position 7 is followed by damage and then by
+//! position 10, the damaged bytes held 8 and 9. For the end of the log, `tail` gives the last position. Such
+//! positions are *claimed*: they are noted as held, and the caller finds them lost because no segment has
+//! their records.
+//!
+//! In the findings, `FaultKind::Envelope` stands for the records of transactions, `Journal` for the end of
+//! the log, and `Database` for the snapshot.
 //!
 //! A crash can leave the last group incomplete, which looks like damage. Bytes are known to have been synced,
 //! and perhaps acknowledged, only if `tail` includes them or a later group follows.
@@ -319,8 +323,9 @@ impl<'a> Replay<'a> {
         if last == positions.head || missing_max == 0 || !self.has_history {
             return;
         }
-        // Positions jump ahead at each start of the peer. If the damage has taken the record of the last
-        // start, `tail` still tells where the jump ended.
+        // Positions jump ahead at each start of the peer, so that a store that was restored from a copy does
+        // not assign a position again. If the damage has taken the record of the last start, `run_head` in
+        // `tail` still tells where the jump ended.
         if let Some(Tail { run_head, .. }) = self.tail
             && (positions.head + 1..=last).contains(&run_head)
         {
@@ -372,7 +377,8 @@ impl<'a> Replay<'a> {
             self.state.removed.add_unknown(self.state.positions.head);
             confirmed_head = u64::MAX;
         }
-        // Undo the moves that a crash has interrupted.
+        // Undo the moves that a crash has interrupted. Their new records are incomplete and were never
+        // acknowledged, so each transaction is missing or set aside again at its old position.
         for moved in self.incomplete_moves.iter().filter(|moved| moved.to > confirmed_head) {
             if moved.was_missing {
                 self.state.positions.vacated.remove(moved.from);

@@ -1,5 +1,9 @@
-//! Keeps transactions of the outbox in the order in which this peer began to track them, register by
-//! register.
+//! Keeps transactions of the outbox in the order in which this peer began to track them. The outbox has the
+//! transactions that were submitted at this peer and are not yet known to be delivered.
+//!
+//! `Outbox` reads a queue from its oldest end, to find the transactions that are old enough to ask other
+//! peers about, or that a reconciliation round has covered. Each private register has its own queue, because
+//! only its members may be asked about it. The open (not private) registers share one queue.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +33,7 @@ impl Queues {
         }
     }
 
-    /// The transactions of one register, oldest first.
+    /// The transactions of one private register, or of all open registers for `None`, oldest first.
     pub(super) fn of(&self, private: Option<RegisterId>) -> impl Iterator<Item = &(Time, SyncKey)> {
         self.0.get(&private).into_iter().flatten()
     }
