@@ -426,10 +426,14 @@ impl ConsumerGroup {
     }
 
     /// The entries of the workers that may be running something when another subscription begins.
-    /// `grants_batches`: a worker that holds nothing may still get a batch here.
-    pub(crate) fn list_workers(&self, grants_batches: bool, now: Time) -> Vec<u64> {
-        let live = self.pending.queue.leases().map(|(_, lease)| lease).filter(|lease| lease.until > now);
-        let holdings = count_holdings(live);
+    /// `accepts_workers`: this peer still gives out batches, so a worker that holds nothing may get one.
+    pub(crate) fn list_workers(&self, cx: &Context<'_>, accepts_workers: bool) -> Vec<u64> {
+        let now = cx.now.time;
+        let has_cursor = self.session().is_current(cx.store);
+        let grants_batches = accepts_workers && has_cursor;
+        // Once the cursor is at another keeper, a lease here runs out even if its worker is alive.
+        let leases = self.pending.queue.leases().map(|(_, lease)| lease);
+        let holdings = count_holdings(leases.filter(|lease| lease.until > now || !has_cursor));
         let listed = self.workers.iter().filter(|(name, worker)| {
             let is_working = holdings.contains_key(*name) && now.since(worker.heard) < RECONNECT_WAIT;
             is_working || (grants_batches && worker.is_present(now))

@@ -344,7 +344,7 @@ impl Parts {
         }
         if let Some(group) = self.sessions.groups.get(name) {
             let source = ListSource::Subscription { generation: group.session().generation };
-            self.worker_lists.insert(source, group.list_workers(false, cx.now.time), cx.now.time);
+            self.worker_lists.insert(source, group.list_workers(cx, false), cx.now.time);
         }
         self.sessions.make_room(cx, name)?;
         let subscriber = Subscriber::Consumer(Box::new(request));

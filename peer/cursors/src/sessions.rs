@@ -218,10 +218,7 @@ impl Sessions {
     /// this peer still gives out batches.
     pub(crate) fn list_workers(&self, cx: &Context<'_>, accepts_workers: bool) -> Vec<u64> {
         let groups = self.groups.iter().filter(|(name, _)| fails_over(name)).map(|(_, group)| group);
-        let list = |group: &ConsumerGroup| {
-            group.list_workers(accepts_workers && group.pending.session.is_current(cx.store), cx.now.time)
-        };
-        groups.flat_map(list).collect()
+        groups.flat_map(|group| group.list_workers(cx, accepts_workers)).collect()
     }
 
     /// The cursors that fail over and have active consumers.

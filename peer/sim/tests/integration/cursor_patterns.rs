@@ -344,6 +344,26 @@ fn a_member_that_replaces_an_outsider_does_not_repeat_what_was_just_acknowledged
 }
 
 #[test]
+fn a_cursor_that_returns_waits_for_a_worker_whose_lease_ran_out_meanwhile() {
+    let mut keepers = Keepers::serving();
+    keepers.publish(BERLIN, 1);
+    let running = keepers.take_with(MEMBER, |subscription, take| {
+        subscription.takes_over = true;
+        take.lease = Duration::from_secs(1);
+        take.worker = Some(WorkerReport { name: "a".into(), slots: 1, free: 1, held: 0, problem: None });
+    });
+    assert_eq!(running.expect("the keeper serves").events.len(), 1);
+    for keeper in [OUTSIDER, MEMBER] {
+        let batch = keepers.take_with(keeper, |subscription, take| {
+            subscription.takes_over = true;
+            take.wait = Duration::from_millis(1500);
+        });
+        assert_eq!(batch.expect("the keeper serves").events.len(), 0, "keeper {keeper}");
+    }
+    assert_eq!(keepers.take(MEMBER, false).expect("the keeper serves").events.len(), 1, "the wait ends");
+}
+
+#[test]
 fn a_retry_that_wins_against_a_drop_stays_with_the_worker_that_runs_it() {
     let mut keepers = Keepers::serving();
     let take_as = |keepers: &mut Keepers, name: &str| {
