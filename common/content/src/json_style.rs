@@ -1,4 +1,4 @@
-//! Writes a text as common JSON libraries do by default. RFC 8259, section 7, lets them escape any character.
+//! Writes a text as common JSON libraries do. RFC 8259, section 7, lets them escape any character.
 
 use std::fmt::Write as _;
 
@@ -12,13 +12,15 @@ pub(crate) struct JsonStyle {
 }
 
 /// The styles of the libraries that are named beside them.
-pub(crate) const JSON_STYLES: [JsonStyle; 6] = [
+pub(crate) const JSON_STYLES: [JsonStyle; 7] = [
     // JavaScript, Jackson and serde.
     JsonStyle { escapes_non_ascii: false, escapes_slash: false, by_number: "" },
     // Python.
     JsonStyle { escapes_non_ascii: true, escapes_slash: false, by_number: "" },
     // PHP.
     JsonStyle { escapes_non_ascii: true, escapes_slash: true, by_number: "" },
+    // PHP with JSON_UNESCAPED_UNICODE.
+    JsonStyle { escapes_non_ascii: false, escapes_slash: true, by_number: "" },
     // Go and Rails.
     JsonStyle { escapes_non_ascii: false, escapes_slash: false, by_number: "<>&" },
     // Gson.

@@ -140,6 +140,7 @@ mod tests {
             r#"Zoë's \"M&M\" a/b\\c\n"#,
             r#"Zo\u00eb's \"M&M\" a/b\\c\n"#,
             r#"Zo\u00eb's \"M&M\" a\/b\\c\n"#,
+            r#"Zoë's \"M&M\" a\/b\\c\n"#,
             r#"Zoë's \"M\u0026M\" a/b\\c\n"#,
             r#"Zoë\u0027s \"M\u0026M\" a/b\\c\n"#,
             r"Zo\u00EB\u0027s \u0022M\u0026M\u0022 a/b\\c\n",
