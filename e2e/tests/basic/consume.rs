@@ -191,7 +191,7 @@ fn a_mistake_is_named_and_acknowledges_nothing() -> anyhow::Result<()> {
     submit(&peer, "orders", b"order")?;
     let from_notepad = peer.path().join("bill.sh");
     std::fs::write(&from_notepad, "cat > invoice\r\n")?;
-    let by_shell = format!("sh {}", from_notepad.display());
+    let by_shell = format!("timeout 9 sh -e '{}'", from_notepad.display());
     let mistakes: [(&[&str], i32, &str); 7] = [
         (&["billing", "--exec", &by_shell], 2, "has Windows line ends"),
         (&["billing", "--exec", "./bil.sh"], 2, "'./bil.sh' is not a program"),

@@ -5,6 +5,7 @@
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -18,10 +19,9 @@ use super::process_tree::ProcessTree;
 const SHELL: &str = "/bin/sh";
 /// Succeeds if the shell can run the program `$1`.
 const FIND_PROGRAM: &str = r#"case $1 in */*) test -f "$1" && test -x "$1" ;; *) command -v "$1" ;; esac"#;
-/// The programs whose first argument is a shell script.
 const SHELLS: [&str; 3] = ["sh", "bash", "dash"];
-/// Bytes of a script in which its first line must end (guess).
-const FIRST_LINE_BYTES_MAX: u64 = 4096;
+/// Bytes of a script that are checked for Windows line ends (guess).
+const SCRIPT_START_BYTES: u64 = 4096;
 /// The shell's exit code for a program that it does not find.
 const NOT_FOUND: i32 = 127;
 
@@ -48,7 +48,8 @@ impl ShellCommand {
                 excerpt(program)
             )));
         }
-        if let Some(script) = find_script(command).filter(|script| has_windows_line_ends(script)) {
+        let mut words = command.split_whitespace().map(|word| word.trim_matches(['"', '\'', ';']));
+        if let Some(script) = words.find(|word| has_windows_line_ends(word)) {
             return Err(Failure::Usage(format!(
                 "'{}' has Windows line ends, which the shell would take for a part of each line: convert it with dos2unix",
                 excerpt(script)
@@ -89,22 +90,19 @@ impl ShellCommand {
     }
 }
 
-/// The file that a command runs, if the command names it by a path or gives it to a shell.
-fn find_script(command: &str) -> Option<&str> {
-    let mut words = command.split_whitespace();
-    let program = words.next()?;
-    if program.rsplit('/').next().is_some_and(|name| SHELLS.contains(&name)) {
-        return words.next();
-    }
-    program.contains('/').then_some(program)
-}
-
-fn has_windows_line_ends(path: &str) -> bool {
+/// Whether a word of the command names a shell script with Windows line ends. Other interpreters accept them.
+fn has_windows_line_ends(word: &str) -> bool {
+    let path = Path::new(word);
     let mut start = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(FIRST_LINE_BYTES_MAX).read_to_end(&mut start));
-    let first_line = start.split_inclusive(|byte| *byte == b'\n').next().unwrap_or_default();
-    // A compiled program has zero bytes.
-    read.is_ok() && first_line.ends_with(b"\r\n") && !first_line.contains(&0)
+    let read = |file: File| file.take(SCRIPT_START_BYTES).read_to_end(&mut start);
+    if !path.is_file() || File::open(path).and_then(read).is_err() {
+        return false;
+    }
+    let start = String::from_utf8_lossy(&start);
+    let interpreter = start.lines().next().and_then(|line| line.strip_prefix("#!")).unwrap_or_default();
+    let is_shell_script = path.extension().is_some_and(|extension| extension == "sh")
+        || interpreter.split([' ', '/']).any(|word| SHELLS.contains(&word));
+    is_shell_script && start.contains("\r\n")
 }
 
 /// The file is in memory, so that no private body reaches a disk.
