@@ -76,19 +76,27 @@ pub(super) async fn doubt_bare_label(client: &Client, label: &str) -> Result<Opt
 /// probably meant.
 pub(super) async fn doubt_new_label(client: &Client, label: &str) -> Option<String> {
     let listed = list_open_briefly(client, "").await.filter(|listed| !listed.incomplete)?;
-    let mut names = listed.open_registers.iter().map(|register| register.name.as_str());
-    if label.contains('/') || names.clone().any(|name| name == label) {
+    let names = listed.open_registers.iter().map(|register| register.name.as_str());
+    if label.contains('/') || listed.open_registers.is_empty() || names.clone().any(|name| name == label) {
         return None;
     }
     if label.is_empty() {
-        let example = quote_name(names.next()?);
-        return Some(format!(
-            "the lines go to the register without a name: for another, add --register {example}"
-        ));
+        return Some("the lines go to the register without a name: for another, add --register".to_owned());
     }
-    // A name that continues an existing one, such as `orders-test`, is no typo.
-    let meant = suggest_register(label, names).filter(|name| label.len() <= name.len() + 1)?;
+    let meant = suggest_register(label, names).filter(|name| !is_sibling(label, name))?;
     Some(format!("register {} is new: did you mean {}?", quote_name(label), quote_name(meant)))
+}
+
+/// Whether a new name continues a family of names instead of mistyping one: `orders-test` beside `orders`,
+/// `sales-us` beside `sales-eu`, or `till2` beside `till1`.
+fn is_sibling(new: &str, existing: &str) -> bool {
+    find_stem(new) == existing || find_stem(new) != new && find_stem(new) == find_stem(existing)
+}
+
+/// A name without its last part, or without the number at its end.
+fn find_stem(name: &str) -> &str {
+    let without_number = || name.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    name.rsplit_once(['-', '.', '_']).map_or_else(without_number, |(stem, _)| stem)
 }
 
 /// The private registers with this name in any trust domain. Only a timeout is an error, because peers of

@@ -61,8 +61,16 @@ impl<'a> RecordReader<'a> {
         let lines = input.rewind().map_err(LineError::Io).and_then(LineReader::new);
         let lines = lines.map_err(|error| Failure::Usage(format!("{name}: {error}")))?;
         let headers = headers::parse(&args.headers)?;
-        let is_csv = has_extension(&name, "csv");
-        Ok(Self { lines, name, args, headers, is_json: None, is_csv, digest: Sha256::new() })
+        let is_csv = has_extension(&name, "csv") || has_extension(&name, "tsv");
+        Ok(Self {
+            lines,
+            name,
+            args,
+            headers,
+            is_json: is_csv.then_some(false),
+            is_csv,
+            digest: Sha256::new(),
+        })
     }
 
     /// The next record; `None` at the end of the file.
@@ -76,10 +84,10 @@ impl<'a> RecordReader<'a> {
         record.map(Some).map_err(|fault| Failure::Usage(format!("{}: line {line} {fault}", self.name)))
     }
 
-    /// Skips the empty rows of a CSV file, which have only separators.
+    /// Skips the empty rows of a CSV file, which have only separators and empty cells.
     fn next_line(&mut self) -> Result<Option<(u64, String)>, LineError> {
         while let Some((line, text)) = self.lines.next_line()? {
-            if !self.is_csv || !text.trim_matches(CELL_SEPARATORS).is_empty() {
+            if !self.is_csv || text.split(CELL_SEPARATORS).any(|cell| !matches!(cell, "" | "\"\"")) {
                 return Ok(Some((line, text)));
             }
         }

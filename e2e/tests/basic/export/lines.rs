@@ -43,8 +43,8 @@ fn equal_lines_stay_and_the_same_file_is_submitted_once_however_it_is_saved() ->
 fn empty_rows_are_skipped_and_a_missing_or_mistyped_register_gets_a_warning() -> anyhow::Result<()> {
     let peer = &Solo::prepare("office")?;
     let _running = peer.start()?;
-    std::fs::write(peer.path().join("rows.CSV"), "tea;;3\r\n;;\r\n,,\r\n")?;
-    for register in ["prices", "prices-test", "news"] {
+    std::fs::write(peer.path().join("rows.CSV"), "{tea};;3\r\n;;\r\n\"\",\"\"\r\n")?;
+    for register in ["prices", "prices-eu", "prices-us", "till1", "till2"] {
         let script = format!("sorcha-peer submit --register {register} --each-line rows.CSV");
         let output = run_script(peer, &script)?.ok()?;
         assert_eq!((output.text().as_str(), output.err.as_str()), ("submitted 1 transaction\n", ""));
