@@ -123,7 +123,7 @@ pub(crate) async fn describe_reading(client: &Client, name: &str) -> Result<Effe
 }
 
 /// The warning for a reader that asks for a register or pattern which the cursor has passed over so far, as
-/// after a mistyped name.
+/// after a mistyped name. Without `registers`, the reader asks for all.
 pub(crate) fn describe_added_register(cursor: &Cursor, registers: &[String]) -> Option<String> {
     let earlier = [cursor.registers.as_slice(), cursor.register_patterns.as_slice()].concat();
     if cursor.all_registers || earlier.is_empty() || cursor.position == 0 {
@@ -134,7 +134,9 @@ pub(crate) fn describe_added_register(cursor: &Cursor, registers: &[String]) -> 
         cursor.registers.contains(register)
             || cursor.register_patterns.iter().any(|pattern| matches_pattern(pattern, register))
     };
-    let added = registers.iter().find(|register| !was_read(register))?;
+    let has_dropped_patterns = registers.is_empty() && !cursor.register_patterns.is_empty();
+    let added = registers.iter().find(|register| !was_read(register)).map(String::as_str);
+    let added = added.or(has_dropped_patterns.then_some("other registers"))?;
     let name = &cursor.name;
     Some(format!(
         "cursor {name} last read only {}, so it may have passed transactions of {added}: to get all transactions again, run \

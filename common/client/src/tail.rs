@@ -177,8 +177,7 @@ pub async fn tail(
         }
         warn_of_pipe(console);
         let wanted = [args.registers.as_slice(), args.register_patterns.as_slice()].concat();
-        if !wanted.is_empty()
-            && let Ok(Some(cursor)) = cursor_effects::find_cursor(&client, &args.cursor).await
+        if let Ok(Some(cursor)) = cursor_effects::find_cursor(&client, &args.cursor).await
             && let Some(warning) = cursor_effects::describe_added_register(&cursor, &wanted)
         {
             console.warn(&warning);

@@ -51,6 +51,8 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
         let output = tail(office, &["--cursor", "audit", "--register-pattern", pattern])?.ok()?;
         ensure!(output.err.contains("may have passed") == is_wider, "{pattern}: {}", output.err);
     }
+    let all = tail(office, &["--cursor", "audit"])?.ok()?;
+    ensure!(all.err.contains("transactions of other registers"), "{}", all.err);
 
     for (args, hint) in [
         (["--register", SALES], "--register-pattern"),
