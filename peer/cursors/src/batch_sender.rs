@@ -1,10 +1,13 @@
 //! Puts together the next batch for a consumer of a cursor, *leases* it to the consumer until a deadline, and
-//! sends it.
+//! sends it. A *cursor* is a named subscription that the peer stores, and several consumers can share it.
 //!
 //! A batch is made of erasures, or else of events that are repeated, or else of *fresh* events, which no
 //! consumer has had yet. An *erasure* is an owner's order to delete the bodies of some private transactions.
 //! A *gap* is an event that reports transactions which the subscriber does not get. A *worker* is a consumer
 //! that has named itself.
+//!
+//! If a worker's lease expires, its transactions become *suspects*, because any of them may have crashed the
+//! worker. Each suspect is repeated alone, in a *trial*, so that a second crash identifies the cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,7 +39,8 @@ pub(crate) struct Waiter {
     pub(crate) take: Take,
     pub(crate) wants_erasures: bool,
     pub(crate) since: Time,
-    /// How long its worker had been running a suspect at `since`; `None` if the worker was running none.
+    /// How long the worker's trial of a suspect had lasted at `since`; `None` if it had no trial. The worker
+    /// needs its connection to report the result, so this age limits how long the request waits.
     pub(crate) trial_age: Option<Duration>,
 }
 
@@ -58,6 +62,9 @@ pub(crate) struct BatchSender {
 impl BatchSender {
     /// Leases the next batch to a consumer, and sends it now or after a read. Returns `false` if no batch is
     /// ready.
+    ///
+    /// `allowance` is `Anything` if the consumer may get a suspect, and `NoSuspect` for a worker that still
+    /// holds a batch. With `Nothing` (a worker in a trial, or draining for one), the caller skips this call.
     pub(crate) fn lease_next(
         &mut self,
         cx: &mut Context<'_>,
@@ -144,6 +151,7 @@ impl BatchSender {
         let Some(RepeatedBatch { request, jobs }) = self.repeating.remove(&number) else { return };
         let reply = match found.map(|found| restore_events(jobs, found, cx.store)) {
             Ok(Some(events)) => {
+                // A transaction that was removed since its first delivery is repeated as a gap.
                 pending.queue.mark_gaps(number, |index| matches!(events[index], Event::Gap(..)));
                 return send(cx, pending, request, number, events);
             }
@@ -175,8 +183,8 @@ impl BatchSender {
     }
 }
 
-/// The most transactions that a consumer gets in its next batch. Ordered workers take turns, so they have
-/// nothing to share.
+/// The most transactions that a consumer gets in its next batch. Workers share the backlog, but an ordered
+/// worker gets a batch only while no other batch is leased, so it may take its maximum.
 fn choose_size(cx: &Context<'_>, pending: &PendingEvents, workers: &Workers, take: &Take) -> usize {
     let backlog = pending.ahead.estimate_backlog(cx.store).saturating_add(pending.queue.returned());
     match &take.worker {

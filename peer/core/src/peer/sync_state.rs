@@ -1,6 +1,10 @@
 //! Computes the peer's [`SyncState`] from the subsystems that each know a part of it. The peer is synced if
 //! it has a link, its store takes transactions, it has caught up in every register that it shares with a
 //! linked peer, and no body is being fetched. Nothing here changes any state.
+//!
+//! A *link* is a connection to another peer, and a *body* is a transaction's payload. A *register* is a named
+//! set of transactions: a *private* one is shared only by its members, and every other one is *open*. A peer
+//! is *excluded* if the network has removed, revoked or banned it.
 
 use super::Peer;
 use crate::context::register_table::Register;
@@ -14,6 +18,8 @@ pub(super) fn read_sync_state(peer: &Peer) -> SyncState {
 fn find_phase(peer: &Peer) -> SyncPhase {
     let Peer { context: ctx, links, membership, dissemination, sync, .. } = peer;
     if links.linked() == 0 {
+        // Having no link is a fault only if the network has another peer that is not excluded. The roster (a
+        // list of the network's peers) decides that, or else the known and the configured peers do.
         let expects_others = membership.connector.dial_scheduler.expects_others(&membership.directory, ctx);
         return if expects_others { SyncPhase::Behind(LagCause::Unlinked) } else { SyncPhase::Alone };
     }
@@ -21,6 +27,7 @@ fn find_phase(peer: &Peer) -> SyncPhase {
     if ctx.store.fault.is_some() || ctx.store.unfetched_bytes.is_some() {
         return SyncPhase::Behind(LagCause::Store);
     }
+    // `ctx.registers` holds only the private registers. `sync.catch_up` covers the open ones.
     let mut private = ctx.registers.iter();
     if !sync.catch_up.is_caught_up || private.any(|(id, register)| is_catching_up(peer, id, register)) {
         return SyncPhase::Behind(LagCause::CatchingUp);
@@ -35,7 +42,8 @@ pub(super) fn is_caught_up(peer: &Peer) -> bool {
     let Peer { context: ctx, links, membership, sync, .. } = peer;
     let dials = &membership.connector.dial_scheduler;
     let has_no_source = || {
-        // A peer is online without links if all the peers that it knows are removed.
+        // Without links, the state is `Online` only if every known or configured peer is excluded. No peer is
+        // then left to catch up from, unless one of the first dials after the start still succeeds.
         let knows_none = membership.directory.network_size() == 1
             || dials.state(&membership.directory, links, ctx) == State::Online;
         knows_none && !dials.is_connecting(links, ctx)
@@ -43,7 +51,10 @@ pub(super) fn is_caught_up(peer: &Peer) -> bool {
     sync.catch_up.is_caught_up || links.linked() == 0 && has_no_source()
 }
 
-/// Whether this peer lags in a private register, and is linked to a member from which it can catch up.
+/// Whether this peer lags in a private register, and is linked to a member from which it can catch up. That
+/// member must support private registers, and must not have refused this one.
+///
+/// A register that this peer has left or suspended is *withdrawn*, and does not count.
 fn is_catching_up(peer: &Peer, id: &RegisterId, register: &Register) -> bool {
     let mut sessions = register.members.iter().filter_map(|member| peer.links.active_link_to(member));
     register.is_member

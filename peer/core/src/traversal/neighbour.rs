@@ -1,7 +1,7 @@
 //! `Neighbour`: the addresses and the dials of one peer that may be on this peer's LAN.
 //!
 //! An address is a *hint* until a link has proved it. Many LANs have a 192.168.1.12, so a hint may lead to
-//! any machine.
+//! any machine. A *beacon* is a broadcast by which a peer tells its LAN where it listens.
 //!
 //! An *observer* is a linked peer that sees the neighbour and this peer at the same public address. The two
 //! can then *exchange* their LAN addresses on a link that the observer relays.

@@ -35,7 +35,7 @@ impl Route {
         let is_visible = AddressScope::of(to.ip()).is_some_and(|scope| {
             scope == AddressScope::Global || !is_self_reported && introducer_scope == Some(scope)
         });
-        // This peer may not listen on the subnet that it connects from. The size of that subnet is then
+        // This peer might not listen on the subnet that it connects from. The size of that subnet is then
         // unknown, so the usual size is assumed.
         let source = LocalAddress { address: from, prefix: if from.is_ipv4() { 24 } else { 64 } };
         let is_own_lan = ctx.local_addresses.iter().chain([&source]).any(|own| own.is_on_link(to.ip()));

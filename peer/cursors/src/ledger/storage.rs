@@ -1,8 +1,14 @@
 //! What the ledger of missed transactions needs of the store: look-ups in memory, and reads that its caller
 //! performs.
 //!
+//! The ledger finds the transactions that retention removed everywhere before they reached this peer, so that
+//! the status and subscriptions can report them. A sequence number has *arrived*, and so is not missed, if
+//! the store holds its transaction or if this peer's own retention has removed it.
+//!
 //! A *position* is a transaction's place in this peer's log. A *stream* is one series of sequence numbers of
-//! one start of a publishing peer (an *origin*).
+//! one start of a publishing peer (an *origin*). An origin counts separately in each register (a named set of
+//! transactions), and in all open registers together. A *private* register is shared only by its members, and
+//! every other register is *open*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,28 +31,35 @@ pub struct DatedNumber {
 pub trait LedgerStore {
     /// The last position of the log.
     fn head(&self) -> u64;
-    /// The numbers of the transactions that retention has removed.
+    /// The sequence numbers of the transactions that retention has removed. They still count as arrived.
     fn removed_ranges(&self) -> Arc<RemovedRanges>;
-    /// When the latest removed transaction of each origin in each open register was published.
+    /// When the latest removed transaction of each origin in each open register was published. These times
+    /// are reported to a remote peer that holds only some of the open registers.
     fn last_removed_open(&self) -> Vec<(PeerId, RegisterId, WallTime)>;
-    /// The last position whose transaction may be gone without being in [`Self::removed_ranges`], or 0.
+    /// The last position whose transaction may be gone without its number being in [`Self::removed_ranges`],
+    /// or 0, for example after this peer has left a private register. Up to this position, an absent number
+    /// does not prove that the transaction never arrived.
     fn last_unnumbered(&self) -> u64;
-    /// The time from which the store keeps the open registers (`None`) and each private one.
+    /// The retention limit of the open registers (`None`) and of each private one, as a publication time.
     fn kept_from(&self) -> BTreeMap<Option<RegisterId>, WallTime>;
     /// When the oldest open transaction that the store holds was published.
     fn oldest_open(&self) -> Option<WallTime>;
-    /// The last valid number of an origin in a private register; `None` if it has none.
+    /// The last number of an origin that a private register allows; `None` if it allows no transaction of
+    /// that origin. Later numbers are void, so they do not count as missed.
     fn last_valid(&self, register: RegisterId, origin: PeerId) -> Option<TransactionNumber>;
 }
 
 /// A read of the store's index. Each variant returns the [`LedgerData`] of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LedgerRead {
-    /// Sums up what has arrived up to a position, for the `limit` newest streams.
+    /// Finds the highest number that has arrived up to `position`, for the `limit` newest streams. The ledger
+    /// starts its search for gaps from these numbers, and compares other peers' reports with them.
     Summary { position: u64, limit: usize },
-    /// Lists the first `limit` transactions at these positions.
+    /// Lists the first `limit` transactions in this inclusive range of positions. The ledger follows the log
+    /// with this read to find gaps between sequence numbers.
     Arrivals { positions: Run, limit: usize },
-    /// Lists the numbers that the store holds of each stream, up to the given number.
+    /// Lists the numbers that the store holds of each stream, up to the given number. A transaction that
+    /// another peer reports as removed is not missed if this peer still holds it.
     Held(BTreeMap<Stream, u64>),
 }
 
@@ -56,7 +69,7 @@ pub enum LedgerData {
     Summary {
         /// The highest number of each stream, even if retention has removed that transaction.
         highest: BTreeMap<Stream, DatedNumber>,
-        /// When this peer received the last transaction up to the position that it still holds.
+        /// When this peer received the last of the transactions that it still holds up to `position`.
         last_received: Option<WallTime>,
     },
     /// The number and the publication time of each transaction.

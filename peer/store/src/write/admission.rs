@@ -1,6 +1,9 @@
 //! Decides which write operations the disk has room for. Each operation has a *purpose*, and a disk that
-//! fills up refuses one purpose after another (see `room`). Operations that help to free space, such as
-//! retention, are always tried. Planning checks the room again if an admitted operation copies stored
+//! fills up refuses one purpose after another (see `room`). It refuses new transactions (`Transactions`)
+//! first, and cursors and other records (`Records`) later, so that subscribers can still acknowledge.
+//!
+//! Operations that help to free space, such as retention, are always tried. *Planning*, the next step, turns
+//! an admitted operation into records of the log. It checks the room again if the operation copies stored
 //! transactions with their bodies, so such an operation may still be refused.
 
 use std::sync::atomic::Ordering;
@@ -22,9 +25,14 @@ const REMINDER_BYTES: u64 = 256 * 1024;
 /// reserve.
 fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> {
     match operation {
+        // Each of these adds a transaction to the store. `PersistHeader` stores one whose body is erased, and
+        // `TakeBack` restores a lost one from the copy of a damaged segment (a file of the log).
         WriteOperation::Persist { .. }
         | WriteOperation::PersistHeader { .. }
         | WriteOperation::TakeBack(_) => Some(Purpose::Transactions),
+        // These add no transaction. `Replace` gives a stored transaction the envelope of a later publication,
+        // `Acknowledge` saves the progress of a cursor (a stored subscription), and `SaveRecord` saves the
+        // record of another peer.
         WriteOperation::Replace(_) | WriteOperation::Acknowledge { .. } | WriteOperation::SaveRecord(_) => {
             Some(Purpose::Records)
         }
@@ -32,11 +40,14 @@ fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> 
             // A change that deletes the cursor is always tried.
             (!change.update.identity.is_deleted()).then_some(Purpose::Records)
         }
-        // If the register has transactions, its new declaration may shorten their retention and so free
-        // space.
+        // A declaration is the signed list of a private register's members and writers. If the register has
+        // transactions, its new declaration may shorten their retention and so free space.
         WriteOperation::SaveRegister { update, .. } => {
             shared.contents.lock().private.get(update.id).is_empty().then_some(Purpose::Records)
         }
+        // Most of these remove data: `Erase` removes bodies, and `Trim` removes listed transactions of a
+        // private register. The outbox lists own transactions that no other peer is known to hold, and
+        // `ListOutbox` only reads it.
         WriteOperation::Erase { .. }
         | WriteOperation::ListOutbox(_)
         | WriteOperation::RemoveFromOutbox(_)
@@ -44,6 +55,8 @@ fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> 
         | WriteOperation::Trim { .. }
         | WriteOperation::DeleteCursor(_)
         | WriteOperation::DeleteRecord(_)
+        // `Append` writes ready-made records, such as those of a start or a repair, which must work on a full
+        // disk. `Seal` closes the current segment, which compaction needs to free its space.
         | WriteOperation::Append(_)
         | WriteOperation::Seal => None,
     }
@@ -80,6 +93,7 @@ impl CompactionReminder {
         };
         if shared.folder.room.is_full() && self.last.is_none_or(is_due) {
             self.last = Some((Instant::now(), bytes));
+            // The request names no task, and only wakes the thread.
             shared.tasks.request(|_| ());
         }
     }

@@ -1,6 +1,6 @@
-//! Sends pushes, the messages that carry a transaction to a peer unrequested. Without a grid, between sites,
-//! and for a private register, a push that is not acknowledged is sent again on `Timer::Resend`, up to
-//! `SENDS_MAX` times.
+//! Sends pushes, the messages that carry a transaction to a peer unrequested. A push that is not acknowledged
+//! is sent again on `Timer::Resend`, up to `SENDS_MAX` times, in four cases: without a grid, between sites,
+//! between a hub and its client, and for a private register (one that only its members hold).
 //!
 //! `targets.rs` chooses the links along the grid: peers are arranged in rows, and a head in each row relays
 //! to the rest. A transaction of a private register goes from its origin to each linked member in its own
@@ -8,17 +8,22 @@
 //! each push: with the body or followed by chunks, and with the certificate in full or by its digest (a
 //! reference).
 //!
-//! A peer on a thin line is the *client* of a *hub*, a peer with a better line. It pushes its transactions to
-//! the hub, which spreads them (`hub_routes.rs`).
+//! A peer on a thin line (a slow uplink) is the *client* of a *hub*, a peer with a better line. It pushes its
+//! transactions to the hub, which spreads them (`hub_routes.rs`).
 //!
 //! The origin is the peer that published a transaction, and its holders are the peers known to have it. A
 //! site is a group of nearby peers with a grid of its own; *foreign* means of another site. A shortcut is a
 //! link between two peers that cannot be dialled.
 //!
-//! "Without a grid" means a grid of one row. The functions here borrow two groups of state for one input:
+//! Peers that cannot be dialled depend on the dialable peers of their row, so rows with too few dialable
+//! peers are merged. A grid's `rows` is the row count before merging, and its `len()` is the count after
+//! merging. "Without a grid" means that `rows` is 1.
+//!
+//! The functions here borrow two groups of state for one input:
 //!
 //! - `tables: Tables`: the transactions that this peer has seen or is receiving, and `misses`, the loss that
-//!   it estimates from the pushes that it has missed.
+//!   it estimates from the pushes that it has missed. `misses.heads()` is the mean number of heads that an
+//!   origin pushes to in each row, which rises with the loss.
 //! - `net: Network`: the known peers and their grid (`directory`), the open `links`, and `ctx` with the time,
 //!   configuration and outputs.
 //!
@@ -95,10 +100,11 @@ impl Sender {
             Some(_) => member_targets(&push.envelope, net),
             None => open_targets(&push.envelope, tables.misses.heads(), net),
         };
-        // While many pushes are lost, the direct ones are worth their cost.
+        // While many pushes are lost, the hub is not used: pushing to each target directly is worth its cost.
         if let Some(hub) = choose_hub(header, net.links, net.ctx).filter(|_| !tables.misses.is_lossy()) {
             leave_to_hub(hub, &mut targets, net);
         }
+        // The caller uses this only to send waiting announcements early, in the packets of these pushes.
         let goes_to_all = header.private.is_none() && net.directory.routing_grid.rows <= 1;
         self.seeder.start(&push.envelope, &mut targets, net);
         if !is_awaited {
@@ -143,12 +149,11 @@ impl Sender {
         {
             return;
         }
-        // Rows can be merged, and `len` counts the rows that are left, so it may be 1 although `rows` is
-        // higher and there is a head. With one row left, only the origin's own push (hop 1) should come over
-        // a shortcut before the head's push. Any other copy that comes first shows that the head is late.
-        // With several rows, the peers of other rows cover for a late head. A peer that is cut off has no
-        // link to a dialable peer, and so none to a head.
+        // If all rows are merged into one, that row still has a head. Only the origin's own push (hop 1)
+        // should then come over a shortcut before the head's push, so any other copy that comes first shows
+        // that the head is late. With several rows, the peers of other rows cover for a late head.
         let is_head_late = push.hops != 1 && net.directory.routing_grid.len() <= 1;
+        // A peer that is cut off has no link to a dialable peer, and so none to a head.
         if is_head_late || net.links.is_cut_off() {
             let links = shortcut_links(push.envelope.header(), holders, net.links, net.ctx);
             // A requested transaction has hop 0. It counts as hop 1 here, so that the copies are not taken
@@ -286,7 +291,8 @@ impl Sender {
             for push in overdue.to_substitute {
                 if net.links.get(link).is_some_and(|session| is_left_to_hub(&push, session, net.ctx)) {
                     unspread.push((link, Arc::clone(&push)));
-                    // Only a hub relays a private transaction within a site.
+                    // In the origin's own site only a hub relays a private transaction, so no other head is
+                    // asked.
                     if push.envelope.header().private.is_some() {
                         continue;
                     }
@@ -317,6 +323,7 @@ fn leave_to_hub(hub: &Session, targets: &mut Vec<Target>, net: &Network<'_>) {
         return;
     }
     targets.retain(|target| target.link != hub.link && !is_served(target));
+    // The hub chooses the heads, so the remaining targets need not relay.
     for target in targets.iter_mut() {
         target.head = false;
     }
@@ -347,6 +354,7 @@ fn open_targets(envelope: &Envelope, heads: f64, net: &Network<'_>) -> Vec<Targe
     let foreign = foreign_neighbours(header, net.links, net.ctx);
     let mut targets = site_heads::to_sites(&id, heads, &foreign);
     targets.extend(grid_targets(&id, heads, &local, net));
+    // If this peer has no live link to some sites, another peer is asked to push to them.
     site_heads::delegate(&id, &net.ctx.sites, &local, &foreign, &mut targets);
     for link in shortcut_links(header, &[], net.links, net.ctx) {
         if targets.iter().all(|target| target.link != link) {
@@ -453,7 +461,8 @@ fn send_push(
                 && !leads_to_other_site(link, net);
     }
     let header = push.envelope.header();
-    // A push is retried only without a grid, in a private register, or on its way to another site.
+    // A push is retried without a grid, in a private register, or on its way to another site. The fourth
+    // case, a link between a hub and its client, is added below.
     let may_retry = net.directory.routing_grid.rows <= 1
         || header.private.is_some()
         || !push.onward.is_empty()
