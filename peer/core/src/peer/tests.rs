@@ -203,14 +203,18 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// What happens next to the peer.
+/// The number of links that the steps can name at one time.
+const SLOTS: usize = 8;
+
+/// What happens next to the peer. The first number is a slot, which stands for the last link that came up in
+/// it. That link may have ended, or there may be none.
 #[derive(Debug, Clone)]
 enum Step {
-    Up(u64, u8, bool),
-    Down(u64),
-    Hello(u64),
-    Frame(u64, u64, u64, Message),
-    Bad(u64),
+    Up(usize, u8, bool),
+    Down(usize),
+    Hello(usize),
+    Frame(usize, u64, u64, Message),
+    Bad(usize),
     /// Time passes, effects are answered: with success or not.
     Pass(u64, bool),
     Submit(usize),
@@ -220,12 +224,12 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let sequence = prop_oneof![0_u64..100, any::<u64>()];
     prop_oneof![
-        2 => (0_u64..8, 0_u8..5, any::<bool>()).prop_map(|(link, peer, ours)| Step::Up(link, peer, ours)),
-        1 => (0_u64..8).prop_map(Step::Down),
-        3 => (0_u64..8).prop_map(Step::Hello),
-        20 => (0_u64..8, sequence, any::<u64>(), message())
-            .prop_map(|(link, sequence, ack, message)| Step::Frame(link, sequence, ack, message)),
-        1 => (0_u64..8).prop_map(Step::Bad),
+        2 => (0..SLOTS, 0_u8..5, any::<bool>()).prop_map(|(slot, peer, ours)| Step::Up(slot, peer, ours)),
+        1 => (0..SLOTS).prop_map(Step::Down),
+        3 => (0..SLOTS).prop_map(Step::Hello),
+        20 => (0..SLOTS, sequence, any::<u64>(), message())
+            .prop_map(|(slot, sequence, ack, message)| Step::Frame(slot, sequence, ack, message)),
+        1 => (0..SLOTS).prop_map(Step::Bad),
         6 => (0_u64..100_000_000, any::<bool>()).prop_map(|(us, good)| Step::Pass(us, good)),
         1 => (0_usize..20_000).prop_map(Step::Submit),
         1 => prop_oneof![19 => Just(None), 1 => Just(Some(true))]
@@ -493,30 +497,36 @@ proptest! {
         let identity = Identity { uri: link_peer(0).uri };
         let mut peer = Peer::new(config, identity, Start { incarnation: 1, ..Start::default() }, now);
         settle(&mut peer, now, true);
+        let mut link_ids = (0..).map(LinkId);
+        let mut links = [(); SLOTS].map(|()| link_ids.next().unwrap());
         for step in steps {
             match step {
-                Step::Up(link, number, ours) => peer.handle(now, Input::LinkUp(LinkUp {
-                    link: LinkId(link),
-                    opened: if ours { LinkOrigin::Dialled(OpId(u64::from(number))) } else { LinkOrigin::Accepted },
-                    peer: link_peer(number),
-                    address: Address::new("x:1"),
-                    transport: TransportKind::Stream,
-                    path: LinkPath::Direct,
-                    ends: None,
-                })),
-                Step::Down(link) => {
-                    peer.handle(now, Input::LinkDown { link: LinkId(link), reason: String::new() });
+                Step::Up(slot, number, ours) => {
+                    // The transport never uses an id twice, and the core relies on that.
+                    links[slot] = link_ids.next().unwrap();
+                    peer.handle(now, Input::LinkUp(LinkUp {
+                        link: links[slot],
+                        opened: if ours { LinkOrigin::Dialled(OpId(u64::from(number))) } else { LinkOrigin::Accepted },
+                        peer: link_peer(number),
+                        address: Address::new("x:1"),
+                        transport: TransportKind::Stream,
+                        path: LinkPath::Direct,
+                        ends: None,
+                    }));
                 }
-                Step::Hello(link) => {
+                Step::Down(slot) => {
+                    peer.handle(now, Input::LinkDown { link: links[slot], reason: String::new() });
+                }
+                Step::Hello(slot) => {
                     let frame = Frame { sequence: 1, ack: 0, ack_bits: 0, message: hello() };
-                    peer.handle(now, Input::Frame { link: LinkId(link), frame, bytes: 1 });
+                    peer.handle(now, Input::Frame { link: links[slot], frame, bytes: 1 });
                 }
-                Step::Frame(link, sequence, ack, message) => {
+                Step::Frame(slot, sequence, ack, message) => {
                     let frame = Frame { sequence, ack, ack_bits: ack.rotate_left(7), message };
-                    peer.handle(now, Input::Frame { link: LinkId(link), frame, bytes: 1 });
+                    peer.handle(now, Input::Frame { link: links[slot], frame, bytes: 1 });
                 }
-                Step::Bad(link) => {
-                    peer.handle(now, Input::BadFrame { link: LinkId(link), error: String::new() });
+                Step::Bad(slot) => {
+                    peer.handle(now, Input::BadFrame { link: links[slot], error: String::new() });
                 }
                 Step::Pass(us, good) => {
                     settle(&mut peer, now, good);
