@@ -169,7 +169,6 @@ mod tests {
     use proptest::collection::{btree_map, vec};
     use proptest::prelude::*;
     use proptest::sample::Index;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -232,8 +231,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(43), ..ProptestConfig::default() })]
-
         #[test]
         fn any_line_returns_whole_and_is_refused_if_it_is_cut_off(
             body in prop_oneof![vec(any::<u8>(), 0..40), ".{0,40}".prop_map(String::into_bytes)],

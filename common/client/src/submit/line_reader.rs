@@ -153,7 +153,6 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
     use proptest::sample::select;
-    use proptest::test_runner::RngSeed;
 
     use super::*;
 
@@ -202,8 +201,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(41), ..ProptestConfig::default() })]
-
         #[test]
         fn any_text_gives_its_lines_however_it_is_saved(
             lines in vec("\\PC{0,12}|[ \t]{0,2}", 0..8),

@@ -1,7 +1,6 @@
 //! Which declarations a member admits, and that members agree whatever the order of arrival.
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use sorcha_registers::{
     Admission, Declaration, Declarations, KeptDeclaration, Provenance, Role, Roles, TransactionNumber,
     correction, notice_of_removal,
@@ -233,8 +232,6 @@ fn shuffled_history() -> impl Strategy<Value = Vec<Declaration>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(37), ..ProptestConfig::default() })]
-
     #[test]
     fn merging_is_commutative_associative_and_idempotent(all in shuffled_history()) {
         let one = &all[0];
