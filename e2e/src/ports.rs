@@ -11,6 +11,8 @@ use std::sync::Mutex;
 use anyhow::Context as _;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
+use crate::lab::run_outside_hosts;
+
 /// The ports that are handed out; local mode uses lower ones.
 const PORTS: Range<u16> = 20_000..30_000;
 /// Ports in a block. A program reserves a block by listening at its first port until it ends.
@@ -24,17 +26,24 @@ struct Blocks {
 }
 
 impl Blocks {
-    fn next_port(&mut self, host: Ipv4Addr) -> Option<u16> {
-        let bind = |port| TcpListener::bind(("127.0.0.1", port)).ok();
+    fn next_port(&mut self, host: Ipv4Addr) -> anyhow::Result<u16> {
         loop {
             if let Some(port) = self.unused.find(|port| is_free(host, *port)) {
-                return Some(port);
+                return Ok(port);
             }
-            let (first, listener) = PORTS.step_by(BLOCK.into()).find_map(|port| Some((port, bind(port)?)))?;
+            // On a host of a lab every block looks free, and other programs would not see the reservation.
+            let (first, listener) = run_outside_hosts(reserve_block)?
+                .with_context(|| format!("no port from 20000 to 29999 is free at {host}"))?;
             self.reservations.push(listener);
             self.unused = first + 1..first + BLOCK;
         }
     }
+}
+
+/// Returns the first port of a free block, and the listener that reserves the block.
+fn reserve_block() -> Option<(u16, TcpListener)> {
+    let listen = |port| Some((port, TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?));
+    PORTS.step_by(BLOCK.into()).find_map(listen)
 }
 
 /// Whether a server could listen at this address now.
@@ -54,8 +63,7 @@ pub fn is_free(host: Ipv4Addr, port: u16) -> bool {
 /// A free port of one of this machine's addresses, different at every call.
 pub fn free_port(host: Ipv4Addr) -> anyhow::Result<u16> {
     static BLOCKS: Mutex<Blocks> = Mutex::new(Blocks { reservations: Vec::new(), unused: 0..0 });
-    let port = BLOCKS.lock().expect("no holder panics").next_port(host);
-    port.with_context(|| format!("no port from 20000 to 29999 is free at {host}"))
+    BLOCKS.lock().expect("no holder panics").next_port(host)
 }
 
 /// Three free ports of 127.0.0.1, different at every call.

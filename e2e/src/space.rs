@@ -292,6 +292,17 @@ impl<'a> Space<'a> {
             last.clone().filter(|held| holds(held))
         })
         .with_context(|| format!("it is {}", last.map_or("not there".to_owned(), |held| brief(&held))))
+        .with_context(|| self.describe_peers())
+    }
+
+    /// The last line that each peer of this namespace has logged.
+    fn describe_peers(&self) -> String {
+        let pods = std::fs::read_dir(self.world.server.directory().join("node").join(&self.name));
+        let lines = pods.into_iter().flatten().flatten().filter_map(|pod| {
+            let log = std::fs::read_to_string(pod.path().join("peer.log")).ok()?;
+            Some(format!("\n{}: {}", pod.file_name().display(), log.lines().next_back()?))
+        });
+        format!("in namespace {}{}", self.name, lines.collect::<String>())
     }
 
     /// Makes a network.

@@ -68,13 +68,28 @@ impl Namespace {
     /// Runs `work` on a thread in this namespace. Sockets that it opens stay in the namespace, whichever
     /// thread uses them.
     pub(super) fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
-        let file = std::fs::File::open(self.file())?;
-        let there = || {
-            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
-            anyhow::Ok(work())
-        };
-        std::thread::scope(|scope| scope.spawn(there).join()).expect("the work does not panic")
+        run_in_namespace(&self.file(), work)
     }
+}
+
+/// Runs `work` in the namespace in which this program has started, also if the calling thread has entered a
+/// host.
+pub(crate) fn run_outside_hosts<T: Send>(work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
+    let of_program = Path::new("/proc/self/ns/net");
+    // Changing the namespace needs root, which only the tests with hosts have.
+    if std::fs::read_link(of_program).ok() == std::fs::read_link("/proc/thread-self/ns/net").ok() {
+        return Ok(work());
+    }
+    run_in_namespace(of_program, work)
+}
+
+fn run_in_namespace<T: Send>(namespace: &Path, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
+    let file = std::fs::File::open(namespace)?;
+    let there = || {
+        move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
+        anyhow::Ok(work())
+    };
+    std::thread::scope(|scope| scope.spawn(there).join()).expect("the work does not panic")
 }
 
 impl Drop for Namespace {

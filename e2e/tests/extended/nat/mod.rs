@@ -1,5 +1,6 @@
 //! NAT detection and reachability, tested in networks with real NATs and real servers.
 
+mod harness;
 mod kinds;
 mod liars;
 mod listening;
