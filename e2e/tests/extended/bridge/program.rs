@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::Value;
@@ -15,6 +16,9 @@ use crate::bridge::installation::docket::{items, text};
 use crate::bridge::installation::tenant::CLIENT_SECRET;
 use crate::bridge::installation::{Installation, server};
 use crate::bridge::process::Service;
+
+/// 60 s by default.
+const SEALED_WITHIN: Duration = Duration::from_secs(3);
 
 /// A bridge with its settings; dropping it kills the process.
 pub(crate) struct Bridge {
@@ -32,6 +36,7 @@ pub(crate) struct Bridge {
 impl Bridge {
     /// A bridge that is not started, with shorter times than the defaults.
     pub(crate) fn prepare(log: &Path, peer_api: &str, installation: &Installation) -> Self {
+        installation.validator.expect_repetitions_after(SEALED_WITHIN);
         let settings = [
             ("PEER_API", peer_api.to_owned()),
             ("LISTEN_HTTP", installation.bridge_http.clone()),
@@ -40,7 +45,7 @@ impl Bridge {
             ("SERVICES_TENANT", installation.tenant.server.url()),
             ("SERVICES_VALIDATOR", installation.validator.server.url()),
             ("SERVICES_REDIS", installation.redis.client().address),
-            ("SERVICES_SEALED_WITHIN", "3s".to_owned()),
+            ("SERVICES_SEALED_WITHIN", format!("{}ms", SEALED_WITHIN.as_millis())),
             ("HEARTBEAT", "1s".to_owned()),
         ];
         Self {

@@ -1,6 +1,8 @@
 //! Bridges and peers of the releases work beside new bridges, and can be replaced by them while submissions
 //! are on their way.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use sorcha_e2e::released::{Release, Released};
@@ -20,6 +22,7 @@ pub(crate) fn use_released_bridge(site: &mut Site, released: &Released) -> anyho
     for name in ["SERVICES_REDIS", "SERVICES_SEALED_WITHIN", "HEARTBEAT"] {
         site.bridge.settings.remove(name);
     }
+    site.installation.validator.expect_repetitions_after(Duration::MAX);
     Ok(())
 }
 

@@ -151,6 +151,12 @@ pub(crate) fn launch_sharing(sharing: Sharing, sites: &mut [Site]) -> anyhow::Re
 }
 
 impl Site {
+    /// From the bridge's next start on, it sends an accepted transaction again after this time.
+    pub(crate) fn set_sealed_within(&mut self, time: Duration) {
+        self.bridge.set("SERVICES_SEALED_WITHIN", format!("{}ms", time.as_millis()));
+        self.installation.validator.expect_repetitions_after(time);
+    }
+
     /// Creates a register of this installation, with so many dockets.
     pub(crate) fn create(&self, id: &str, name: &str, dockets: usize) {
         self.installation.registers.create(id, name);

@@ -15,9 +15,9 @@ use crate::bridge::site::{self, Sharing, Site, ensure_throughout};
 use crate::bridge::{A_WHILE, REGISTER, SOON};
 
 /// A home and a copy. `sealed_within`: the time after which the home sends an accepted transaction again.
-fn start(sharing: Sharing, sealed_within: &str) -> anyhow::Result<[Site; 2]> {
+fn start(sharing: Sharing, sealed_within: Duration) -> anyhow::Result<[Site; 2]> {
     let mut sites = site::prepare(["home", "copy"])?;
-    sites[0].bridge.set("SERVICES_SEALED_WITHIN", sealed_within);
+    sites[0].set_sealed_within(sealed_within);
     site::launch_sharing(sharing, &mut sites)?;
     Ok(sites)
 }
@@ -46,7 +46,7 @@ fn await_pooled(home: &Site, id: &str) -> anyhow::Result<()> {
 #[test]
 fn a_submission_at_a_copy_is_sealed_once_at_the_home_or_refused_with_the_reason() -> anyhow::Result<()> {
     skip_without_redis!();
-    let [home, copy] = &mut start(Sharing::Listed, "60s")?;
+    let [home, copy] = &mut start(Sharing::Listed, Duration::from_secs(60))?;
     home.installation.validator.seal_every(None);
     let good = valid(REGISTER);
     let corrected = valid(REGISTER);
@@ -123,7 +123,7 @@ fn a_submission_at_which_the_validator_fails_is_refused_with_its_detail_and_othe
 #[test]
 fn nothing_is_refused_while_the_validator_fails_for_all() -> anyhow::Result<()> {
     skip_without_redis!();
-    let [home, copy] = &start(Sharing::Private, "600ms")?;
+    let [home, copy] = &start(Sharing::Private, Duration::from_millis(600))?;
     let server = &home.installation.validator.server;
     copy.submit_and_await(REGISTER)?;
     let mut ids = Vec::new();
@@ -151,7 +151,7 @@ fn nothing_is_refused_while_the_validator_fails_for_all() -> anyhow::Result<()> 
 #[test]
 fn a_forgotten_transaction_is_sent_again_a_bounded_number_of_times() -> anyhow::Result<()> {
     skip_without_redis!();
-    let [home, copy] = &start(Sharing::Listed, "1s")?;
+    let [home, copy] = &start(Sharing::Listed, Duration::from_secs(1))?;
     let validator = &home.installation.validator;
     for times in [1, 2] {
         validator.forget_next(times);
@@ -189,7 +189,7 @@ fn a_forgotten_transaction_is_sent_again_a_bounded_number_of_times() -> anyhow::
 fn only_transactions_that_depend_on_an_unsealed_one_wait_for_it() -> anyhow::Result<()> {
     skip_without_redis!();
     // Longer than the test waits for the independent one.
-    let [home, copy] = &mut start(Sharing::Private, "2m")?;
+    let [home, copy] = &mut start(Sharing::Private, Duration::from_secs(120))?;
     home.installation.validator.forget_next(1);
     let mut ids = vec![copy.submit(&valid(REGISTER))?];
     copy.bridge.await_submission(REGISTER, &ids[0], "accepted")?;
@@ -202,7 +202,7 @@ fn only_transactions_that_depend_on_an_unsealed_one_wait_for_it() -> anyhow::Res
         "it was sent before its predecessor was sealed"
     );
 
-    home.bridge.set("SERVICES_SEALED_WITHIN", "2s");
+    home.set_sealed_within(Duration::from_secs(2));
     home.bridge.start()?;
     await_sealed_once(home, copy, &ids)
 }
@@ -210,7 +210,7 @@ fn only_transactions_that_depend_on_an_unsealed_one_wait_for_it() -> anyhow::Res
 #[test]
 fn a_home_that_is_killed_under_load_has_each_submission_sealed_once() -> anyhow::Result<()> {
     skip_without_redis!();
-    let [home, copy] = &mut start(Sharing::Private, "2s")?;
+    let [home, copy] = &mut start(Sharing::Private, Duration::from_secs(2))?;
     let mut ids = Vec::new();
 
     // The validator seals while the bridge is down, which so has not seen the docket when it starts.

@@ -1,6 +1,8 @@
 //! The home makes the blueprints that are sealed in a register known to its validator, so that workflows
 //! complete at a copy.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::wait;
@@ -29,7 +31,7 @@ fn a_workflow_completes_at_a_copy_also_after_redis_was_emptied() -> anyhow::Resu
     for sharing in [Sharing::Listed, Sharing::Private] {
         let mut sites = site::prepare(["home", "copy"])?;
         // Longer than an action waits, so that none passes by being sent again.
-        sites[0].bridge.set("SERVICES_SEALED_WITHIN", "60s");
+        sites[0].set_sealed_within(Duration::from_secs(60));
         if sharing == Sharing::Private {
             let url = format!("redis://{}", sites[0].installation.redis.client().address);
             sites[0].bridge.set("SERVICES_REDIS", url);

@@ -99,7 +99,9 @@ impl Promises {
         let mut sealed = BTreeSet::new();
         for transaction in list_transactions(home, id, u64::MAX) {
             if let Some(again) = sealed.replace(transaction) {
-                verdict.add(Rule::NoTransactionIsSealedTwice, again);
+                let sends = home.validator.times_submitted(&again);
+                verdict
+                    .add(Rule::NoTransactionIsSealedTwice, format!("{again}, which was sent {sends} times"));
             }
         }
         for lost in self.sealed.difference(&sealed) {

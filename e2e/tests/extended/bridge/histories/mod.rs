@@ -87,7 +87,7 @@ fn prepare_network() -> anyhow::Result<[Site; SITES]> {
     let mut sites = site::prepare(["home", "first", "second"])?;
     for site in &mut sites {
         site.bridge.set("HEARTBEAT", format!("{}ms", HEARTBEAT.as_millis()));
-        site.bridge.set("SERVICES_SEALED_WITHIN", format!("{}ms", SEALED_WITHIN.as_millis()));
+        site.set_sealed_within(SEALED_WITHIN);
     }
     Ok(sites)
 }

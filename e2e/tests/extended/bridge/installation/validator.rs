@@ -63,6 +63,24 @@ struct Pool {
     failing: HashSet<String>,
     /// So many of the next valid submissions are accepted and lost.
     forgotten: usize,
+    /// The bridge's `services.sealedWithin`, if a test has shortened it.
+    sealed_within: Option<Duration>,
+    /// When each id was last added to `transactions`.
+    accepted_at: HashMap<String, Instant>,
+    /// The ids whose dockets were written later than `sealed_within`.
+    overdue: HashSet<String>,
+}
+
+impl Pool {
+    /// Removes the first transactions of a register, whose docket is written.
+    fn remove_sealed(&mut self, register: &str, count: usize) {
+        for transaction in self.transactions.entry(register.to_owned()).or_default().drain(..count) {
+            let id = text(&transaction["txId"]);
+            if self.sealed_within.is_some_and(|limit| self.accepted_at[id].elapsed() >= limit) {
+                self.overdue.insert(id.to_owned());
+            }
+        }
+    }
 }
 
 impl Validator {
@@ -102,6 +120,16 @@ impl Validator {
     pub(crate) fn seal_every(&self, interval: Option<Duration>) {
         lock(&self.service.pool).interval = interval;
         drop(lock(&self.service.sealing));
+    }
+
+    /// Tells the validator that the bridge sends a transaction again after this time.
+    ///
+    /// The bridge relies on a validator that seals within its `services.sealedWithin`, or never. Tests
+    /// shorten that minute to a second or two, which a busy machine can exceed. The docket could then be
+    /// written just after the bridge has looked for it, and just before the repetition arrives. The validator
+    /// therefore answers the repetition of an overdue transaction as if its pool still had it.
+    pub(crate) fn expect_repetitions_after(&self, sealed_within: Duration) {
+        lock(&self.service.pool).sealed_within = Some(sealed_within);
     }
 
     /// Seals what was submitted and is valid, for all registers.
@@ -178,7 +206,7 @@ impl Service {
             let count = transactions.len().min(TRANSACTIONS_PER_DOCKET_MAX);
             // The genesis transaction of a new register arrives before its record exists.
             if self.seal(register, &transactions[..count], true) {
-                lock(&self.pool).transactions.entry(register.clone()).or_default().drain(..count);
+                lock(&self.pool).remove_sealed(register, count);
             }
         }
     }
@@ -229,13 +257,15 @@ impl Service {
                 pool.forgotten -= 1;
             } else {
                 // An id that is sealed already is not looked for, and so is listed in a second docket.
+                let is_overdue = pool.overdue.contains(id) && lock(&self.store).has_transaction(register, id);
                 let pooled = pool.transactions.entry(register.to_owned()).or_default();
-                if pooled.iter().any(|transaction| transaction["txId"] == id) {
+                if is_overdue || pooled.iter().any(|transaction| transaction["txId"] == id) {
                     let message = "Failed to submit transaction to unverified pool (pool full or duplicate)";
                     let answer = json!({ "isValid": true, "added": false, "message": message });
                     return (StatusCode::CONFLICT, Json(answer)).into_response();
                 }
                 pooled.push(submission::to_transaction(&request, &payload));
+                pool.accepted_at.insert(id.to_owned(), Instant::now());
             }
         }
         Json(json!({ "isValid": true, "added": true, "transactionId": id, "registerId": register, "addedAt": now() })).into_response()
