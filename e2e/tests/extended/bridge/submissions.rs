@@ -7,6 +7,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::json;
 use sorcha_e2e::wait;
 
+use crate::bridge::installation::Installation;
 use crate::bridge::installation::docket::items;
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::{self, changed, valid};
@@ -205,6 +206,29 @@ fn only_transactions_that_depend_on_an_unsealed_one_wait_for_it() -> anyhow::Res
     home.set_sealed_within(Duration::from_secs(2));
     home.bridge.start()?;
     await_sealed_once(home, copy, &ids)
+}
+
+#[test]
+fn a_slow_answer_of_the_register_service_does_not_make_the_home_send_again() -> anyhow::Result<()> {
+    const SEALED_WITHIN: Duration = Duration::from_secs(15);
+    skip_without_redis!();
+    let [home, copy] = &mut start(Sharing::Listed, SEALED_WITHIN)?;
+    let Installation { validator, registers, .. } = &home.installation;
+    validator.seal_every(None);
+    let id = copy.submit(&valid(REGISTER))?;
+    copy.bridge.await_submission(REGISTER, &id, "accepted")?;
+
+    // After its restart, the bridge asks whether the transaction is sealed. The answer "no" is outdated when
+    // it arrives.
+    registers.server.delay_answer(&id, SEALED_WITHIN);
+    home.bridge.start()?;
+    wait::until("the bridge asks", SOON, || registers.server.has_delay_begun().then_some(()))?;
+    validator.seal_pool();
+    validator.seal_every(Some(SEAL_INTERVAL));
+
+    await_sealed_once(home, copy, std::slice::from_ref(&id))?;
+    ensure!(validator.times_submitted(&id) == 1, "it was sent again");
+    Ok(())
 }
 
 #[test]

@@ -33,6 +33,8 @@ struct Counters {
     requests: AtomicU64,
     /// The status of every answer, or 0.
     failure: AtomicU16,
+    /// The answer to the next request whose path contains this text is ready, and then waits so long.
+    delay: Mutex<Option<(String, Duration)>>,
 }
 
 impl Server {
@@ -74,6 +76,17 @@ impl Server {
         self.counters.failure.store(status.unwrap_or(0), Ordering::Relaxed);
     }
 
+    /// Delays the answer to the next request whose path contains `text`. The answer shows the state from
+    /// before the delay.
+    pub(crate) fn delay_answer(&self, text: &str, delay: Duration) {
+        *lock(&self.counters.delay) = Some((text.to_owned(), delay));
+    }
+
+    /// Whether the request that [`Self::delay_answer`] names has been handled.
+    pub(crate) fn has_delay_begun(&self) -> bool {
+        lock(&self.counters.delay).is_none()
+    }
+
     /// How many requests have arrived. The stand-ins send none to each other.
     pub(crate) fn requests(&self) -> u64 {
         self.counters.requests.load(Ordering::Relaxed)
@@ -86,10 +99,16 @@ impl Server {
 
 async fn count_or_fail(State(counters): State<Arc<Counters>>, request: Request, next: Next) -> Response {
     counters.requests.fetch_add(1, Ordering::Relaxed);
-    match StatusCode::from_u16(counters.failure.load(Ordering::Relaxed)) {
-        Ok(status) => problem(status, "It was not possible to connect to the database."),
-        Err(_) => next.run(request).await,
+    if let Ok(status) = StatusCode::from_u16(counters.failure.load(Ordering::Relaxed)) {
+        return problem(status, "It was not possible to connect to the database.");
     }
+    let uri = request.uri().clone();
+    let response = next.run(request).await;
+    let delay = lock(&counters.delay).take_if(|(text, _)| uri.path().contains(&**text));
+    if let Some((_, delay)) = delay {
+        tokio::time::sleep(delay).await;
+    }
+    response
 }
 
 /// An error as ASP.NET writes it.

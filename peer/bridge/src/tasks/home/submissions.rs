@@ -131,6 +131,8 @@ impl Submitter {
         let height = head?.height;
         let later = Instant::now() + bridge.config.services.sealed_within;
         let await_own = |until| Ok(Step::Await { transaction: id.clone(), is_own: true, height, until });
+        // Decided before the question below, because its answer may be outdated when it arrives.
+        let may_be_sealed_soon = Instant::now() < attempts.quiet_until;
         // The validator would list a repeated id in a second docket.
         match self.context.sealed_in(id, 2 * AGE_MAX_MS).await? {
             Some(_) if is_new && !is_repeated => {
@@ -138,7 +140,7 @@ impl Submitter {
             }
             Some(number) if number < height => return Ok(self.finish(id)),
             Some(_) => return await_own(later),
-            None if Instant::now() < attempts.quiet_until => return await_own(attempts.quiet_until),
+            None if may_be_sealed_soon => return await_own(attempts.quiet_until),
             None => {}
         }
         if attempts.acceptances > 0 && submitted.is_too_old(now_unix_ms()) {
