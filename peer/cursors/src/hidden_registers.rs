@@ -46,6 +46,24 @@ pub(crate) fn list_selections(replica: &CursorReplica) -> Vec<Selection> {
     widen_incomplete(&replica.history).uses.into_values().map(|filter| filter.selection).collect()
 }
 
+/// Returns the replica's history for a subscriber that claims the cursor with `selection`.
+///
+/// A keeper cannot count a private register that it does not know, for example on a new disk. The history
+/// then shows no private register, although the replica's filter is hidden because of one. If `selection`
+/// names none either, the subscriber has dropped that register, so the current filter is incomplete.
+pub(crate) fn count_unknown_register(replica: &CursorReplica, selection: &Selection) -> FilterHistory {
+    let names_private = |selection: &Selection| selection.labels.values().any(Option::is_some);
+    let is_filter_hidden = replica.claim.is_some() && replica.filter.is_none();
+    let mut history = replica.history.clone();
+    if is_filter_hidden
+        && !names_private(selection)
+        && let Some(current) = history.current_mut().filter(|current| !names_private(&current.selection))
+    {
+        current.private_count = current.private_count.max(1);
+    }
+    history
+}
+
 /// Returns the history with `selection` as its current filter. Unlike [`FilterHistory::adopt`], it never
 /// mistakes an incomplete filter for `selection` because their visible registers are the same.
 pub(crate) fn adopt_selection(

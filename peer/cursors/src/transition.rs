@@ -23,7 +23,7 @@ use crate::effects::{Context, ReadPurpose, WritePurpose};
 use crate::error::CursorError;
 use crate::event::{Notice, RequestId};
 use crate::filter::Filter;
-use crate::hidden_registers::adopt_selection;
+use crate::hidden_registers::{adopt_selection, count_unknown_register};
 use crate::keeper::Keeper;
 use crate::limits::{CURSORS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
 use crate::request::{ClientKind, ConsumerRequest, Request, Subscription};
@@ -232,7 +232,7 @@ impl Transition {
         replica: &CursorReplica,
         selection: &Selection,
     ) -> FilterHistory {
-        let mut history = replica.history.clone();
+        let mut history = count_unknown_register(replica, selection);
         // A number that differs between peers, and between the starts of one peer.
         let author = keeper.me.prefix() ^ keeper.incarnation.rotate_left(32);
         // A clock that is behind must not shorten the day for which the cursor holds back the transactions

@@ -58,7 +58,8 @@ impl FilterHistory {
         self.uses.values().max_by_key(|filter| filter.adopted)
     }
 
-    fn current_mut(&mut self) -> Option<&mut FilterUse> {
+    /// Like [`Self::current`], for a change.
+    pub fn current_mut(&mut self) -> Option<&mut FilterUse> {
         self.uses.values_mut().max_by_key(|filter| filter.adopted)
     }
 

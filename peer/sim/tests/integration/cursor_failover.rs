@@ -135,6 +135,14 @@ fn a_success_at_a_keeper_that_does_not_know_the_register_may_be_repeated() {
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, a keeper with a new disk creates the cursor before it knows the cursor's private register.
+/// Another keeper takes over for a worker whose filter lacks that register.
+#[test]
+fn a_private_register_that_the_creator_of_a_cursor_did_not_know_is_not_skipped() {
+    let report = run(1_110_002_657, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// In this seed, a second retry wins against the success of the first, and retention then removes the
 /// transaction.
 #[test]
