@@ -39,9 +39,18 @@ const INTERRUPTED_MAX: usize = 1024;
 pub(crate) struct Downloads {
     /// The link and the number of each download that waits for the store.
     pub(crate) operations: Operations<(LinkId, u64)>,
-    /// The origins (publishing peers) whose backlog was arriving when the download's link fell silent, each
-    /// with the time until which the backlog is still expected.
-    interrupted: BTreeMap<PeerId, Time>,
+    /// The backlogs that were arriving when their download's link fell silent, each with the time until which
+    /// it is still expected.
+    interrupted: BTreeMap<InterruptedBacklog, Time>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct InterruptedBacklog {
+    /// The peer that has published the transactions.
+    origin: PeerId,
+    /// The peer that was sending them.
+    sender: PeerId,
+    kind: RegisterKind,
 }
 
 impl Downloads {
@@ -67,7 +76,7 @@ impl Downloads {
                 && let Some(download) = schedule.begin_download(link, side, ctx.now.time)
             {
                 self.interrupted
-                    .retain(|origin, _| download.series.iter().all(|(arriving, _)| arriving != origin));
+                    .retain(|backlog, _| download.series.iter().all(|(origin, _)| *origin != backlog.origin));
                 if wants_pages {
                     self.begin_pages(link, download, links, ctx);
                 }
@@ -205,14 +214,28 @@ impl Downloads {
         self.interrupted.retain(|_, until| *until > now);
         let is_silent = links.get(link).is_none_or(|session| session.timeouts.awaits_pong());
         if is_silent && download.has_timed_out() && self.interrupted.len() < INTERRUPTED_MAX {
-            self.interrupted
-                .extend(download.series.iter().map(|(origin, _)| (*origin, now + BACKLOG_PAUSE_MAX)));
+            for &(origin, _) in &download.series {
+                let backlog = InterruptedBacklog { origin, sender: download.peer, kind: download.kind() };
+                self.interrupted.insert(backlog, now + BACKLOG_PAUSE_MAX);
+            }
         }
+    }
+
+    /// Whether a backlog from this peer was interrupted. Only a round with it shows whether the rest has
+    /// arrived since.
+    pub(super) fn was_interrupted(&self, sender: &PeerId) -> bool {
+        self.interrupted.keys().any(|backlog| backlog.sender == *sender)
+    }
+
+    /// Stops expecting backlogs from the round's peer, which has nothing more that this peer lacks. A small
+    /// rest of a backlog arrives without a new download.
+    pub(super) fn note_caught_up(&mut self, round: &Round) {
+        self.interrupted.retain(|backlog, _| (backlog.sender, backlog.kind) != (round.peer, round.kind()));
     }
 
     /// The origins whose backlog has stopped arriving, and is expected to resume.
     pub(super) fn interrupted_origins(&self, now: Time) -> impl Iterator<Item = PeerId> {
-        self.interrupted.iter().filter(move |(_, until)| **until > now).map(|(origin, _)| *origin)
+        self.interrupted.iter().filter(move |(_, until)| **until > now).map(|(backlog, _)| backlog.origin)
     }
 }
 

@@ -121,8 +121,8 @@ impl Reconciliation {
             self.catch_up.link_ready(session, ctx);
             self.detours.link_ready(session, &mut self.schedule, links, ctx);
         }
-        // The peer with the lower id opens the round. A peer that has not caught up always opens one.
-        if ctx.me < peer || !self.catch_up.is_caught_up {
+        // The peer with the lower id opens the round. A peer that may lack transactions always opens one.
+        if ctx.me < peer || !self.catch_up.is_caught_up || self.downloads.was_interrupted(&peer) {
             self.schedule.enqueue(peer, RegisterKind::Open);
             ctx.wake_at(Timer::SyncRound, ctx.now.time);
         }
@@ -285,6 +285,9 @@ impl Reconciliation {
         links: &mut Links,
         ctx: &mut Context,
     ) {
+        if side == Side::Own && round.is_caught_up() && ctx.store.fault.is_none() {
+            self.downloads.note_caught_up(round);
+        }
         if ctx.is_disk_full() {
             // Whatever a further round brought would be dropped, and the line may be metered.
             return;

@@ -171,6 +171,35 @@ fn a_peer_that_finds_a_backlog_after_a_partition_is_not_caught_up_until_it_has_i
     assert_eq!(network.machines[1].disk.store.transactions.len(), 1500);
 }
 
+/// A subscriber holds an origin's new transactions back while that origin is awaited.
+#[test]
+fn a_backlog_whose_sender_restarts_is_awaited_only_until_it_has_arrived() {
+    const BACKLOG: usize = 1500;
+    for stored_at_restart in [500, 1000, 1400, 1490] {
+        let mut network = linked(2);
+        network.probe.cut.insert((0, 1));
+        network.break_all();
+        network.run_for(SECOND);
+        for token in 0..BACKLOG as u64 {
+            network.submit(0, token, vec![1]);
+        }
+        network.probe.cut.clear();
+        let stored = |network: &Network| network.machines[1].disk.store.transactions.len();
+        let is_awaited = |network: &Network| {
+            let receiver = network.machines[1].peer().view();
+            receiver.awaited_origins(network.now_at(1)).contains(&network.machines[0].id)
+        };
+        network.run_until(60 * SECOND, "a part has arrived", |network| stored(network) >= stored_at_restart);
+        network.kill(0);
+        network.run_for(5 * SECOND);
+        assert!(stored(&network) == BACKLOG || is_awaited(&network), "after {stored_at_restart}");
+
+        network.start(0);
+        network.run_until(60 * SECOND, "the rest has arrived", |network| stored(network) == BACKLOG);
+        network.run_until(5 * SECOND, "nothing is awaited", |network| !is_awaited(network));
+    }
+}
+
 #[test]
 fn a_peer_alone_is_caught_up() {
     let network = Network::new(1);
