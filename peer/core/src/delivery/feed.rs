@@ -443,6 +443,21 @@ mod tests {
         assert_eq!(feed.next_step(start + 1, end), FeedStep::Deliver(vec![third]));
     }
 
+    /// Number 2 has overtaken number 1 by more than the start window. The feed has looked back for another
+    /// origin before number 1 arrives.
+    #[test]
+    fn a_number_from_an_earlier_look_back_is_not_waited_for() {
+        let begin = Time::from_micros(5);
+        let start = START_WINDOW_BEFORE + 1;
+        let mut feed = Feed::new(CursorState { position: start, ..CursorState::default() }, start);
+        feed.read_start_window(iter::empty(), RECEIVED);
+        feed.look_back(&[Arrival { position: 1, header: envelope(2, 0).header(), received: RECEIVED }]);
+        for (position, sequence) in [(start + 1, 1), (start + 2, 3)] {
+            let delivered = FeedItem::Transaction { position, late: false };
+            assert_eq!(read(&mut feed, position, sequence, begin), [delivered]);
+        }
+    }
+
     const WANTED: &str = "wanted";
 
     /// A log of three origins that restart once each. Some numbers never arrive, and some arrive up to 40

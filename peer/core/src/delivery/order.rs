@@ -61,6 +61,8 @@ const WAITING_MAX: usize = 16_384;
 /// The limit on streams that one subscription remembers, a few MB. Beyond it, a stream without waiting
 /// transactions is forgotten.
 const STREAMS_MAX: usize = 16_384;
+/// The limit on `StreamOrder::before_unknown`, 0.3 MB. A number beyond it may be reported as missing. Guess.
+const BEFORE_UNKNOWN_MAX: usize = 4096;
 
 /// Something to deliver to the subscriber.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -239,6 +241,9 @@ pub(super) struct StreamOrder {
     has_evicted: bool,
     /// For streams without a delivered transaction: the lowest number that [`Self::note_upcoming`] was given.
     upcoming: BTreeMap<Stream, Number>,
+    /// The numbers that [`Self::note_before_start`] was given for streams without a queue. They wait here,
+    /// because a subscription looks back only once, and an earlier number may still begin the stream.
+    before_unknown: BTreeSet<(Stream, Number)>,
     /// Last position whose transaction retention has removed; 0 if there is none.
     removed_to: u64,
     /// Last position that reconciliation has filled.
@@ -281,11 +286,13 @@ impl StreamOrder {
     /// Records a transaction that lies before the start of the subscription but is ahead of its stream, so
     /// that its number is not reported as missing.
     pub(super) fn note_before_start(&mut self, header: &Header) {
-        if let Some((stream, number)) = locate(header, self.is_by_register)
-            && let Some(queue) = self.streams.get_mut(&stream)
-            && number >= (queue.incarnation, queue.next)
-        {
-            queue.before_start.insert(number);
+        let Some((stream, number)) = locate(header, self.is_by_register) else { return };
+        if let Some(queue) = self.streams.get_mut(&stream) {
+            if number >= (queue.incarnation, queue.next) {
+                queue.before_start.insert(number);
+            }
+        } else if self.before_unknown.len() < BEFORE_UNKNOWN_MAX {
+            self.before_unknown.insert((stream, number));
         }
     }
 
@@ -532,10 +539,15 @@ impl StreamOrder {
                 self.has_evicted = true;
             }
         }
-        self.streams.entry(stream).or_insert_with(|| StreamQueue {
-            register: (stream.1 != Series::AllOpen).then(|| register.to_owned()),
-            next: 1,
-            ..StreamQueue::default()
+        self.streams.entry(stream).or_insert_with(|| {
+            let of_stream = (stream, (0, 0))..=(stream, (u64::MAX, u64::MAX));
+            let before_start = self.before_unknown.extract_if(of_stream, |_| true);
+            StreamQueue {
+                register: (stream.1 != Series::AllOpen).then(|| register.to_owned()),
+                next: 1,
+                before_start: before_start.map(|(_, number)| number).collect(),
+                ..StreamQueue::default()
+            }
         })
     }
 
