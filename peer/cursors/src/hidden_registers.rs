@@ -75,16 +75,25 @@ pub(crate) fn adopt_selection(
 ) -> FilterHistory {
     let mut widened = widen_incomplete(history);
     widened.adopt(selection, author, now);
-    let private =
-        selection.labels.iter().filter(|(label, id)| id.is_some() && store.private_id(label.text()) == **id);
-    let private_count = private.count() as u32;
     // The widening serves only the comparison, so the other filters are copied from the original history.
     let uses = widened.uses.into_iter().map(|(id, filter)| match history.uses.get(&id) {
         Some(known) if !filter.selection.is_equivalent(selection) => (id, known.clone()),
-        Some(_) => (id, filter),
-        None => (id, FilterUse { private_count, ..filter }),
+        _ => (id, identify_private_registers(filter, store)),
     });
     FilterHistory { creator: widened.creator, uses: uses.collect() }
+}
+
+/// Gives the filter the ids and the number of the private registers that this peer knows. The keeper that
+/// added the filter may not have known them, and a register without its id stays hidden even from members.
+fn identify_private_registers(mut filter: FilterUse, store: &dyn StoreView) -> FilterUse {
+    let mut count = 0;
+    for (label, id) in filter.selection.labels.iter_mut().filter(|(_, id)| id.is_some()) {
+        if let Some(known) = store.private_id(label.text()) {
+            *id = Some(known);
+            count += 1;
+        }
+    }
+    FilterUse { private_count: filter.private_count.max(count), ..filter }
 }
 
 /// Merges two histories like [`FilterHistory::merge`]. If two keepers began them independently, each keeper

@@ -143,6 +143,14 @@ fn a_private_register_that_the_creator_of_a_cursor_did_not_know_is_not_skipped()
     assert!(!report.failed(), "{report}");
 }
 
+/// In this seed, a keeper moves the cursor before it knows the cursor's private register, and serves the same
+/// filter once it knows it. Retention has removed transactions of that register at another keeper.
+#[test]
+fn a_private_register_that_a_keeper_learns_of_later_gets_its_gap() {
+    let report = run(1_112_001_121, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// In this seed, a second retry wins against the success of the first, and retention then removes the
 /// transaction.
 #[test]
