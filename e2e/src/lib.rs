@@ -47,6 +47,7 @@ pub mod small_disk;
 pub mod space;
 pub mod store_files;
 pub mod supervisor;
+mod thread_namespace;
 pub mod transcript;
 pub mod wait;
 pub mod worker;

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use anyhow::Context as _;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
-use crate::lab::run_outside_hosts;
+use crate::thread_namespace::run_outside_hosts;
 
 /// The ports that are handed out; local mode uses lower ones.
 const PORTS: Range<u16> = 20_000..30_000;

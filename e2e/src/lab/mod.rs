@@ -26,7 +26,6 @@ use std::sync::LazyLock;
 pub use counters::SentCounters;
 pub use gateway::{Gateway, Ports};
 pub use lines::{LINE, Lines, command_in};
-pub(crate) use namespace::run_outside_hosts;
 pub use net::{Host, Net};
 pub use servers::{Running, dnsmasq, find_traefik, miniupnpd, squid, traefik, turnserver};
 pub use shaped::{LineBytes, Shape, ShapedLine, ShapedNetwork};

@@ -1,15 +1,14 @@
 //! Network namespaces that act as machines: creating, entering and removing them with their processes.
 
-use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::process::kill;
+use crate::thread_namespace::run_in_namespace;
 
 /// Prefix of namespace names. The id of the creating process and a counter follow.
 const PREFIX: &str = "sorcha-lab-";
@@ -70,26 +69,6 @@ impl Namespace {
     pub(super) fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
         run_in_namespace(&self.file(), work)
     }
-}
-
-/// Runs `work` in the namespace in which this program has started, also if the calling thread has entered a
-/// host.
-pub(crate) fn run_outside_hosts<T: Send>(work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
-    let of_program = Path::new("/proc/self/ns/net");
-    // Changing the namespace needs root, which only the tests with hosts have.
-    if std::fs::read_link(of_program).ok() == std::fs::read_link("/proc/thread-self/ns/net").ok() {
-        return Ok(work());
-    }
-    run_in_namespace(of_program, work)
-}
-
-fn run_in_namespace<T: Send>(namespace: &Path, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
-    let file = std::fs::File::open(namespace)?;
-    let there = || {
-        move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
-        anyhow::Ok(work())
-    };
-    std::thread::scope(|scope| scope.spawn(there).join()).expect("the work does not panic")
 }
 
 impl Drop for Namespace {
