@@ -50,7 +50,7 @@ use crate::config::{Identity, ProtocolConfig};
 use crate::context::erasure_table::ErasureTable;
 use crate::context::timers::Timer;
 use crate::context::{Context, Signal, StoreStatus};
-use crate::dissemination::{Dissemination, Refetch};
+use crate::dissemination::Dissemination;
 use crate::durability::{Durability, WantedHolders};
 use crate::erasures::{ErasureSource, Erasures};
 use crate::event::{DialError, EvidenceKind, Input, Output, Privacy, Wake};
@@ -232,7 +232,7 @@ impl Peer {
                 registers::request_untrusted(links, ctx);
                 dissemination.trust_changed();
                 sync.sweeps.forget_all();
-                verdicts::release_quarantine(self, Refetch::Later);
+                verdicts::recheck_after_trust_change(self);
             }
             Input::CertificateChanged => membership.certificate_changed(links, ctx),
             Input::Addresses { addresses } => {
@@ -356,7 +356,7 @@ impl Peer {
             Timer::ConfirmStored => dissemination.confirm_stored(links, ctx),
             Timer::FlowControl => submissions.start_delayed(links.count_backlog(ctx), ctx),
             Timer::UndecidedSubmissions => submissions.start_undecided(links.count_backlog(ctx), ctx),
-            Timer::Quarantine => verdicts::release_quarantine(self, Refetch::AtOnce),
+            Timer::Quarantine => verdicts::recheck_periodically(self),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => {
                 durability.retention.expire(links, ctx);

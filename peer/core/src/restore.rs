@@ -21,7 +21,7 @@ use crate::data::envelope::Header;
 use crate::data::register::{RegisterId, StoredAs};
 use crate::dissemination::Dissemination;
 use crate::event::{
-    Output, RestoreOutcome, RestoreRefusal, RestoredTransaction, StoreFault, Verdict, Verifiable,
+    Distrust, Output, RestoreOutcome, RestoreRefusal, RestoredTransaction, StoreFault, Verdict, Verifiable,
 };
 use crate::retention::ExpiryCause;
 use crate::types::bounds::BODY_BYTES_MAX;
@@ -104,7 +104,7 @@ impl Restores {
         let refusal = match verdict {
             _ if *network != ctx.config.network => Some(RestoreRefusal::OtherNetwork(network.clone())),
             Verdict::Valid => None,
-            Verdict::Untrusted(reason) => Some(RestoreRefusal::Untrusted(reason)),
+            Verdict::Untrusted(Distrust { reason, .. }) => Some(RestoreRefusal::Untrusted(reason)),
             Verdict::Forged(reason) => Some(RestoreRefusal::Invalid(reason)),
         };
         batch.outcomes[index] = refusal.map(RestoreOutcome::Refused);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::ban::Ban;
+use sorcha_peer_core::event::DistrustCause;
 use sorcha_peer_core::view::{DuplicateView, OutboxView};
 use sorcha_peer_node::handle::{ConfigWarning, OpenNamesake, WaitingRetention};
 use sorcha_peer_node::telemetry::readiness::Exclusion;
@@ -156,6 +157,7 @@ pub(super) struct Load {
 pub(super) struct QuarantinedTransaction {
     /// The URI that the untrusted certificate states.
     pub(super) signer: String,
+    pub(super) cause: DistrustCause,
     pub(super) since_unix_ms: u64,
     pub(super) is_private: bool,
 }

@@ -41,7 +41,7 @@ pub(crate) fn quarantine(views: &[QuarantineView]) -> v1::Quarantine {
     let entry = |view: &QuarantineView| v1::QuarantineEntry {
         id: view.envelope.id().as_bytes().to_vec().into(),
         origin: origin_uri(&view.envelope),
-        reason: view.reason.clone(),
+        reason: view.distrust.reason.clone(),
         since_unix_ms: view.since.as_unix_ms(),
         from: view.from.to_string(),
     };

@@ -37,7 +37,7 @@ use crate::context::timers::{Timer, Timers};
 use crate::data::envelope::{Header, SignedRecord};
 use crate::data::erasure::SignedErasure;
 use crate::data::register::RegisterId;
-use crate::event::{Event, EvidenceKind, Output, StoreFault};
+use crate::event::{Distrust, Event, EvidenceKind, Output, StoreFault};
 use crate::message::{Hubs, Push};
 use crate::network::address::AddressScope;
 use crate::network::path::LocalAddress;
@@ -136,7 +136,7 @@ pub(crate) enum Signal {
     /// A transaction refers to a certificate that is not known here.
     UnknownCertificate { link: LinkId, from: PeerId },
     /// A transaction from `from` has an untrusted signer and is to be quarantined.
-    Untrusted { push: Push, from: PeerId, reason: String },
+    Untrusted { push: Push, from: PeerId, distrust: Distrust },
     /// Requests rounds of reconciliation. A round shows with few queries which of this peer's own
     /// transactions other peers hold. It also brings restored transactions to other peers, and fetches
     /// transactions for which the disk has room again.

@@ -3,6 +3,7 @@
 //! These types have no state of a running peer. The store and the wire format use them too.
 
 pub mod chunk_set;
+pub(crate) mod distrust;
 pub mod envelope;
 pub mod erasure;
 pub mod headers;

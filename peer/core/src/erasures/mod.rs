@@ -21,7 +21,7 @@ use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Signal};
 use crate::data::erasure::{ErasureMessage, SignedErasure};
 use crate::data::register::{RegisterId, SignerCheck};
-use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
+use crate::event::{Distrust, Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
 use crate::links::Links;
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
@@ -172,7 +172,7 @@ impl Erasures {
         if let (Verdict::Forged(detail), ErasureSource::Peer(from)) = (&verdict, source) {
             ctx.report(from, EvidenceKind::BadSignature, detail.clone());
         }
-        if let (Verdict::Untrusted(reason), ErasureSource::Peer(_)) = (&verdict, source) {
+        if let (Verdict::Untrusted(Distrust { reason, .. }), ErasureSource::Peer(_)) = (&verdict, source) {
             // Show the refusal in the status, but do not suspend the register: any member could forge such an
             // erasure.
             ctx.refusals.record(
@@ -189,7 +189,7 @@ impl Erasures {
                 ErasureSource::Caller(_) => ctx.erasures.check_register_room(&signed),
                 ErasureSource::Backup(_) | ErasureSource::Peer(_) => Ok(()),
             }),
-            Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(reason),
+            Verdict::Forged(reason) | Verdict::Untrusted(Distrust { reason, .. }) => Err(reason),
         };
         if let Err(reason) = checked {
             self.refuse(&signed, source, reason, ctx);

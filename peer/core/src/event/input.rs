@@ -19,6 +19,7 @@ use std::time::Duration;
 use super::Output;
 use super::link::{DialError, LinkOrigin, LinkUp};
 use super::restore::RestoredTransaction;
+use crate::data::distrust::{Distrust, DistrustCause};
 use crate::data::envelope::{Envelope, SignedRecord, SyncKey};
 use crate::data::erasure::SignedErasure;
 use crate::data::headers::Headers;
@@ -413,7 +414,14 @@ pub enum Verdict {
     Forged(String),
     /// The signer is unknown, expired or revoked. The peer that relayed the value is not at fault. A
     /// transaction with this verdict is quarantined.
-    Untrusted(String),
+    Untrusted(Distrust),
+}
+
+impl Verdict {
+    /// The verdict on a signer that this peer may trust later.
+    pub fn untrusted(reason: impl Into<String>) -> Self {
+        Self::Untrusted(Distrust { cause: DistrustCause::Signer, reason: reason.into() })
+    }
 }
 
 /// Why a request to the store has failed.

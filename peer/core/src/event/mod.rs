@@ -9,6 +9,7 @@ mod notice;
 mod output;
 mod restore;
 
+pub use crate::data::distrust::{Distrust, DistrustCause};
 pub use crate::retention::RetentionLimits;
 pub use crate::types::TransportKind;
 pub use input::{

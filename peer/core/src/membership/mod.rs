@@ -237,7 +237,9 @@ impl Membership {
             Verdict::Valid => self.apply_record(&record, from, source, links, ctx),
             // The sender is at fault, not the peer that the record describes.
             Verdict::Forged(detail) => ctx.report(from, EvidenceKind::BadSignature, detail),
-            Verdict::Untrusted(detail) => ctx.report(record.peer, EvidenceKind::UntrustedSigner, detail),
+            Verdict::Untrusted(distrust) => {
+                ctx.report(record.peer, EvidenceKind::UntrustedSigner, distrust.reason)
+            }
         }
     }
 

@@ -37,7 +37,7 @@ pub(super) fn deliver(peer: &mut Peer) {
                 membership.exchange.request_records_unprompted(link, &membership.directory, links, ctx);
                 ctx.event(Event::Unresolved { from });
             }
-            Signal::Untrusted { push, from, reason } => trust.quarantine(push, from, reason, ctx),
+            Signal::Untrusted { push, from, distrust } => trust.quarantine(push, from, distrust, ctx),
             Signal::RecordVerified(record) => {
                 HolderTracker { trust, membership, links, ctx }.record_verified(&record);
             }

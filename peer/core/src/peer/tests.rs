@@ -260,7 +260,7 @@ fn answer(output: Output, good: bool) -> Option<Input> {
         Output::Verify { op, .. } if op.0.is_multiple_of(2) => {
             Input::Verified { op, verdict: Verdict::Forged(failed()) }
         }
-        Output::Verify { op, .. } => Input::Verified { op, verdict: Verdict::Untrusted(failed()) },
+        Output::Verify { op, .. } => Input::Verified { op, verdict: Verdict::untrusted(failed()) },
         Output::Persist { op, .. } => {
             Input::Persisted { op, result: good.then_some(()).ok_or_else(|| StoreFault::Failed(failed())) }
         }

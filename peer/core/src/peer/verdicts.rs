@@ -1,8 +1,10 @@
-//! Routes the result of a signature verification (a *verdict*) to the subsystem that requested it.
+//! Routes the result of a signature verification (a *verdict*) to the subsystem that requested it, and
+//! repeats the verification of quarantined transactions.
 
 use super::{Peer, participation};
+use crate::context::timers::Timer;
 use crate::dissemination::Refetch;
-use crate::event::Verdict;
+use crate::event::{DistrustCause, Verdict};
 use crate::types::OpId;
 
 /// Each subsystem knows the operations that it has begun, so `op` identifies the one that gets the verdict.
@@ -32,11 +34,23 @@ pub(super) fn deliver_verdict(local: &mut Peer, op: OpId, verdict: Verdict) {
     }
 }
 
-/// Verifies the quarantined transactions again, which were set aside because their signer was not trusted.
-/// `refetch` applies to those whose signers stay untrusted.
-pub(super) fn release_quarantine(local: &mut Peer, refetch: Refetch) {
+/// Verifies all quarantined transactions again, which were set aside because their signer was not trusted.
+pub(super) fn recheck_after_trust_change(local: &mut Peer) {
+    recheck_quarantine(local, |_| true, Refetch::Later);
+}
+
+/// Verifies those quarantined transactions again whose signer may be trusted by now. The others need a new
+/// signature, and leave the quarantine once no peer sends them any more.
+pub(super) fn recheck_periodically(local: &mut Peer) {
+    recheck_quarantine(local, |cause| cause == DistrustCause::Signer, Refetch::AtOnce);
+    let next = local.trust.quarantine.drop_abandoned(local.context.now.time);
+    local.context.wake_at(Timer::Quarantine, next);
+}
+
+/// `refetch` applies to the transactions that stay untrusted.
+fn recheck_quarantine(local: &mut Peer, is_selected: fn(DistrustCause) -> bool, refetch: Refetch) {
     let Peer { context: ctx, links, dissemination, trust, .. } = local;
-    for (push, from) in trust.release_quarantine(ctx) {
+    for (push, from) in trust.release_quarantine(is_selected, ctx) {
         dissemination.reconsider(push, from, refetch, links, ctx);
     }
 }

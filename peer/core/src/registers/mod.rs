@@ -30,7 +30,7 @@ use crate::context::{Context, Operations, Signal};
 use crate::data::register::{
     Declaration, RegisterId, Role, SignedDeclaration, SignerCheck, StoredRegister, TransactionNumber,
 };
-use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
+use crate::event::{Distrust, Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
 use crate::links::{Links, Session};
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
@@ -249,7 +249,9 @@ impl Registers {
         let (provenance, _) = source.admission_rules(&signed, known.as_deref(), links, ctx);
         let admitted = match verdict {
             Verdict::Valid => ctx.registers.admit(signed.clone(), provenance, &ctx.uri),
-            Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(AdmitError::Refused(reason)),
+            Verdict::Forged(reason) | Verdict::Untrusted(Distrust { reason, .. }) => {
+                Err(AdmitError::Refused(reason))
+            }
         };
         let token = source.token();
         let admitted = match admitted {

@@ -12,7 +12,7 @@ use self::bans::Bans;
 use self::quarantine::Quarantine;
 use crate::context::timers::Timer;
 use crate::context::{Context, Evidence};
-use crate::event::{Event, EvidenceKind, Output};
+use crate::event::{Distrust, DistrustCause, Event, EvidenceKind, Output};
 use crate::message::Push;
 use crate::network::ban::{Ban, BannedBy, Subject};
 use crate::types::{Address, PeerId, WallTime};
@@ -82,18 +82,24 @@ impl Trust {
     }
 
     /// Quarantines a transaction whose signer is not trusted. `from` sent it and is not at fault.
-    pub(crate) fn quarantine(&mut self, push: Push, from: PeerId, reason: String, ctx: &mut Context) {
+    pub(crate) fn quarantine(&mut self, push: Push, from: PeerId, distrust: Distrust, ctx: &mut Context) {
         let id = push.envelope.id();
         let origin = push.envelope.header().origin;
+        let reason = distrust.reason.clone();
         ctx.report(origin, EvidenceKind::UntrustedSigner, reason.clone());
-        if self.quarantine.keep(push, from, reason.clone(), ctx.now.wall) {
+        if self.quarantine.keep(push, from, distrust, ctx.now) {
             ctx.event(Event::Quarantined { id, origin, reason });
         }
     }
 
-    /// Empties the quarantine because trust may have changed. Returns the transactions with their senders.
-    pub(crate) fn release_quarantine(&mut self, ctx: &mut Context) -> Vec<(Push, PeerId)> {
-        let released = self.quarantine.take();
+    /// Takes the transactions with the selected causes out of the quarantine, because trust may have changed.
+    /// Returns them with their senders.
+    pub(crate) fn release_quarantine(
+        &mut self,
+        is_selected: fn(DistrustCause) -> bool,
+        ctx: &mut Context,
+    ) -> Vec<(Push, PeerId)> {
+        let released = self.quarantine.take(is_selected);
         if !released.is_empty() {
             ctx.event(Event::QuarantineReleased { count: released.len() });
         }

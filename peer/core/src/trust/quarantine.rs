@@ -1,16 +1,22 @@
 //! Holds the received transactions whose signer is unknown, expired or revoked. They are not stored,
 //! acknowledged or forwarded. They are verified again when trust changes, and periodically.
 //!
+//! A *misdated* transaction was signed outside the validity of its certificate, so only a new signature by
+//! its origin helps. The origin may have lost the transaction, so the entry is dropped unless a peer keeps
+//! sending it.
+//!
 //! The caller decides what is trusted. A transaction's *origin* is the peer that signed it, and a *push* is
 //! the frame that carried it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use crate::data::envelope::Header;
 use crate::data::payload::Payload;
 use crate::data::register::RegisterId;
+use crate::event::{Distrust, DistrustCause};
 use crate::message::Push;
-use crate::types::{PeerId, TxId, WallTime};
+use crate::types::{Now, PeerId, Time, TxId, WallTime};
 use crate::view::QuarantineView;
 
 /// Maximum number of quarantined transactions. Beyond it the oldest is dropped; reconciliation delivers it
@@ -18,6 +24,9 @@ use crate::view::QuarantineView;
 const QUARANTINED_MAX: usize = 1024;
 /// Maximum total bytes. Only bodies that came inside a push are kept.
 const QUARANTINED_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// A misdated transaction is dropped if no peer has sent it for this long. Reconciliation fetches a refused
+/// transaction again within 20 minutes, if a linked peer has it.
+const ABANDONED_AFTER: Duration = Duration::from_secs(25 * 60);
 
 /// One quarantined transaction.
 #[derive(Debug)]
@@ -25,8 +34,11 @@ struct QuarantinedTransaction {
     push: Push,
     /// The peer that sent it; not at fault.
     from: PeerId,
-    reason: String,
+    distrust: Distrust,
+    /// When it was quarantined.
     since: WallTime,
+    /// When it was last refused.
+    refused_at: Time,
 }
 
 impl QuarantinedTransaction {
@@ -34,7 +46,11 @@ impl QuarantinedTransaction {
     fn bytes(&self) -> usize {
         let envelope = &self.push.envelope;
         let body = self.push.body.as_ref().map_or(0, Payload::memory);
-        512 + body + envelope.signed().len() + envelope.certificate().len() + self.reason.len()
+        512 + body + envelope.signed().len() + envelope.certificate().len() + self.distrust.reason.len()
+    }
+
+    fn is_misdated(&self) -> bool {
+        self.distrust.cause == DistrustCause::CertificateDates
     }
 }
 
@@ -56,15 +72,18 @@ impl Quarantine {
         self.kept.len()
     }
 
-    /// Quarantines a transaction. Returns `false` if it is already quarantined.
-    pub(crate) fn keep(&mut self, push: Push, from: PeerId, reason: String, since: WallTime) -> bool {
+    /// Quarantines a transaction. Returns `false` if it was quarantined already. The new copy then replaces the
+    /// earlier one, because it may have a newer signature.
+    pub(crate) fn keep(&mut self, push: Push, from: PeerId, distrust: Distrust, now: Now) -> bool {
         let id = push.envelope.id();
-        if self.kept.contains_key(&id) {
-            return false;
+        let earlier_since = self.remove(&id).map(|earlier| earlier.since);
+        let is_new = earlier_since.is_none();
+        if is_new {
+            self.order.push_back(id);
         }
-        let kept = QuarantinedTransaction { push, from, reason, since };
+        let since = earlier_since.unwrap_or(now.wall);
+        let kept = QuarantinedTransaction { push, from, distrust, since, refused_at: now.time };
         self.bytes += kept.bytes();
-        self.order.push_back(id);
         self.kept.insert(id, kept);
         while self.kept.len() > QUARANTINED_MAX || self.bytes > QUARANTINED_BYTES_MAX && self.kept.len() > 1 {
             let Some(oldest) = self.order.pop_front() else { break };
@@ -74,7 +93,7 @@ impl Quarantine {
             }
             self.remove(&oldest);
         }
-        true
+        is_new
     }
 
     /// For each private register, the origins of its quarantined transactions, including those dropped for
@@ -96,19 +115,28 @@ impl Quarantine {
 
     /// Drops a transaction, for example because it has been stored meanwhile with a new signature.
     pub(crate) fn forget(&mut self, id: &TxId) {
-        if self.kept.contains_key(id) {
-            self.remove(id);
+        if self.remove(id).is_some() {
             self.order.retain(|other| other != id);
         }
     }
 
     /// Drops the transactions that retention no longer `accepts`.
     pub(crate) fn drop_expired(&mut self, accepts: impl Fn(&Header, WallTime) -> bool) {
-        let envelopes = self.kept.values().map(|kept| &kept.push.envelope);
-        let expired = envelopes.filter(|envelope| !accepts(envelope.header(), envelope.key().published));
-        for id in expired.map(|envelope| envelope.id()).collect::<Vec<_>>() {
-            self.forget(&id);
-        }
+        self.extract(|kept| !accepts(kept.push.envelope.header(), kept.push.envelope.key().published));
+    }
+
+    /// Drops the misdated transactions of an origin that has just linked. Its certificate is valid again, so
+    /// it now sends those that it still has, with a new signature.
+    pub(crate) fn drop_misdated_of(&mut self, origin: PeerId) {
+        self.extract(|kept| kept.is_misdated() && kept.push.envelope.header().origin == origin);
+    }
+
+    /// Drops the misdated transactions that no peer sends any more. Returns when the next one is due.
+    pub(crate) fn drop_abandoned(&mut self, now: Time) -> Option<Time> {
+        let due =
+            |kept: &QuarantinedTransaction| kept.is_misdated().then(|| kept.refused_at + ABANDONED_AFTER);
+        self.extract(|kept| due(kept).is_some_and(|due| due <= now));
+        self.kept.values().filter_map(due).min()
     }
 
     /// The origins of all transactions.
@@ -124,19 +152,34 @@ impl Quarantine {
             .map(|(id, _)| *id)
     }
 
-    fn remove(&mut self, id: &TxId) {
-        if let Some(kept) = self.kept.remove(id) {
-            self.bytes -= kept.bytes();
-        }
+    /// Removes a transaction, but leaves its id in `order`.
+    fn remove(&mut self, id: &TxId) -> Option<QuarantinedTransaction> {
+        let kept = self.kept.remove(id)?;
+        self.bytes -= kept.bytes();
+        Some(kept)
     }
 
-    /// Removes and returns all transactions, with their senders, to be verified again.
-    pub(crate) fn take(&mut self) -> Vec<(Push, PeerId)> {
-        self.bytes = 0;
+    /// Removes and returns the selected transactions, oldest first.
+    fn extract(
+        &mut self,
+        is_selected: impl Fn(&QuarantinedTransaction) -> bool,
+    ) -> Vec<QuarantinedTransaction> {
+        let mut extracted = Vec::new();
+        for id in std::mem::take(&mut self.order) {
+            if self.kept.get(&id).is_some_and(&is_selected) {
+                extracted.extend(self.remove(&id));
+            } else {
+                self.order.push_back(id);
+            }
+        }
+        extracted
+    }
+
+    /// Removes and returns the transactions with the selected causes, and their senders, to be verified again.
+    pub(crate) fn take(&mut self, is_selected: fn(DistrustCause) -> bool) -> Vec<(Push, PeerId)> {
         self.dropped.clear();
-        let mut kept = std::mem::take(&mut self.kept);
-        let kept = std::mem::take(&mut self.order).into_iter().filter_map(|id| kept.remove(&id));
-        kept.map(|kept| (kept.push, kept.from)).collect()
+        let taken = self.extract(|kept| is_selected(kept.distrust.cause));
+        taken.into_iter().map(|kept| (kept.push, kept.from)).collect()
     }
 
     /// The transactions for display, oldest first.
@@ -144,7 +187,7 @@ impl Quarantine {
         let view = |kept: &QuarantinedTransaction| QuarantineView {
             envelope: kept.push.envelope.clone(),
             from: kept.from,
-            reason: kept.reason.clone(),
+            distrust: kept.distrust.clone(),
             since: kept.since,
         };
         self.order.iter().filter_map(|id| self.kept.get(id)).map(view).collect()
@@ -156,12 +199,16 @@ mod tests {
     use super::*;
     use crate::testing;
 
+    fn unknown() -> Distrust {
+        Distrust { cause: DistrustCause::Signer, reason: "unknown".to_owned() }
+    }
+
     #[test]
     fn the_quarantine_is_bounded_and_releases_all_that_it_holds() {
         let mut quarantine = Quarantine::default();
         let peer = PeerId::of_uri("spiffe://test/test/relay");
         let keep = |quarantine: &mut Quarantine, number: u64| {
-            quarantine.keep(testing::push(number, 10), peer, "unknown".into(), WallTime::default())
+            quarantine.keep(testing::push(number, 10), peer, unknown(), Now::default())
         };
         assert!(keep(&mut quarantine, 1));
         assert!(!keep(&mut quarantine, 1), "it is kept already");
@@ -170,17 +217,17 @@ mod tests {
         }
         assert_eq!(quarantine.len(), QUARANTINED_MAX);
         assert_eq!(quarantine.views()[0].envelope.id(), testing::envelope(11, 10).id(), "the oldest went");
-        assert_eq!(quarantine.take().len(), QUARANTINED_MAX);
+        assert_eq!(quarantine.take(|_| true).len(), QUARANTINED_MAX);
         assert_eq!((quarantine.len(), quarantine.bytes), (0, 0));
         let large = || {
             let body = bytes::Bytes::from(vec![0; QUARANTINED_BYTES_MAX / 2]);
             Push { body: Some(body.into()), ..testing::push(1, 10) }
         };
-        assert!(quarantine.keep(large(), peer, String::new(), WallTime::default()));
+        assert!(quarantine.keep(large(), peer, unknown(), Now::default()));
         for number in 2..4 {
             let envelope = testing::envelope(number, 10);
             let push = Push { envelope, ..large() };
-            assert!(quarantine.keep(push, peer, String::new(), WallTime::default()));
+            assert!(quarantine.keep(push, peer, unknown(), Now::default()));
         }
         assert_eq!(quarantine.len(), 1, "bytes are bounded too");
     }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::sync_state::{LagCause, SyncPhase, SyncState};
+use crate::data::distrust::Distrust;
 use crate::data::envelope::Envelope;
 use crate::data::participation::Participation;
 use crate::data::register::{Declaration, PendingRemovals, RegisterId, SignedDeclaration};
@@ -352,8 +353,8 @@ pub struct QuarantineView {
     pub envelope: Arc<Envelope>,
     /// The peer that sent it; not at fault.
     pub from: PeerId,
-    /// Why its signer is not trusted.
-    pub reason: String,
+    /// Why its signature is not trusted.
+    pub distrust: Distrust,
     /// When it was quarantined.
     pub since: WallTime,
 }

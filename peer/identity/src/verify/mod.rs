@@ -18,7 +18,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jiff::Timestamp;
 use sorcha_peer_core::envelope::{Envelope, Record, SignedRecord, certificate_digest};
-use sorcha_peer_core::event::{Verdict, Verifiable};
+use sorcha_peer_core::event::{Distrust, DistrustCause, Verdict, Verifiable};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{Hash, PeerId, RECORD_DOMAIN, WallTime};
 use sorcha_pki::trust::leaf_identity_of;
@@ -99,9 +99,7 @@ impl SignaturePool {
                 let mut previous = PreviousEnvelope::default();
                 let mut verdict_of = |item: &Verifiable| match verifier {
                     Some(verifier) => verifier.judge(item, &mut previous),
-                    None => {
-                        Verdict::Untrusted("it was not verified: too many signatures are waiting".to_owned())
-                    }
+                    None => Verdict::untrusted("it was not verified: too many signatures are waiting"),
                 };
                 done(job.into_iter().map(|(number, item)| (number, verdict_of(&item))).collect());
             }));
@@ -295,7 +293,7 @@ impl Verifier {
             let uri = &chain.uri;
             let seconds = ahead_ms / 1000;
             let detail = format!("{uri} dated it {seconds} s ahead of this peer's clock: check both clocks");
-            return Err(Verdict::Untrusted(detail));
+            return Err(Verdict::untrusted(detail));
         }
         Ok(())
     }
@@ -356,7 +354,7 @@ impl SignerClaim<'_> {
         }
         if check == SignerCheck::Current {
             check_root_is_current(credentials, &chain)?;
-            credentials.chains.check_member(&chain).map_err(|error| Verdict::Untrusted(error.to_string()))?;
+            credentials.chains.check_member(&chain).map_err(|error| Verdict::untrusted(error.to_string()))?;
         }
         Ok(chain)
     }
@@ -382,7 +380,7 @@ fn check_root_is_current(credentials: &Credentials, chain: &VerifiedChain) -> Re
     if credentials.chains.has_current_root(chain) {
         Ok(())
     } else {
-        Err(Verdict::Untrusted(format!("the root of the certificate of {} is retired", chain.uri)))
+        Err(Verdict::untrusted(format!("the root of the certificate of {} is retired", chain.uri)))
     }
 }
 
@@ -403,16 +401,25 @@ fn find_signer(
     )
 }
 
+/// The verdict on a signature whose certificate has failed its check.
+fn judge_chain_error(error: &CheckError) -> Verdict {
+    let reason = error.to_string();
+    match error {
+        CheckError::Expired(_) | CheckError::NotYetValid(_) => {
+            Verdict::Untrusted(Distrust { cause: DistrustCause::CertificateDates, reason })
+        }
+        _ if error.depends_on_verifier() => Verdict::untrusted(reason),
+        _ => Verdict::Forged(reason),
+    }
+}
+
 /// The chain, if it has passed its check and is that of `peer` in `network`.
 fn check_identity(
     chain: Result<Arc<VerifiedChain>, CheckError>,
     peer: PeerId,
     network: &str,
 ) -> Result<Arc<VerifiedChain>, Verdict> {
-    let chain = chain.map_err(|error| {
-        let verdict = if error.depends_on_verifier() { Verdict::Untrusted } else { Verdict::Forged };
-        verdict(error.to_string())
-    })?;
+    let chain = chain.map_err(|error| judge_chain_error(&error))?;
     let uri = &chain.uri;
     if PeerId::of_uri(uri.as_str()) != peer {
         return Err(Verdict::Forged(format!("it is signed by {uri}, which is not the peer that it names")));

@@ -314,7 +314,9 @@ fn a_transaction_signed_with_an_expired_certificate_is_valid_once_it_is_publishe
     let verdict = |envelope: &Arc<Envelope>| verdict_of(&bob, Verifiable::Envelope(Arc::clone(envelope)));
     let alice = pool(&ended);
     let signed = alice.sign(header(ALICE, "net", after));
-    assert!(matches!(verdict(&signed), Verdict::Untrusted(_)));
+    assert!(
+        matches!(verdict(&signed), Verdict::Untrusted(why) if why.cause == DistrustCause::CertificateDates)
+    );
 
     let uri: SpiffeId = ALICE.parse().expect("a SPIFFE URI");
     let later = ended.current().not_after + DAY;
@@ -382,14 +384,14 @@ fn a_retired_root_is_valid_for_transactions_but_not_for_records() {
     let alice = pool(&state(one.path(), &old, old.certificate_pem(), ALICE));
     let bob = state(two.path(), &new, new.certificate_pem(), "spiffe://one.test/net/bob");
     let transaction = || check(&alice, &pool(&bob), header(ALICE, "net", wall_now()), Envelope::clone);
-    assert!(matches!(transaction(), Verdict::Untrusted(_)));
+    assert!(matches!(transaction(), Verdict::Untrusted(why) if why.cause == DistrustCause::Signer));
     std::fs::write(two.path().join(files::RETIRED_FILE), old.certificate_pem()).expect("written");
     bob.reload(Timestamp::now()).expect("loaded");
     assert_eq!(transaction(), Verdict::Valid);
 
     let record = wait(|done| alice.sign_record(record(ALICE), done)).expect("signed");
     let verdict = verdict_of(&pool(&bob), Verifiable::Record(record));
-    assert!(matches!(&verdict, Verdict::Untrusted(why) if why.contains("is retired")), "{verdict:?}");
+    assert!(matches!(&verdict, Verdict::Untrusted(why) if why.reason.contains("is retired")), "{verdict:?}");
 }
 
 #[test]
@@ -491,7 +493,7 @@ fn a_declaration_is_valid_only_with_the_certificate_that_its_signer_had_then() {
     assert!(matches!(verdict(declaration(&alice, &operator_uri, now)), Verdict::Forged(_)));
     assert!(matches!(verdict(declaration(&alice, ALICE, 1)), Verdict::Untrusted(_)));
     let ahead = verdict(declaration(&alice, ALICE, now + 2 * PUBLISHED_AHEAD_MS_MAX));
-    assert!(matches!(&ahead, Verdict::Untrusted(why) if why.contains("ahead")), "{ahead:?}");
+    assert!(matches!(&ahead, Verdict::Untrusted(why) if why.reason.contains("ahead")), "{ahead:?}");
     let mut changed = Arc::unwrap_or_clone(declaration(&alice, ALICE, now));
     changed.signed = declaration(&alice, ALICE, now + 1).signed.clone();
     assert!(matches!(verdict(Arc::new(changed)), Verdict::Forged(_)));
@@ -516,12 +518,14 @@ fn a_declaration_under_a_retired_root_or_of_a_revoked_signer_is_untrusted() {
         [SignerCheck::Superseded, SignerCheck::Revoked].map(|check| verdict(check) == Verdict::Valid)
     };
     assert_eq!(verdict_with(""), Verdict::Valid);
-    assert!(matches!(verdict_with("revoke alice"), Verdict::Untrusted(why) if why.contains("revoked")));
+    assert!(
+        matches!(verdict_with("revoke alice"), Verdict::Untrusted(why) if why.reason.contains("revoked"))
+    );
     assert_eq!(pass(), [false, true]);
     std::fs::write(two.path().join("ca.crt"), new.certificate_pem()).expect("written");
     assert!(matches!(verdict_with(""), Verdict::Untrusted(_)));
     assert_eq!(pass(), [false, false], "its root is unknown");
     std::fs::write(two.path().join(files::RETIRED_FILE), old.certificate_pem()).expect("written");
-    assert!(matches!(verdict_with(""), Verdict::Untrusted(why) if why.contains("is retired")));
+    assert!(matches!(verdict_with(""), Verdict::Untrusted(why) if why.reason.contains("is retired")));
     assert_eq!(pass(), [true, true]);
 }

@@ -184,7 +184,7 @@ fn report_removal(state: &mut State, peer: usize, removed: &[TxId], answer: Inpu
 fn verify(machine: &Machine, item: &Verifiable) -> Verdict {
     match item {
         Verifiable::Envelope(envelope) if machine.distrusted.contains(&envelope.header().origin) => {
-            Verdict::Untrusted("the certificate is revoked".into())
+            Verdict::untrusted("the certificate is revoked")
         }
         _ => seal::verdict(item),
     }

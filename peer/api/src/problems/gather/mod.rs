@@ -113,6 +113,7 @@ fn read_root_validity(credentials: &Credentials) -> Option<Range<u64>> {
 fn describe_quarantined(entry: &QuarantineView) -> QuarantinedTransaction {
     QuarantinedTransaction {
         signer: view::origin_uri(&entry.envelope),
+        cause: entry.distrust.cause,
         since_unix_ms: entry.since.as_unix_ms(),
         is_private: entry.envelope.header().private.is_some(),
     }

@@ -184,7 +184,7 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::DeliveryAwaited, SECRET, |it| await_delivery(it, SECRET), |it| it.status.delivery_waits[0].linked = true),
     (Code::TransactionsNotDelivered, SECRET, |it| wait_in_outbox(it, Some(SECRET), 60), |it| it.outbox.clear()),
     (Code::TransactionsQuarantined, "acme.org",
-        |it| it.quarantine.push(QuarantinedTransaction { signer: uri("stolen"), since_unix_ms: 1, is_private: false }),
+        |it| it.quarantine.push(QuarantinedTransaction { signer: uri("stolen"), ..Default::default() }),
         |it| it.quarantine.clear()),
     (Code::TransactionsMissed, "berlin", |it| it.status.removed_while_away = 3, |it| it.status.removed_while_away = 0),
     (Code::CertificateInvalid, "berlin", |it| { cut_off(it); it.certificate = Some(0..NOW_MS - 1); }, recover),

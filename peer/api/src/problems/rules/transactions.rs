@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use sorcha_peer_core::event::DistrustCause;
 use sorcha_peer_core::view::{OutboxRoute, OutboxView};
 use sorcha_problems::wording::{count, span};
 use sorcha_problems::{Code, Command, Problem};
@@ -125,9 +126,14 @@ fn quarantined(facts: &Facts, first: &QuarantinedTransaction, number: u64) -> Pr
     let transactions = count(number, "transaction");
     let message =
         format!("{name} has quarantined {transactions} of signers that it does not trust, such as {signer}.");
-    let step = format!(
-        "If you trust the signer, add its root certificate or lift its revocation. See the reason on {name}:"
-    );
+    let advice = match first.cause {
+        DistrustCause::Signer => "If you trust the signer, add its root certificate or lift its revocation",
+        DistrustCause::CertificateDates => {
+            "The signer's certificate was not valid when it signed. Renew the certificate or correct the \
+             signer's clock, and the signer signs them again"
+        }
+    };
+    let step = format!("{advice}. See the reason on {name}:");
     Problem::new(Code::TransactionsQuarantined, trust_domain_of(&first.signer), message)
         .with_command(step, Command::peer(["quarantine"]))
         .since(first.since_unix_ms)

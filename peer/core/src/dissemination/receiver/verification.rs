@@ -118,7 +118,7 @@ pub(crate) fn finish(
         Verdict::Untrusted(_) if incoming.checked_under != tables.intake.trust_changes => {
             start(id, tables, net.ctx);
         }
-        Verdict::Untrusted(reason) => {
+        Verdict::Untrusted(distrust) => {
             let until = net.ctx.now.time + REFUSED_FOR;
             match incoming.refetch {
                 Refetch::Later => tables.seen.refused(id, published, until),
@@ -127,7 +127,7 @@ pub(crate) fn finish(
             // The transaction is quarantined. It is not acknowledged, or its origin would assume that this
             // peer stores it.
             if let Some(incoming) = tables.intake.remove(&id) {
-                net.ctx.signal(Signal::Untrusted { push: incoming.push, from, reason });
+                net.ctx.signal(Signal::Untrusted { push: incoming.push, from, distrust });
                 net.ctx.wake_at(Timer::Quarantine, until);
             }
             net.ctx.signal(Signal::Arrived { id, is_kept: false });

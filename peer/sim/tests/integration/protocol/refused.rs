@@ -158,9 +158,7 @@ fn with_history(count: u64) -> Network {
 fn untrusted_transactions_hold_up_no_others_and_are_not_listed_again_and_again() {
     let mut network = with_history(4_000);
     network.probe.verdict = Some(|item| match item {
-        Verifiable::Envelope(envelope) if envelope.header().body_bytes == 1 => {
-            Verdict::Untrusted("revoked".into())
-        }
+        Verifiable::Envelope(envelope) if envelope.header().body_bytes == 1 => Verdict::untrusted("revoked"),
         _ => Verdict::Valid,
     });
     network.start(1);

@@ -382,7 +382,7 @@ fn a_single_peer_whose_clock_is_ahead_does_not_keep_the_outbox_full() {
 fn an_expired_transaction_leaves_the_quarantine() {
     let mut network = keeping(2, &[(1, MINUTE)]);
     network.probe.verdict = Some(|item| match item {
-        Verifiable::Envelope(_) => Verdict::Untrusted("revoked".to_owned()),
+        Verifiable::Envelope(_) => Verdict::untrusted("revoked"),
         _ => Verdict::Valid,
     });
     let quarantined = |network: &Network| network.machines[1].peer().view().status().quarantined;
