@@ -233,6 +233,12 @@ impl Store {
         self.shared.push(WriteOperation::Append(vec![record]), reply, |_| 0);
     }
 
+    /// Writes and syncs a record that changes nothing, to test the disk. The reply is always 0.
+    pub fn probe(&self, reply: Reply<u64>) {
+        let record = Record::Change(Change::LeaveOutbox(PositionSet::default()));
+        self.shared.push(WriteOperation::Append(vec![record]), reply, |_| 0);
+    }
+
     /// Removes erased bodies from the disk: runs [`Self::compact`], and deletes the copies of damaged
     /// segments. Fails if erased bodies may be left in the state directory.
     pub fn purge(&self) -> Result<(), StoreFault> {

@@ -88,6 +88,8 @@ pub(crate) struct StoreStatus {
     pub(crate) floor: StoredFloor,
     /// Why the store cannot write; `None` while it works.
     pub(crate) fault: Option<StoreFault>,
+    /// The write that tests whether the failed store works again, until it is answered.
+    pub(crate) probe: Option<OpId>,
     /// The size of the largest body that the disk has room for.
     room_bytes: u64,
     /// The size of the smallest body that was left at other peers for lack of room, until there is room for
@@ -103,6 +105,7 @@ impl StoreStatus {
             open_changes: 0,
             floor: StoredFloor::new(floor),
             fault: None,
+            probe: None,
             room_bytes: u64::MAX,
             unfetched_bytes: None,
         }
@@ -328,6 +331,16 @@ impl Context {
         if !is_no_fault && self.store.fault.as_ref() != fault {
             self.store.fault = fault.cloned();
             self.event(Event::StoreFault { fault: fault.cloned() });
+        }
+    }
+
+    /// Tests a failed store with a write of its own, for when no transaction is waiting to be written. A full
+    /// store needs no test, because [`Self::note_room`] reports its recovery.
+    pub(crate) fn probe_failed_store(&mut self) {
+        if matches!(self.store.fault, Some(StoreFault::Failed(_))) && self.store.probe.is_none() {
+            let op = self.next_op();
+            self.store.probe = Some(op);
+            self.output(Output::ProbeStore { op });
         }
     }
 

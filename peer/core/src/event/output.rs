@@ -261,6 +261,11 @@ pub enum Output {
         /// See [`Start::accepts_expired_before`](crate::Start::accepts_expired_before).
         at: WallTime,
     },
+    /// Write and sync something that changes nothing, to learn whether the store works again.
+    ProbeStore {
+        /// Answered by `Persisted`.
+        op: OpId,
+    },
     /// Persist this record across restarts; not answered.
     SaveRecord {
         /// The verified record.
@@ -325,6 +330,7 @@ impl Output {
             | Self::ReadLastNumbers { op, .. }
             | Self::SaveErasure { op, .. }
             | Self::Purge { op }
+            | Self::ProbeStore { op }
             | Self::AcceptExpired { op, .. }
             | Self::PersistHeader { op, .. }
             | Self::Sign { op, .. }

@@ -115,6 +115,10 @@ impl<'a> Rounds<'a> {
                 // them.
                 durability.note_floor(&round.peer, round.scope, round.floor, links, ctx);
             }
+            // The round has found nothing to fetch, so no write would show that a failed store works again.
+            if round.is_caught_up() {
+                ctx.probe_failed_store();
+            }
             let is_connecting = membership.connector.dial_scheduler.is_connecting(links, ctx);
             sync.catch_up.round_ended(round, is_connecting, links, ctx);
             let is_compared = round.is_private() && round.is_caught_up() && ctx.store.fault.is_none();

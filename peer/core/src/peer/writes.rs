@@ -8,6 +8,7 @@
 //! deleted bodies of such transactions from the disk.
 
 use super::{Peer, participation};
+use crate::context::Signal;
 use crate::data::envelope::SyncKey;
 use crate::durability::SubmissionQueue;
 use crate::event::{Event, Privacy, StoreFault, Submit};
@@ -50,7 +51,12 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
     // Records whether the store is faulty. A purge is not counted above, because a store without room to
     // rewrite a segment may still accept transactions.
     ctx.note_written(&result);
-    if local.erasures.operations.contains(op) {
+    if ctx.store.probe.take_if(|probe| *probe == op).is_some() {
+        // Rounds of reconciliation prove nothing while the store is faulty, so they are repeated.
+        if result.is_ok() {
+            ctx.signal(Signal::Compare);
+        }
+    } else if local.erasures.operations.contains(op) {
         local.erasures.saved(op, result, ctx);
     } else if local.restores.operations.contains(op) {
         local.restores.persisted(op, result, dissemination, ctx);

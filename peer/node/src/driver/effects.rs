@@ -122,6 +122,7 @@ impl Effects {
                 Input::Persisted { op, result }
             }),
             Output::AcceptExpired { op, at } => self.store.accept_expired(at, self.complete_write(op)),
+            Output::ProbeStore { op } => self.store.probe(self.complete_write(op)),
             Output::Replace { op, envelope } => self.store.replace(envelope, self.complete_write(op)),
             Output::SaveRegister { op, update } => self.store.save_register(update, self.complete_write(op)),
             Output::ReadLastNumbers { op, register } => self.read(move |store| {

@@ -159,6 +159,7 @@ impl Disk {
                 | Write::Replace { op, .. }
                 | Write::Register { op, .. }
                 | Write::Header { op, .. }
+                | Write::Probe { op }
                 | Write::Erasure { op, .. } => {
                     commit.answers.push(Input::Persisted { op: *op, result: refusal.map_or(Ok(()), Err) });
                 }

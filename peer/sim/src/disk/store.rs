@@ -142,6 +142,7 @@ impl Store {
             Write::Confirmations(all) => drop(self.erasures.confirmations.insert(all.register, all)),
             Write::Register { update, .. } => new.extend(self.save_register(&update, injected)),
             Write::Replace { envelope, .. } => self.replace(envelope),
+            Write::Probe { .. } => {}
             Write::Delivered(keys) => self.remove_from_outbox(&keys),
             Write::Remember(record) => self.save_record(record),
             Write::Forget(peer) => drop(self.records.remove(&peer)),

@@ -54,6 +54,11 @@ pub enum Write {
         /// What to store.
         update: Arc<RegisterUpdate>,
     },
+    /// Changes nothing; the core gets an answer when it is committed.
+    Probe {
+        /// The id of the effect.
+        op: OpId,
+    },
     /// Removes these transactions from the outbox.
     Delivered(Vec<SyncKey>),
     /// Saves a peer's record.

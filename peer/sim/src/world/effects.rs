@@ -79,6 +79,7 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             state.observe_cursors(|checker, _| checker.on_erasure(&erasure));
             storage::persist(state, peer, op, Write::Erasure { op, erasure });
         }
+        Output::ProbeStore { op } => storage::persist(state, peer, op, Write::Probe { op }),
         Output::Purge { op } => storage::begin_purge(state, peer, op),
         Output::SaveConfirmations(all) => {
             state.check_erasures(peer, |checker, machine| checker.check_confirmations(machine, &all));

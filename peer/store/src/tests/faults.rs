@@ -74,6 +74,24 @@ fn a_failed_sync_is_tried_again_once_and_then_refused() {
 }
 
 #[test]
+fn a_probe_fails_as_long_as_the_disk_does_and_changes_nothing() {
+    let (disk, store) = start(&Settings::default());
+    let probe = || {
+        let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+        store.probe(Box::new(move |result| sender.send(result).expect("the test waits")));
+        receiver.recv_timeout(TIMEOUT).expect("an answer")
+    };
+    assert_eq!(persist(&store, small(1)), Ok(1));
+    disk.set_failures([Failure::of(Call::Sync, ".log")]);
+    assert!(matches!(probe(), Err(StoreFault::Failed(_))));
+    disk.set_failures([]);
+    assert_eq!(probe(), Ok(0));
+    assert_eq!(persist(&store, small(2)), Ok(2));
+    assert_holds(&disk.synced_image(), &[small(1), small(2)]);
+    store.close();
+}
+
+#[test]
 fn a_refused_transaction_leaves_neither_its_key_nor_its_bytes() {
     for (refused, truncation_fails) in [(small(9), false), (large(9), false), (large(9), true)] {
         let (disk, store) = start(&settings(100));

@@ -8,7 +8,7 @@ use sorcha_peer_core::event::{Event, EvidenceKind, StoreFault, SubmitRefused};
 use sorcha_peer_core::message::Message;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::CHUNK_BYTES;
-use sorcha_peer_core::view::State;
+use sorcha_peer_core::view::{LagCause, State, SyncPhase};
 
 use super::Network;
 
@@ -355,6 +355,20 @@ fn a_peer_with_a_full_disk_seldom_asks_for_a_backlog_and_gets_it_when_there_is_r
     network.run_until(5 * SECOND, "all have come", |network| {
         network.machines[0].disk.store.transactions.len() == 90
     });
+}
+
+#[test]
+fn an_idle_peer_learns_that_its_failed_store_works_again() {
+    let mut network = linked(2);
+    let phase = |network: &Network| network.machines[0].peer().view().sync_state().phase;
+    network.machines[0].disk.trouble.writes_fail = true;
+    network.submit(0, 1, b"refused".to_vec());
+    for _ in 0..120 {
+        network.run_for(SECOND);
+        assert_eq!(phase(&network), SyncPhase::Behind(LagCause::Store));
+    }
+    network.machines[0].disk.trouble.writes_fail = false;
+    network.run_until(30 * SECOND, "it is synced", |network| phase(network) == SyncPhase::Synced);
 }
 
 #[test]

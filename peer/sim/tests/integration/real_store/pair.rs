@@ -89,6 +89,7 @@ impl Pair {
             Write::Erasure { erasure, .. } => wait(|reply| real.erase(erasure, now, reply)).map(drop),
             Write::Replace { envelope, .. } => wait(|reply| real.replace(envelope, reply)).map(drop),
             Write::Register { update, .. } => wait(|reply| real.save_register(update, reply)).map(drop),
+            Write::Probe { .. } => wait(|reply| real.probe(reply)).map(drop),
             Write::Confirmations(all) => self.after_queued(|real| real.save_confirmations(&all)),
             Write::Delivered(keys) => self.after_queued(|real| real.remove_from_outbox(keys)),
             Write::Remember(record) => self.after_queued(|real| real.save_record(record)),
