@@ -248,8 +248,14 @@ impl WorkerMix {
     pub fn is_lossless(&self) -> bool {
         let Some(failover) = &self.failover else { return false };
         // A partial keeper numbers transactions differently, and a new start may lie before what was removed.
-        let is_retention_harmless =
-            self.lag_seconds == 0 && failover.partial.is_none() && !self.has_moves && !self.has_deletions;
+        // A keeper outside the private register passes none of its transactions, so a filter that adds the
+        // register starts with the oldest ones.
+        let may_start_at_oldest = failover.outsider.is_some() && self.filter_changes != FilterChanges::Never;
+        let is_retention_harmless = self.lag_seconds == 0
+            && failover.partial.is_none()
+            && !self.has_moves
+            && !self.has_deletions
+            && !may_start_at_oldest;
         failover.faults == KeeperFaults::Orderly
             && (!failover.has_retention || is_retention_harmless)
             && matches!(self.filter_changes, FilterChanges::Never | FilterChanges::Briefly)
