@@ -77,7 +77,7 @@ fn a_failed_sync_is_tried_again_once_and_then_refused() {
 fn a_probe_fails_as_long_as_the_disk_does_and_changes_nothing() {
     let (disk, store) = start(&Settings::default());
     let probe = || {
-        let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+        let (sender, receiver) = mpsc::sync_channel(1);
         store.probe(Box::new(move |result| sender.send(result).expect("the test waits")));
         receiver.recv_timeout(TIMEOUT).expect("an answer")
     };
