@@ -153,6 +153,11 @@ impl CursorChecker {
         let keeper = &machines[peer];
         let store = &keeper.disk.store;
         let snapshots = self.snapshots.get_mut(peer)?;
+        for ((disk, index), arrival) in &mut self.repeats.late_arrivals {
+            if arrival.is_none() && *disk == DiskId::of(keeper) && store.holds(&self.catalog.id(*index)) {
+                *arrival = Some(at);
+            }
+        }
         let mut finding = None;
         let mut has_changed = false;
         for (name, account) in &mut self.accounts {
@@ -343,10 +348,20 @@ impl CursorChecker {
 
     /// A keeper has confirmed a worker's acknowledgement. A batch that was resumed under a narrower filter
     /// acknowledges only what that filter selects.
-    pub fn note_acknowledged(&mut self, at: Micros, name: &str, source: &Source, receipt: &Receipt) {
+    pub fn note_acknowledged(
+        &mut self,
+        at: Micros,
+        name: &str,
+        source: &Source,
+        receipt: &Receipt,
+        store: &Store,
+    ) {
         if let Receipt::Transaction { index, .. } = receipt
             && source.registers.contains(&self.catalog.header(*index).register)
         {
+            if !store.holds(&self.catalog.id(*index)) {
+                self.repeats.late_arrivals.entry((source.disk, *index)).or_default();
+            }
             let confirmation = Confirmation { at, disk: source.disk, claim: source.tenure.claim };
             self.account(name)
                 .record(source.tenure.identity)

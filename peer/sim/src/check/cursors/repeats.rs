@@ -1,5 +1,5 @@
 //! Decides whether a *keeper*, a peer that stores a cursor, may deliver a transaction again whose
-//! acknowledgement a keeper has confirmed. docs/internals/failover.md lists the cases in which it may.
+//! acknowledgement a keeper has confirmed. docs/guides/failover.md lists the cases in which it may.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,10 @@ const CRASH_REPEATS: Micros = SECOND;
 const CLAIMS_CROSS: Micros = 20 * MS;
 /// A worker may find no server between two crashes that both lie within this time.
 const CRASHES_IN_A_ROW: Micros = 12 * SECOND;
+/// A keeper remembers a success for so long while it lacks the transaction.
+const SUCCESS_WAIT: Micros = 60 * SECOND;
+/// A keeper needs so long to notice that such a transaction has arrived, and to tell the others.
+const SUCCESS_SHARED: Micros = 2 * SECOND;
 
 /// The events of a run that excuse a repeated delivery.
 #[derive(Debug, Default)]
@@ -27,6 +31,9 @@ pub struct RepeatExcuses {
     forced_takeovers: Vec<Micros>,
     /// When retention has removed each transaction from each disk.
     pub(super) removals: BTreeMap<(DiskId, usize), Micros>,
+    /// The transactions whose success a keeper has confirmed while its disk lacked them, and when each has
+    /// arrived there.
+    pub(super) late_arrivals: BTreeMap<(DiskId, usize), Option<Micros>>,
 }
 
 impl RepeatExcuses {
@@ -66,9 +73,23 @@ impl RepeatExcuses {
             Some("repeats after a worker took over")
         } else if is_other_claim && has_crossed(record, earlier, claim) {
             Some("repeats after claims that crossed")
+        } else if self.has_arrived_too_late(record, index) {
+            Some("repeats of what the confirming keeper lacked")
         } else {
             None
         }
+    }
+
+    /// Whether the confirming keeper lacked the transaction until its wait was over, or until another keeper
+    /// claimed the cursor, or until a crash.
+    fn has_arrived_too_late(&self, record: &IdentityRecord, index: usize) -> bool {
+        let Confirmation { at, disk, claim } = record.acknowledged[&index];
+        let Some(arrival) = self.late_arrivals.get(&(disk, index)) else { return false };
+        let server = |claim: &Option<Claim>| claim.map(|claim| claim.server);
+        let takeovers = record.claims.iter().filter(|(other, _)| server(other) != server(&claim));
+        let interruptions = takeovers.map(|(_, time)| time).chain(&self.crashes).filter(|time| **time >= at);
+        let deadline = interruptions.copied().fold(at + SUCCESS_WAIT, Micros::min);
+        arrival.is_none_or(|arrival| arrival + SUCCESS_SHARED > deadline)
     }
 }
 

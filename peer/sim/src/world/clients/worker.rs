@@ -221,7 +221,10 @@ impl Worker {
         }
         let now = state.now;
         let name = &self.cursor.name;
-        state.observe_cursors(|checker, _| checker.note_acknowledged(now, name, source, &delivery.receipt));
+        state.observe_cursors(|checker, machines| {
+            let store = &machines[source.disk.keeper].disk.store;
+            checker.note_acknowledged(now, name, source, &delivery.receipt, store);
+        });
     }
 }
 
