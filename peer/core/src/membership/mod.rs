@@ -15,7 +15,8 @@
 //! | `Exchange` | the comparison of records with linked peers | `Exchange` |
 //! | `MissingReports` | other peers' reports of missing members | |
 //! | `Search` | the schedule of dials to forgotten peers | `Forget` |
-//! | `Duplicates` | the detection of two processes with one identity | |
+//! | `RivalWatch` | the detection of another process with this peer's identity | |
+//! | `SupersededLinks` | the detection of another peer that runs twice | |
 //!
 //! `Membership` holds the parts and handles what concerns several of them: above all, that a member joins,
 //! renews its record or is forgotten (`Timer::Forget`).
@@ -53,7 +54,7 @@ use rand::seq::IndexedRandom;
 
 use self::connector::Connector;
 use self::dial_scheduler::{DIAL_PAUSE, HIGHER_ID_WAIT};
-use self::duplicates::Duplicates;
+use self::duplicates::{RivalWatch, SupersededLinks};
 use self::exchange::Exchange;
 use self::failure::RECONNECT_DIVISOR;
 use self::gossip::Gossip;
@@ -105,7 +106,8 @@ pub(crate) struct Membership {
     pub(crate) exchange: Exchange,
     missing: MissingReports,
     search: Search,
-    pub(crate) duplicates: Duplicates,
+    pub(crate) rival_watch: RivalWatch,
+    pub(crate) superseded_links: SupersededLinks,
 }
 
 impl Membership {
@@ -119,7 +121,8 @@ impl Membership {
             exchange: Exchange::default(),
             missing: MissingReports::default(),
             search: Search::default(),
-            duplicates: Duplicates::new(wall),
+            rival_watch: RivalWatch::new(wall),
+            superseded_links: SupersededLinks::default(),
         }
     }
 
@@ -165,7 +168,7 @@ impl Membership {
 
     /// Requests a signature for this peer's current record.
     pub(crate) fn sign_record(&mut self, reason: SignReason, ctx: &mut Context) {
-        self.own_record.sign(reason, &mut self.duplicates, ctx);
+        self.own_record.sign(reason, &mut self.rival_watch, ctx);
     }
 
     /// Announces this peer's new certificate, and dials the peers that may have refused the old one.
@@ -209,7 +212,7 @@ impl Membership {
     pub(crate) fn receive_record(&mut self, received: ReceivedRecord, ctx: &mut Context) {
         let ReceivedRecord { record, from, source } = &received;
         let is_wanted = if record.peer == ctx.me {
-            self.duplicates.should_verify(record, ctx.incarnation, *source != RecordSource::Response)
+            self.rival_watch.should_verify(record, ctx.incarnation, *source != RecordSource::Response)
         } else {
             self.directory.members.wants(record, from)
         };
@@ -233,7 +236,7 @@ impl Membership {
     ) {
         let Some(ReceivedRecord { record, from, source }) = self.verifications.end(op) else { return };
         match verdict {
-            Verdict::Valid if record.peer == ctx.me => self.duplicates.receive_rival_record(record, ctx),
+            Verdict::Valid if record.peer == ctx.me => self.rival_watch.receive_rival_record(record, ctx),
             Verdict::Valid => self.apply_record(&record, from, source, links, ctx),
             // The sender is at fault, not the peer that the record describes.
             Verdict::Forged(detail) => ctx.report(from, EvidenceKind::BadSignature, detail),
@@ -397,7 +400,7 @@ impl Membership {
         for peer in stale.into_iter().filter(|peer| !links.is_linked(peer)).collect::<Vec<_>>() {
             self.forget(peer, "its record was not renewed", links, ctx);
         }
-        if self.duplicates.check_rival_ended(ctx) {
+        if self.rival_watch.check_rival_ended(ctx) {
             self.sign_record(SignReason::Update, ctx);
         }
         self.connector.close_visits(is_caught_up, &self.directory, links, ctx);
@@ -427,7 +430,7 @@ impl Membership {
         self.exchange.note_difference();
         for missing in peers {
             if missing.peer == ctx.me {
-                self.own_record.refute_missing(missing, &self.directory, &mut self.duplicates, ctx);
+                self.own_record.refute_missing(missing, &self.directory, &mut self.rival_watch, ctx);
             } else if self.missing.apply(missing, &self.directory, contacts, &mut self.gossip, links, ctx) {
                 unknown.push(*missing);
             }
@@ -536,7 +539,7 @@ impl Membership {
         self.exchange.link_ended(session.link);
         if !links.is_linked(&session.peer.id) {
             if let Some(times) = self.connector.last_link_ended(session, reason, &self.directory, links, ctx)
-                && self.duplicates.own_link_superseded(times, &self.directory, ctx)
+                && self.rival_watch.own_link_superseded(times, &self.directory, ctx)
             {
                 self.sign_record(SignReason::Update, ctx);
             }
@@ -564,10 +567,15 @@ impl Membership {
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
         let Connector { dial_scheduler, co_members, .. } = &self.connector;
         let sizes = [self.missing.size(), self.verifications.size(), co_members.size(ctx)];
-        [self.directory.members.sizes(), self.gossip.sizes(), self.duplicates.sizes(), dial_scheduler.sizes()]
-            .into_iter()
-            .flatten()
-            .chain(sizes)
+        [
+            self.directory.members.sizes(),
+            self.gossip.sizes(),
+            self.superseded_links.sizes(),
+            dial_scheduler.sizes(),
+        ]
+        .into_iter()
+        .flatten()
+        .chain(sizes)
     }
 
     /// The number of requests to the driver (signatures, verifications and dials) whose results are still

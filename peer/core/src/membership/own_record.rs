@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::directory::Directory;
-use super::duplicates::Duplicates;
+use super::duplicates::RivalWatch;
 use crate::context::{Context, Operations, Phase};
 use crate::data::envelope::{Record, SignedRecord};
 use crate::data::keeping::Keeping;
@@ -60,11 +60,11 @@ pub(crate) struct OwnRecord {
 
 impl OwnRecord {
     /// Requests a signature for this peer's current record.
-    pub(super) fn sign(&mut self, reason: SignReason, duplicates: &mut Duplicates, ctx: &mut Context) {
+    pub(super) fn sign(&mut self, reason: SignReason, rival_watch: &mut RivalWatch, ctx: &mut Context) {
         let leaving = reason == SignReason::Leaving;
         // The incarnation numbers this start of the peer. It may have to be raised above that of another
         // process that has used the same identity.
-        let incarnation = duplicates.choose_incarnation(leaving, ctx);
+        let incarnation = rival_watch.choose_incarnation(leaving, ctx);
         let Some(sequence) = self.begin_signing(ctx.now.wall) else { return };
         let keeping = Keeping { is_draining: ctx.lifecycle.is_draining, ..ctx.config.keeping() };
         let record = Record {
@@ -135,18 +135,18 @@ impl OwnRecord {
         &mut self,
         missing: &Missing,
         directory: &Directory,
-        duplicates: &mut Duplicates,
+        rival_watch: &mut RivalWatch,
         ctx: &mut Context,
     ) {
         let is_answered = |own: &Arc<SignedRecord>| own.record.sequence > missing.sequence;
         let can_all_dial = ctx.sites.can_all_dial(ctx.sites.location, !ctx.config.advertise.is_empty());
         if (!can_all_dial || ctx.is_partly_reachable())
-            && missing.incarnation == duplicates.advertised_incarnation(ctx.incarnation)
+            && missing.incarnation == rival_watch.advertised_incarnation(ctx.incarnation)
             && missing.sequence <= sequence_max(ctx.now)
             && !directory.own().is_some_and(is_answered)
             && self.raise_sequence_above(missing.sequence)
         {
-            self.sign(SignReason::for_phase(ctx.lifecycle.phase), duplicates, ctx);
+            self.sign(SignReason::for_phase(ctx.lifecycle.phase), rival_watch, ctx);
         }
     }
 

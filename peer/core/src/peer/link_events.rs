@@ -42,7 +42,7 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
             // The incarnation grows with each start of a peer. So the new link comes from an earlier process
             // with the same identity, and two such processes may be running.
             if links.get(other).is_some_and(|other| other.incarnation > hello.incarnation) {
-                membership.duplicates.supersede_link(
+                membership.superseded_links.supersede_link(
                     link,
                     other,
                     hello.record,
@@ -102,7 +102,7 @@ pub(super) fn end_link(local: &mut Peer, link: LinkId, reason: String) {
     }
     local.pings.link_ended(link, ctx);
     local.heartbeats.link_ended(&session, links, ctx);
-    membership.duplicates.link_ended(&session, &membership.directory, links, ctx);
+    membership.superseded_links.link_ended(&session, &membership.directory, links, ctx);
     sync.link_ended(link, links, ctx);
     if !links.is_linked(&session.peer.id) {
         dissemination.bodies.unlinked(&session.peer.id);

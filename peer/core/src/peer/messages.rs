@@ -78,7 +78,7 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
             // The nonce is the time at which this peer sent the ping.
             local.pings.receive_pong(link, Time::from_micros(nonce), ctx);
             local.heartbeats.receive_pong(link, nonce, clock, links, ctx);
-            membership.duplicates.note_pong(link, Time::from_micros(nonce));
+            membership.superseded_links.note_pong(link, Time::from_micros(nonce));
             dissemination.send_bulk(link, &mut membership.network(links, ctx));
         }
         Message::RecordsRequest { limit, digest, known } => {

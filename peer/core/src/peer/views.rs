@@ -76,7 +76,7 @@ impl Views<'_> {
             .map(|transport| {
                 (transport, links.active().filter(|session| session.transport == transport).count())
             }),
-            duplicate: membership.duplicates.own_warning(ctx.incarnation, &ctx.config.advertise),
+            duplicate: membership.rival_watch.own_warning(ctx.incarnation, &ctx.config.advertise),
             clock: self.clock(),
             held_back: dissemination.intake.held_back.len(),
             registers: self.register_views().counts(),
