@@ -24,6 +24,7 @@ pub(crate) mod record;
 pub(crate) mod register_record;
 pub(crate) mod scan;
 pub(crate) mod segment;
+mod shared_frames;
 pub(crate) mod tail;
 pub(crate) mod writer;
 

@@ -1,13 +1,10 @@
 //! Appends records to a segment (a file of the log). A *group* of records takes one sync, and one write for
 //! each megabyte.
 //!
-//! A certificate, or the common end of several batch signatures, is stored in a *shared frame* for all
-//! transactions of the segment that use it. They refer to the frame by its *name*, which is the offset of its
-//! first copy.
-//!
-//! Damage to a shared frame would affect many transactions, so the writer repeats the frame until two copies
-//! lie on different pages of the disk. A certificate may serve a whole segment, so it also gets a copy at
-//! least two pages away, and further copies as more transactions use it.
+//! The file consists of *frames*, which are checksummed entries. A record takes one frame, and a large body
+//! precedes its record in frames of its own, the *pieces*. A certificate, or the common end of several batch
+//! signatures, is stored in a *shared frame*, which transactions refer to by its offset. `SharedFrames` says
+//! when such a frame is repeated to protect it from damage.
 
 use bytes::Bytes;
 use foldhash::HashMap;
@@ -20,40 +17,18 @@ use super::name::FileName;
 use super::padding::Padding;
 use super::record::{Record, StoredBody, Transaction, TransactionRecord, encode_tree};
 use super::segment::{Extent, PIECE_BYTES, Pieces};
+use super::shared_frames::SharedFrames;
 use crate::error::StoreError;
 use crate::folder::FileWriter;
 
 /// The buffer is written when it has this size, so that a large body is not copied as a whole.
 const BUFFER_BYTES_MAX: usize = 1024 * 1024;
-/// The first bytes of a signature, which are never shared. A batch signature begins with 5 bytes and its
-/// Merkle proof, leaf side first. After four hashes, the rest is the same for 16 neighbours in the batch.
+/// The first bytes of a signature, which are never shared. A batch signature begins with a header of 5 bytes
+/// and its Merkle proof, leaf side first. After four hashes, the rest is the same for 16 neighbours in the batch.
 const OWN_SIGNATURE_BYTES: usize = 5 + 4 * 32;
 /// The end of a signature is shared if at least this many transactions of a group have it. For fewer, the
 /// copies of the shared frame would take more space than sharing saves.
 const SHARING_TRANSACTIONS_MIN: usize = 4;
-/// No page of 4 KiB touches two frames that are this far apart.
-const COPY_DISTANCE_BYTES: u64 = 4096;
-/// A certificate is repeated when this many transactions use it, and again whenever their number has
-/// quadrupled (a guess, which lets the copies cost about 10 bytes for each transaction).
-const CERTIFICATE_USERS_MIN: u32 = 64;
-
-/// A shared frame that needs another copy.
-///
-/// For example, a certificate ends at offset 1,000, so `far_from` is 5,096 and `last_from` is 9,192. It is
-/// copied at the end of its own group, of the first group that reaches 5,096, and of the first that reaches
-/// 9,192. One copy can serve several of these.
-#[derive(Clone)]
-struct PendingCopy {
-    kind: Kind,
-    name: u32,
-    content: Vec<u8>,
-    /// The next copy is due once the segment has reached this offset.
-    far_from: u64,
-    /// A copy at or after this offset is the last one needed.
-    last_from: u64,
-    /// The frame already has a second copy, so no further copy is written before `far_from`.
-    has_near_copy: bool,
-}
 
 /// Appends to one segment.
 pub(crate) struct SegmentWriter {
@@ -71,13 +46,7 @@ pub(crate) struct SegmentWriter {
     /// Whether the next group may add padding (filler that later groups overwrite, so that their syncs need
     /// not record a new file length). The caller sets this, because it knows whether the disk has room.
     pub(crate) may_pad: bool,
-    /// The name of each shared certificate, by its content.
-    certificates: HashMap<Vec<u8>, u32>,
-    /// The name of each shared signature end, by its content.
-    signature_ends: HashMap<Vec<u8>, u32>,
-    pending_copies: Vec<PendingCopy>,
-    /// How many transactions use each certificate, by its name.
-    certificate_users: HashMap<u32, u32>,
+    shared_frames: SharedFrames,
 }
 
 impl SegmentWriter {
@@ -92,10 +61,7 @@ impl SegmentWriter {
             needs_truncation: false,
             padding: Padding::default(),
             may_pad: false,
-            certificates: HashMap::default(),
-            signature_ends: HashMap::default(),
-            pending_copies: Vec::new(),
-            certificate_users: HashMap::default(),
+            shared_frames: SharedFrames::default(),
         }
     }
 
@@ -112,10 +78,10 @@ impl SegmentWriter {
     /// Writes and syncs a group of records, and returns where each lies. After an error the segment is as it
     /// was before, so that the next group can follow.
     pub(crate) fn commit(&mut self, records: &[Record]) -> Result<Vec<Extent>, StoreError> {
-        let pending_copies = self.pending_copies.clone();
+        let pending_copies = self.shared_frames.pending.clone();
         let extents = self.append(records).and_then(|extents| self.sync().map(|()| extents));
         extents.inspect_err(|_| {
-            self.pending_copies = pending_copies;
+            self.shared_frames.pending = pending_copies;
             self.discard_unsynced();
         })
     }
@@ -124,10 +90,7 @@ impl SegmentWriter {
     /// that still lacks one.
     pub(crate) fn seal(&mut self) -> Result<(), StoreError> {
         self.remove_padding()?;
-        // No later group will come, so write the copies now, even if they are near.
-        for copy in &mut self.pending_copies {
-            copy.has_near_copy = false;
-        }
+        self.shared_frames.hasten_copies();
         self.commit(&[]).map(drop)
     }
 
@@ -191,10 +154,7 @@ impl SegmentWriter {
         self.padding.reset();
         self.written_bytes = self.synced_bytes;
         self.needs_truncation = self.file.truncate(self.synced_bytes).is_err();
-        let is_synced = |name: u32| u64::from(name) < self.synced_bytes;
-        self.certificates.retain(|_, name| is_synced(*name));
-        self.signature_ends.retain(|_, name| is_synced(*name));
-        self.pending_copies.retain(|copy| is_synced(copy.name));
+        self.shared_frames.truncate(self.synced_bytes);
     }
 
     fn append_transaction(
@@ -205,7 +165,8 @@ impl SegmentWriter {
         let Transaction { position, envelope, received, body, placement, key } = transaction;
         let certificate = self.share_certificate(envelope.certificate());
         let shared_end = signature_end(transaction).filter(|end| {
-            end_users[end] >= SHARING_TRANSACTIONS_MIN || self.signature_ends.contains_key(*end)
+            end_users[end] >= SHARING_TRANSACTIONS_MIN
+                || self.shared_frames.find(Kind::SignatureEnd, end).is_some()
         });
         let signature_end = shared_end.map(|end| self.share(Kind::SignatureEnd, end));
         let own_signature_bytes = signature_end.map_or(envelope.signature().len(), |_| OWN_SIGNATURE_BYTES);
@@ -255,42 +216,28 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Returns the name of the certificate's frame. Repeats the frame when the number of its users reaches a
-    /// power of four.
+    /// Returns the offset by which a transaction refers to this certificate.
     fn share_certificate(&mut self, certificate: &[u8]) -> u32 {
         let name = self.share(Kind::Certificate, certificate);
-        let users = *self.certificate_users.entry(name).and_modify(|users| *users += 1).or_insert(1);
-        let is_power_of_four = 4_u32.pow(users.ilog(4)) == users;
-        if users >= CERTIFICATE_USERS_MIN && is_power_of_four {
+        if self.shared_frames.count_certificate_user(name) {
             self.append_shared(Kind::Certificate, name, certificate);
         }
         name
     }
 
-    /// Returns the name of the shared frame with this content. Appends the frame if this writer has not
+    /// Returns the offset of the shared frame with this content. Appends the frame if this writer has not
     /// written it yet.
     fn share(&mut self, kind: Kind, content: &[u8]) -> u32 {
-        let name = self.len() as u32;
-        let names = if kind == Kind::Certificate { &mut self.certificates } else { &mut self.signature_ends };
-        if let Some(name) = names.get(content) {
-            return *name;
+        if let Some(name) = self.shared_frames.find(kind, content) {
+            return name;
         }
-        names.insert(content.to_vec(), name);
+        let name = self.len() as u32;
         self.append_shared(kind, name, content);
-        let content = content.to_vec();
-        let far_from = self.len() + COPY_DISTANCE_BYTES;
-        let last_from = if kind == Kind::Certificate { far_from + COPY_DISTANCE_BYTES } else { far_from };
-        self.pending_copies.push(PendingCopy {
-            kind,
-            name,
-            content,
-            far_from,
-            last_from,
-            has_near_copy: false,
-        });
+        self.shared_frames.insert(kind, content, name, self.len());
         name
     }
 
+    /// Appends a copy of a shared frame. `name` is the offset of its first copy.
     fn append_shared(&mut self, kind: Kind, name: u32, shared: &[u8]) {
         self.append_frame(kind, |content| {
             content.extend(name.to_le_bytes());
@@ -298,25 +245,21 @@ impl SegmentWriter {
         });
     }
 
-    /// Called at the end of each group. A new shared frame gets a copy now. If that copy is too near to the
-    /// first, the frame gets another at the end of the first group that is far enough away.
+    /// Repeats the shared frames that are due. Called at the end of each group.
     fn append_due_copies(&mut self) {
-        for copy in std::mem::take(&mut self.pending_copies) {
-            let is_far = self.len() >= copy.far_from;
-            let is_last = self.len() >= copy.last_from;
-            if is_far || !copy.has_near_copy {
-                self.append_shared(copy.kind, copy.name, &copy.content);
+        for mut copies in std::mem::take(&mut self.shared_frames.pending) {
+            if copies.take_due(self.len()) {
+                self.append_shared(copies.kind, copies.name, &copies.content);
             }
-            if !is_last {
-                // A certificate that has got its far copy still needs the last one, at `last_from`.
-                let far_from = if is_far { copy.last_from } else { copy.far_from };
-                self.pending_copies.push(PendingCopy { far_from, has_near_copy: true, ..copy });
+            if !copies.is_complete() {
+                self.shared_frames.pending.push(copies);
             }
         }
     }
 
     fn append_frame(&mut self, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) -> Extent {
         let offset = self.len();
+        // The first frame of a group tells a reader that all earlier frames were synced.
         let place = if offset == self.synced_bytes { PlaceInGroup::First } else { PlaceInGroup::Later };
         self.framing.append(&mut self.buffer, offset, kind, place, write);
         Extent { offset: offset as u32, bytes: (self.len() - offset) as u32 }
