@@ -93,6 +93,8 @@ struct JournalTransaction {
     certificate: Bytes,
     #[prost(bytes = "bytes", tag = "4")]
     body: Bytes,
+    #[prost(string, tag = "5")]
+    idempotency_key: String,
     #[prost(bool, tag = "7")]
     is_by_peer: bool,
 }
@@ -188,6 +190,7 @@ impl OldStore {
                 signature: envelope.signature().clone(),
                 certificate: envelope.certificate().clone(),
                 body: body.bytes().clone(),
+                idempotency_key: String::new(),
                 is_by_peer: true,
             });
             let head = (self.format > 3).then_some(START + stored as u64 + number);
@@ -338,6 +341,28 @@ fn the_statistics_follow_the_deletions_in_the_journal_as_the_import_does() {
         assert_eq!((stats.oldest_unix_ms, stats.newest_unix_ms, stats.idempotency_keys), (1, 5, 1));
         open(directory.path()).0.close();
     }
+}
+
+#[test]
+fn a_key_that_the_journal_uses_again_is_counted_once() {
+    let (envelope, body) = transaction(6, 6, b"pay again".to_vec());
+    let persist = Some(JournalTransaction {
+        signed: envelope.signed().clone(),
+        signature: envelope.signature().clone(),
+        certificate: envelope.certificate().clone(),
+        body: body.bytes().clone(),
+        idempotency_key: "key".to_owned(),
+        is_by_peer: false,
+    });
+    let operations = vec![JournalOperation { persist, ..Default::default() }];
+    let group = JournalGroup { operations, head: Some(START + 5) };
+    let mut image = OldStore { journalled: 0, ..OldStore::new(5, 10) }.image();
+    let mut journal = encode_frame(STORE_NUMBER, GROUP + 1, &group.encode_to_vec());
+    journal.resize(JOURNAL_BYTES, 0);
+    image.0.insert(JOURNAL_FILE.to_owned(), journal);
+    let directory = image.restore();
+    let stats = read_stats(directory.path()).expect("read");
+    assert_eq!((stats.format, stats.transactions, stats.idempotency_keys), (6, 6, 1));
 }
 
 #[test]
