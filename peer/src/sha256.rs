@@ -10,7 +10,7 @@ pub(crate) fn use_fastest() {
     if is_x86_feature_detected!("sha") {
         return;
     }
-    sorcha_peer_core::sha256::hash_by(by_ring);
+    sorcha_peer_core::sha256::install(by_ring);
 }
 
 /// Replaces `sorcha_peer_core::sha256::portable`.

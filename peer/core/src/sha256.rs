@@ -1,5 +1,5 @@
 //! SHA-256 (FIPS 180-4) for ids, Merkle trees and certificate digests. Peers spend much of their time on it,
-//! so a program can install a faster implementation with `hash_by`.
+//! so a program can install a faster implementation with `install`.
 
 use std::sync::OnceLock;
 
@@ -13,7 +13,7 @@ static FASTER: OnceLock<Function> = OnceLock::new();
 /// Installs a faster, equivalent SHA-256 implementation for the whole process; only the first call has an
 /// effect. On CPUs without SHA-256 instructions, assembly takes a bit more than half as long (measured: 7.3
 /// instead of 12.4 µs for 1 KiB).
-pub fn hash_by(function: Function) {
+pub fn install(function: Function) {
     // Later calls can be ignored: all implementations give the same result.
     let _first = FASTER.set(function);
 }

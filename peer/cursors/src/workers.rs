@@ -22,7 +22,7 @@ const WORKERS_MAX: usize = 1_024;
 /// A consumer that is silent for this long counts as gone. The client libraries send a request at least every
 /// 2 s.
 pub(crate) const CONSUMER_SILENCE: Duration = Duration::from_secs(4);
-/// A worker without batches is forgotten after this long a silence.
+/// A worker is forgotten after this long a silence. Its batches are not affected, because the leases name it.
 pub(crate) const FORGET_AFTER: Duration = Duration::from_secs(60);
 /// The least and the most time of work that a batch is meant to hold. Between them, it is twice the worker's
 /// quickest batch, so that batches grow even on a line with a long round trip. Guesses.

@@ -96,7 +96,7 @@ pub struct World {
 impl World {
     /// An empty world.
     pub fn new(settings: Settings) -> Self {
-        sha256::hash_by(remembered_hashes::sha256);
+        sha256::install(remembered_hashes::sha256);
         Self { state: State::new(settings), clients: Clients::default(), last_events: Vec::new() }
     }
 
