@@ -507,6 +507,13 @@ impl Membership {
         if let Some(report) = report {
             links.send(link, SendPriority::Control, Message::Missed { peers: vec![report] }, ctx);
         }
+        // A tombstone would reject the remote peer's records for ever. Once the remote peer has seen the
+        // tombstone's record, it signs one with a higher incarnation.
+        let incarnation = hello.record.as_ref().map_or(hello.incarnation, |signed| signed.record.incarnation);
+        if let Some(last) = self.directory.members.tombstones.find_later_start(&peer.id, incarnation) {
+            let message = Message::Records { records: vec![last.clone()], news: false, routed: false };
+            links.send(link, SendPriority::Control, message, ctx);
+        }
         ctx.event(Event::LinkReady { link, peer: peer.clone(), dialled });
         if dialled {
             connector::check_certificate(link, &peer.id, hello.record.as_deref(), &self.directory, ctx);

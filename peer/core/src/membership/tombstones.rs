@@ -32,19 +32,24 @@ const SEARCH_PERIOD: Duration = Duration::from_secs(7 * 24 * 3600);
 
 #[derive(Debug)]
 struct Tombstone {
-    /// The peer's id, with the version of its last record: the incarnation, which grows with each start of
-    /// the peer, and the sequence, which grows with each record.
-    last: Missing,
+    /// The peer's last record. Its version is the incarnation, which grows with each start of the peer, and
+    /// the sequence, which grows with each record.
+    last: Arc<SignedRecord>,
     /// When the peer left or was forgotten.
     at: Time,
     /// Short id of the member's last known record, as used in records requests.
     mark: [u8; 8],
-    /// The last record of a forgotten peer, for dialling it. `None` if the peer announced that it leaves.
-    record: Option<Arc<SignedRecord>>,
     /// The number of dials since the peer was forgotten.
     rechecks: u8,
     /// The earliest time for the next dial.
     recheck_from: Time,
+}
+
+impl Tombstone {
+    /// The last record of a forgotten peer, for dialling it. `None` if the peer announced that it leaves.
+    fn forgotten(&self) -> Option<&Arc<SignedRecord>> {
+        (!self.last.record.leaving).then_some(&self.last)
+    }
 }
 
 /// One tombstone for each peer that has left or was *forgotten*, that is, dropped as unreachable.
@@ -66,9 +71,8 @@ impl Tombstones {
         {
             self.all.remove(&oldest);
         }
-        let last = Missing::from(&**record);
-        let record = (!record.record.leaving).then(|| record.clone());
-        self.all.insert(last.peer, Tombstone { last, at, mark, record, rechecks: 0, recheck_from: at });
+        self.all
+            .insert(record.peer, Tombstone { last: record.clone(), at, mark, rechecks: 0, recheck_from: at });
     }
 
     pub(super) fn remove(&mut self, peer: &PeerId) {
@@ -78,7 +82,7 @@ impl Tombstones {
     /// Whether a record received from `from` overrides its peer's tombstone: it is newer, or the peer itself
     /// has sent its last record again. `None` if there is no tombstone.
     pub(super) fn yields_to(&self, record: &SignedRecord, from: &PeerId) -> Option<bool> {
-        let last = self.all.get(&record.peer)?.last;
+        let last = &self.all.get(&record.peer)?.last.record;
         let received = (record.record.incarnation, record.record.sequence);
         let known = (last.incarnation, last.sequence);
         Some(received > known || record.peer == *from && received == known && !record.record.leaving)
@@ -86,7 +90,14 @@ impl Tombstones {
 
     /// The last record of a peer that was forgotten, and did not leave.
     pub(super) fn forgotten(&self, peer: &PeerId) -> Option<&Arc<SignedRecord>> {
-        self.all.get(peer)?.record.as_ref()
+        self.all.get(peer)?.forgotten()
+    }
+
+    /// The last record of `peer`, if it would keep out a start with this incarnation. The incarnation falls if
+    /// a peer loses its disk and its clock is set back.
+    pub(super) fn find_later_start(&self, peer: &PeerId, incarnation: u64) -> Option<&Arc<SignedRecord>> {
+        let last = &self.all.get(peer)?.last;
+        (last.record.incarnation > incarnation).then_some(last)
     }
 
     /// The last record of each recently forgotten peer that can be dialled, and how long ago it was
@@ -94,7 +105,7 @@ impl Tombstones {
     pub(super) fn list_dialable(&self, sites: &Sites, now: Time) -> Vec<(&SignedRecord, Duration)> {
         self.all
             .values()
-            .filter_map(|tombstone| Some((tombstone.record.as_deref()?, now.since(tombstone.at))))
+            .filter_map(|tombstone| Some((&**tombstone.forgotten()?, now.since(tombstone.at))))
             .filter(|(_, absence)| *absence < SEARCH_PERIOD)
             .filter(|(last, _)| sites.can_dial(last.record.location(), !last.record.addresses.is_empty()))
             .collect()
@@ -102,7 +113,7 @@ impl Tombstones {
 
     /// For each tombstone, the short id of the peer's last record, and the report that the peer is missing.
     pub(super) fn reports(&self) -> impl Iterator<Item = ([u8; 8], Missing)> {
-        self.all.values().map(|tombstone| (tombstone.mark, tombstone.last))
+        self.all.values().map(|tombstone| (tombstone.mark, Missing::from(&*tombstone.last)))
     }
 
     /// Handles a forgotten `peer` that another peer still lists. Returns the address to dial, unless `peer`
@@ -110,7 +121,7 @@ impl Tombstones {
     /// tombstone, not from the unverified one that was received.
     pub(super) fn begin_recheck(&mut self, peer: &PeerId, sites: &Sites, now: Time) -> Option<Address> {
         let tombstone = self.all.get_mut(peer).filter(|tombstone| tombstone.recheck_from <= now)?;
-        let record = &tombstone.record.as_ref()?.record;
+        let record = &tombstone.forgotten()?.record;
         let location = record.location();
         if !sites.can_dial(location, !record.addresses.is_empty()) {
             return None;

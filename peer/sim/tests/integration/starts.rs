@@ -98,6 +98,25 @@ fn a_peer_that_is_known_from_a_later_start_can_spread_its_new_address() {
     }
 }
 
+#[test]
+fn a_peer_whose_later_start_has_left_or_was_forgotten_becomes_a_member_again() {
+    for has_left in [true, false] {
+        let mut world = network();
+        if has_left {
+            world.send_input(UNLUCKY, Input::Drain { leaving: Vec::new(), leave: true });
+            run_for(&mut world, 20);
+        }
+        world.crash(UNLUCKY, false);
+        run_for(&mut world, 1_800);
+        assert_eq!(knows(&world), BTreeSet::new());
+        start_again_at(&mut world, -600, false);
+        run_for(&mut world, 60);
+        assert_eq!(knows(&world).len(), PEERS - 1, "has left: {has_left}");
+        let doubles = &world.state.ledger.doubles;
+        assert!(doubles.is_empty(), "only one process runs: {doubles:?}");
+    }
+}
+
 /// Regression seeds: each once found a bug in `sorcha-peer-sim soak`. They run with the program's defaults.
 #[test]
 fn seeds_that_found_a_fault_hold() {
