@@ -150,7 +150,9 @@ fn print(event: &Event, own_uri: &str, format: Format, console: &mut Console<'_>
         "dial.failed" | "store.fault" | "clock.fault" | "evidence" | "identity.duplicate" | "ban.began" => {
             Tone::Bad
         }
-        "link.down" | "peer.left" | "events.missed" | "origin.equivocation" => Tone::Warning,
+        "link.down" | "peer.left" | "events.missed" | "origin.equivocation" | "quarantine.dropped" => {
+            Tone::Warning
+        }
         _ => Tone::Dim,
     };
     let time = console.tone(Tone::Dim, &text::time(event.at_unix_ms));

@@ -93,6 +93,12 @@ pub(super) fn describe_event(event: &Event) -> EventText {
         Event::QuarantineReleased { count } => {
             own_event("quarantine.released", format!("{count} transactions in quarantine are checked again"))
         }
+        Event::QuarantineDropped { origin, count } => {
+            let message = format!(
+                "{count} transactions with an invalid certificate have left the quarantine: they are lost unless their signer still has them"
+            );
+            peer_event(origin, "quarantine.dropped", message)
+        }
         Event::Equivocation { origin, incarnation, sequence, first, second } => {
             let message = format!(
                 "transactions {first} and {second} both have sequence number {sequence} in run {incarnation} of the publishing peer; this peer keeps both"

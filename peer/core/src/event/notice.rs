@@ -135,6 +135,9 @@ pub enum Event {
     },
     /// Quarantined transactions are being verified again.
     QuarantineReleased { count: usize },
+    /// Transactions that were signed outside the validity of their certificate have left the quarantine. They
+    /// are lost unless their origin still has them.
+    QuarantineDropped { origin: PeerId, count: usize },
     /// An origin has published two transactions under one number; both are held.
     Equivocation {
         /// The origin of both transactions.

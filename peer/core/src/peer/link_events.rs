@@ -78,7 +78,7 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     for id in local.trust.quarantine.published_by(peer) {
         dissemination.seen.end_refusal(&id);
     }
-    local.trust.quarantine.drop_misdated_of(peer);
+    local.trust.quarantine.drop_misdated_of(peer, ctx);
     // Before the first round, so that the remote peer knows this peer's hubs when it finds differences.
     if hubs::has_thin_line(ctx) {
         hubs::update(links, ctx);

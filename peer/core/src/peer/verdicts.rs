@@ -2,7 +2,6 @@
 //! repeats the verification of quarantined transactions.
 
 use super::{Peer, participation};
-use crate::context::timers::Timer;
 use crate::dissemination::Refetch;
 use crate::event::{DistrustCause, Verdict};
 use crate::types::OpId;
@@ -43,8 +42,7 @@ pub(super) fn recheck_after_trust_change(local: &mut Peer) {
 /// signature, and leave the quarantine once no peer sends them any more.
 pub(super) fn recheck_periodically(local: &mut Peer) {
     recheck_quarantine(local, |cause| cause == DistrustCause::Signer, Refetch::AtOnce);
-    let next = local.trust.quarantine.drop_abandoned(local.context.now.time);
-    local.context.wake_at(Timer::Quarantine, next);
+    local.trust.quarantine.drop_abandoned(&mut local.context);
 }
 
 /// `refetch` applies to the transactions that stay untrusted.

@@ -11,10 +11,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crate::context::Context;
+use crate::context::timers::Timer;
 use crate::data::envelope::Header;
 use crate::data::payload::Payload;
 use crate::data::register::RegisterId;
-use crate::event::{Distrust, DistrustCause};
+use crate::event::{Distrust, DistrustCause, Event};
 use crate::message::Push;
 use crate::types::{Now, PeerId, Time, TxId, WallTime};
 use crate::view::QuarantineView;
@@ -127,16 +129,18 @@ impl Quarantine {
 
     /// Drops the misdated transactions of an origin that has just linked. Its certificate is valid again, so
     /// it now sends those that it still has, with a new signature.
-    pub(crate) fn drop_misdated_of(&mut self, origin: PeerId) {
-        self.extract(|kept| kept.is_misdated() && kept.push.envelope.header().origin == origin);
+    pub(crate) fn drop_misdated_of(&mut self, origin: PeerId, ctx: &mut Context) {
+        let dropped = self.extract(|kept| kept.is_misdated() && kept.push.envelope.header().origin == origin);
+        report_dropped(&dropped, ctx);
     }
 
-    /// Drops the misdated transactions that no peer sends any more. Returns when the next one is due.
-    pub(crate) fn drop_abandoned(&mut self, now: Time) -> Option<Time> {
+    /// Drops the misdated transactions that no peer sends any more, and sets the timer for the next one.
+    pub(crate) fn drop_abandoned(&mut self, ctx: &mut Context) {
         let due =
             |kept: &QuarantinedTransaction| kept.is_misdated().then(|| kept.refused_at + ABANDONED_AFTER);
-        self.extract(|kept| due(kept).is_some_and(|due| due <= now));
-        self.kept.values().filter_map(due).min()
+        let dropped = self.extract(|kept| due(kept).is_some_and(|due| due <= ctx.now.time));
+        report_dropped(&dropped, ctx);
+        ctx.wake_at(Timer::Quarantine, self.kept.values().filter_map(due).min());
     }
 
     /// The origins of all transactions.
@@ -191,6 +195,17 @@ impl Quarantine {
             since: kept.since,
         };
         self.order.iter().filter_map(|id| self.kept.get(id)).map(view).collect()
+    }
+}
+
+/// Emits one event for each origin, because the dropped transactions may have been the last copies.
+fn report_dropped(dropped: &[QuarantinedTransaction], ctx: &mut Context) {
+    let mut counts: BTreeMap<PeerId, usize> = BTreeMap::new();
+    for transaction in dropped {
+        *counts.entry(transaction.push.envelope.header().origin).or_default() += 1;
+    }
+    for (origin, count) in counts {
+        ctx.event(Event::QuarantineDropped { origin, count });
     }
 }
 

@@ -70,6 +70,11 @@ pub(crate) fn log_event(event: &Event) {
         Event::QuarantineReleased { count } => {
             tracing::info!(count, "quarantined transactions are checked again");
         }
+        Event::QuarantineDropped { origin, count } => tracing::warn!(
+            %origin,
+            count,
+            "transactions with an invalid certificate have left the quarantine: they are lost unless their signer still has them"
+        ),
         Event::Equivocation { origin, incarnation, sequence, first, second } => {
             tracing::warn!(%origin, incarnation, sequence, %first, %second, "two transactions have the same sequence number");
         }

@@ -1,7 +1,7 @@
 //! A transaction that was signed with an expired certificate reaches every peer once its origin has signed it
 //! again. If the origin has lost it, it leaves the quarantine.
 
-use sorcha_peer_core::event::{Distrust, DistrustCause, Verdict, Verifiable};
+use sorcha_peer_core::event::{Distrust, DistrustCause, Event, Verdict, Verifiable};
 
 use super::Network;
 use super::held::{SECOND, linked, outbox};
@@ -86,6 +86,11 @@ fn with_a_quarantined_transaction(verdict: fn(&Verifiable) -> Verdict) -> Networ
     network
 }
 
+fn has_warned_of_the_loss(network: &Network) -> bool {
+    let events = &network.machines[1].journal.events;
+    events.iter().any(|event| matches!(event, Event::QuarantineDropped { count: 1, .. }))
+}
+
 fn always_expired(item: &Verifiable) -> Verdict {
     if matches!(item, Verifiable::Envelope(_)) { expired() } else { Verdict::Valid }
 }
@@ -99,6 +104,7 @@ fn it_leaves_the_quarantine_when_its_origin_returns_without_it() {
     assert_eq!(quarantined(&network), 1, "the origin may yet return with it");
     network.start(0);
     network.run_until(30 * SECOND, "it is dropped", |network| quarantined(network) == 0);
+    assert!(has_warned_of_the_loss(&network));
 }
 
 #[test]
@@ -107,6 +113,7 @@ fn it_leaves_the_quarantine_when_its_origin_never_returns() {
     network.kill(0);
     let took = network.run_until(1_600 * SECOND, "it is dropped", |network| quarantined(network) == 0);
     assert!(took > 1_200 * SECOND, "{took:?}");
+    assert!(has_warned_of_the_loss(&network));
 }
 
 #[test]
