@@ -240,6 +240,8 @@ impl Membership {
             Verdict::Valid => self.apply_record(&record, from, source, links, ctx),
             // The sender is at fault, not the peer that the record describes.
             Verdict::Forged(detail) => ctx.report(from, EvidenceKind::BadSignature, detail),
+            // A past start of this peer may have had a certificate that is expired or revoked by now.
+            Verdict::Untrusted(_) if record.peer == ctx.me => {}
             Verdict::Untrusted(distrust) => {
                 ctx.report(record.peer, EvidenceKind::UntrustedSigner, distrust.reason)
             }
@@ -507,8 +509,8 @@ impl Membership {
         if let Some(report) = report {
             links.send(link, SendPriority::Control, Message::Missed { peers: vec![report] }, ctx);
         }
-        // A tombstone would reject the remote peer's records for ever. Once the remote peer has seen the
-        // tombstone's record, it signs one with a higher incarnation.
+        // At peers without a link to the remote peer, such a tombstone would reject its records for ever. Once
+        // the remote peer has seen the tombstone's record, it signs one with a higher incarnation.
         let incarnation = hello.record.as_ref().map_or(hello.incarnation, |signed| signed.record.incarnation);
         if let Some(last) = self.directory.members.tombstones.find_later_start(&peer.id, incarnation) {
             let message = Message::Records { records: vec![last.clone()], news: false, routed: false };

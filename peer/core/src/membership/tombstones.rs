@@ -2,7 +2,7 @@
 //!
 //! Other peers may still gossip the last *record* (signed self-description) of such a peer. A tombstone stops
 //! that record from adding the peer again. The tombstone is removed when a newer record arrives, or when a
-//! dropped peer connects and sends its last record itself. Tombstones do not expire; only `TOMBSTONES_MAX`
+//! dropped peer connects and sends its record itself. Tombstones do not expire; only `TOMBSTONES_MAX`
 //! limits them.
 //!
 //! After a network partition, each side has dropped peers that are still alive. So a dropped peer is dialled
@@ -80,12 +80,14 @@ impl Tombstones {
     }
 
     /// Whether a record received from `from` overrides its peer's tombstone: it is newer, or the peer itself
-    /// has sent its last record again. `None` if there is no tombstone.
+    /// has sent its last record again or one of another start. `None` if there is no tombstone.
     pub(super) fn yields_to(&self, record: &SignedRecord, from: &PeerId) -> Option<bool> {
         let last = &self.all.get(&record.peer)?.last.record;
         let received = (record.record.incarnation, record.record.sequence);
         let known = (last.incarnation, last.sequence);
-        Some(received > known || record.peer == *from && received == known && !record.record.leaving)
+        // Another start has a lower incarnation if the peer has lost its disk and its clock was set back.
+        let is_current = received == known || record.record.incarnation != last.incarnation;
+        Some(received > known || record.peer == *from && is_current && !record.record.leaving)
     }
 
     /// The last record of a peer that was forgotten, and did not leave.
@@ -93,8 +95,7 @@ impl Tombstones {
         self.all.get(peer)?.forgotten()
     }
 
-    /// The last record of `peer`, if it would keep out a start with this incarnation. The incarnation falls if
-    /// a peer loses its disk and its clock is set back.
+    /// The last record of `peer`, if it is from a start with a higher incarnation.
     pub(super) fn find_later_start(&self, peer: &PeerId, incarnation: u64) -> Option<&Arc<SignedRecord>> {
         let last = &self.all.get(peer)?.last;
         (last.record.incarnation > incarnation).then_some(last)

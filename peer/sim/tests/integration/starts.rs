@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use sorcha_peer_core::KnownRecords;
-use sorcha_peer_core::event::Input;
+use sorcha_peer_core::event::{Input, Verdict, Verifiable};
+use sorcha_peer_sim::peers::WALL_START_MS;
 use sorcha_peer_sim::property::Property;
 use sorcha_peer_sim::scenario::soak::mix::Mix;
 use sorcha_peer_sim::scenario::soak::{Cursors, Soak};
@@ -115,6 +116,26 @@ fn a_peer_whose_later_start_has_left_or_was_forgotten_becomes_a_member_again() {
         let doubles = &world.state.ledger.doubles;
         assert!(doubles.is_empty(), "only one process runs: {doubles:?}");
     }
+}
+
+#[test]
+fn it_becomes_a_member_again_even_if_the_certificate_of_its_later_start_is_revoked() {
+    let mut world = network();
+    world.crash(UNLUCKY, false);
+    run_for(&mut world, 1_800);
+    assert_eq!(knows(&world), BTreeSet::new());
+    world.state.probe.verdict = Some(|item| match item {
+        Verifiable::Record(signed)
+            if signed.record.uri.ends_with(&UNLUCKY.to_string())
+                && signed.record.incarnation >= WALL_START_MS - 300_000 =>
+        {
+            Verdict::untrusted("revoked")
+        }
+        _ => Verdict::Valid,
+    });
+    start_again_at(&mut world, -600, false);
+    run_for(&mut world, 60);
+    assert_eq!(knows(&world).len(), PEERS - 1);
 }
 
 /// Regression seeds: each once found a bug in `sorcha-peer-sim soak`. They run with the program's defaults.
