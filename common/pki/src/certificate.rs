@@ -68,6 +68,12 @@ pub fn leaf_identity_of(certificate: &[u8]) -> Result<SpiffeId, CheckError> {
     leaf_identity(&parse(certificate)?)
 }
 
+/// Whether a readable certificate is expired or not yet valid at this time, whatever its issuer is.
+pub fn is_outside_validity(certificate: &[u8], at: Timestamp) -> bool {
+    let checked = parse(certificate).and_then(|parsed| check_time(&parsed, "", at));
+    matches!(checked, Err(CheckError::Expired(_) | CheckError::NotYetValid(_)))
+}
+
 /// Parses one DER certificate without trailing bytes.
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CheckError> {
     if der.len() > CERTIFICATE_BYTES_MAX {

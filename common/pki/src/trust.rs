@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use x509_parser::certificate::X509Certificate;
 
-pub use crate::certificate::{CheckError, leaf_identity_of};
+pub use crate::certificate::{CheckError, is_outside_validity, leaf_identity_of};
 use crate::certificate::{
     Validity, check_extensions, check_form, check_leaf_form, check_may_sign, check_path_length, check_time,
     leaf_identity, parse, public_key, signs, uris,

@@ -21,7 +21,7 @@ use sorcha_peer_core::envelope::{Envelope, Record, SignedRecord, certificate_dig
 use sorcha_peer_core::event::{Distrust, DistrustCause, Verdict, Verifiable};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{Hash, PeerId, RECORD_DOMAIN, WallTime};
-use sorcha_pki::trust::leaf_identity_of;
+use sorcha_pki::trust::{is_outside_validity, leaf_identity_of};
 use sorcha_pki::{CheckError, PublicKey, VerifiedChain};
 use sorcha_registers::{
     DECLARATION_DOMAIN, Declaration, ERASURE_DOMAIN, Erasure, Role, SignedDeclaration, SignedErasure,
@@ -250,6 +250,13 @@ impl Verifier {
             Some(_) => chains.check_private_writer(certificate, digest, published),
             None => chains.check_signer(certificate, digest, published),
         };
+        // The same errors arise if this peer's copy of the root is outdated, which a new copy cures.
+        if let Err(error @ (CheckError::Expired(_) | CheckError::NotYetValid(_))) = &chain
+            && is_outside_validity(certificate, published)
+        {
+            let reason = error.to_string();
+            return Err(Verdict::Untrusted(Distrust { cause: DistrustCause::CertificateDates, reason }));
+        }
         let chain = chain.map_err(|error| advise_retired_root(error, certificate, chains));
         let chain = check_identity(chain, header.origin, &header.network)?;
         let verified =
@@ -401,25 +408,16 @@ fn find_signer(
     )
 }
 
-/// The verdict on a signature whose certificate has failed its check.
-fn judge_chain_error(error: &CheckError) -> Verdict {
-    let reason = error.to_string();
-    match error {
-        CheckError::Expired(_) | CheckError::NotYetValid(_) => {
-            Verdict::Untrusted(Distrust { cause: DistrustCause::CertificateDates, reason })
-        }
-        _ if error.depends_on_verifier() => Verdict::untrusted(reason),
-        _ => Verdict::Forged(reason),
-    }
-}
-
 /// The chain, if it has passed its check and is that of `peer` in `network`.
 fn check_identity(
     chain: Result<Arc<VerifiedChain>, CheckError>,
     peer: PeerId,
     network: &str,
 ) -> Result<Arc<VerifiedChain>, Verdict> {
-    let chain = chain.map_err(|error| judge_chain_error(&error))?;
+    let chain = chain.map_err(|error| {
+        let reason = error.to_string();
+        if error.depends_on_verifier() { Verdict::untrusted(reason) } else { Verdict::Forged(reason) }
+    })?;
     let uri = &chain.uri;
     if PeerId::of_uri(uri.as_str()) != peer {
         return Err(Verdict::Forged(format!("it is signed by {uri}, which is not the peer that it names")));
