@@ -2,7 +2,8 @@
 //! repeats the verification of quarantined transactions.
 
 use super::{Peer, participation};
-use crate::dissemination::Refetch;
+use crate::context::timers::Timer;
+use crate::dissemination::{REFUSED_FOR, Refetch};
 use crate::event::{DistrustCause, Verdict};
 use crate::types::OpId;
 
@@ -42,7 +43,9 @@ pub(super) fn recheck_after_trust_change(local: &mut Peer) {
 /// signature, and leave the quarantine once no peer sends them any more.
 pub(super) fn recheck_periodically(local: &mut Peer) {
     recheck_quarantine(local, |cause| cause == DistrustCause::Signer, Refetch::AtOnce);
-    local.trust.quarantine.drop_abandoned(&mut local.context);
+    if local.trust.quarantine.drop_abandoned(&mut local.context) {
+        local.context.wake_in(Timer::Quarantine, REFUSED_FOR);
+    }
 }
 
 /// `refetch` applies to the transactions that stay untrusted.

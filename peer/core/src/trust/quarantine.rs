@@ -12,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::context::Context;
-use crate::context::timers::Timer;
 use crate::data::envelope::Header;
 use crate::data::payload::Payload;
 use crate::data::register::RegisterId;
@@ -26,8 +25,8 @@ use crate::view::QuarantineView;
 const QUARANTINED_MAX: usize = 1024;
 /// Maximum total bytes. Only bodies that came inside a push are kept.
 const QUARANTINED_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A misdated transaction is dropped if no peer has sent it for this long. Reconciliation fetches a refused
-/// transaction again within 20 minutes, if a linked peer has it.
+/// A misdated transaction is dropped if no peer has sent it for this long. Reconciliation usually fetches a
+/// refused transaction again within 20 minutes, if a linked peer has it.
 const ABANDONED_AFTER: Duration = Duration::from_secs(25 * 60);
 
 /// One quarantined transaction.
@@ -134,13 +133,13 @@ impl Quarantine {
         report_dropped(&dropped, ctx);
     }
 
-    /// Drops the misdated transactions that no peer sends any more, and sets the timer for the next one.
-    pub(crate) fn drop_abandoned(&mut self, ctx: &mut Context) {
-        let due =
-            |kept: &QuarantinedTransaction| kept.is_misdated().then(|| kept.refused_at + ABANDONED_AFTER);
-        let dropped = self.extract(|kept| due(kept).is_some_and(|due| due <= ctx.now.time));
+    /// Drops the misdated transactions that no peer sends any more. Returns whether other misdated ones stay.
+    pub(crate) fn drop_abandoned(&mut self, ctx: &mut Context) -> bool {
+        let now = ctx.now.time;
+        let dropped =
+            self.extract(|kept| kept.is_misdated() && now.since(kept.refused_at) >= ABANDONED_AFTER);
         report_dropped(&dropped, ctx);
-        ctx.wake_at(Timer::Quarantine, self.kept.values().filter_map(due).min());
+        self.kept.values().any(QuarantinedTransaction::is_misdated)
     }
 
     /// The origins of all transactions.

@@ -111,7 +111,7 @@ fn it_leaves_the_quarantine_when_its_origin_returns_without_it() {
 fn it_leaves_the_quarantine_when_its_origin_never_returns() {
     let mut network = with_a_quarantined_transaction(always_expired);
     network.kill(0);
-    let took = network.run_until(1_600 * SECOND, "it is dropped", |network| quarantined(network) == 0);
+    let took = network.run_until(2_100 * SECOND, "it is dropped", |network| quarantined(network) == 0);
     assert!(took > 1_200 * SECOND, "{took:?}");
     assert!(has_warned_of_the_loss(&network));
 }
