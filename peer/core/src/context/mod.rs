@@ -111,6 +111,11 @@ impl StoreStatus {
         }
     }
 
+    /// Whether the last write has failed for another reason than lack of room.
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.fault, Some(StoreFault::Failed(_)))
+    }
+
     /// Records that a transaction was written. `private`: the id of its register, if that is private.
     pub(crate) fn note_transaction(&mut self, private: Option<RegisterId>) {
         self.open_changes += u64::from(private.is_none());
@@ -337,7 +342,7 @@ impl Context {
     /// Tests a failed store with a write of its own, for when no transaction is waiting to be written. A full
     /// store needs no test, because [`Self::note_room`] reports its recovery.
     pub(crate) fn probe_failed_store(&mut self) {
-        if matches!(self.store.fault, Some(StoreFault::Failed(_))) && self.store.probe.is_none() {
+        if self.store.has_failed() && self.store.probe.is_none() {
             let op = self.next_op();
             self.store.probe = Some(op);
             self.output(Output::ProbeStore { op });

@@ -38,10 +38,12 @@ impl<'a> Rounds<'a> {
         let Self { sync, dissemination, durability, links, ctx, .. } = self;
         // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this
         // peer has caught up, or that another peer holds the transactions in the outbox. `is_deferring`: this
-        // peer expects missing transactions from its own site, and needs rounds to get them.
+        // peer expects missing transactions from its own site, and needs rounds to get them. A failed store
+        // is probed after a round.
         let is_needed = !sync.catch_up.is_caught_up
             || durability.outbox.can_be_confirmed()
-            || sync.crossing.is_deferring();
+            || sync.crossing.is_deferring()
+            || ctx.store.has_failed();
         if !sync.agreement.skip_round(&ctx.store) || is_needed {
             sync.enqueue_random(links, ctx);
         }

@@ -261,7 +261,7 @@ fn answer(output: Output, good: bool) -> Option<Input> {
             Input::Verified { op, verdict: Verdict::Forged(failed()) }
         }
         Output::Verify { op, .. } => Input::Verified { op, verdict: Verdict::untrusted(failed()) },
-        Output::Persist { op, .. } => {
+        Output::Persist { op, .. } | Output::ProbeStore { op } => {
             Input::Persisted { op, result: good.then_some(()).ok_or_else(|| StoreFault::Failed(failed())) }
         }
         Output::Load { op, .. } => {

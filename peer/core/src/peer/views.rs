@@ -311,6 +311,7 @@ impl Views<'_> {
             + self.peer.erasures.operations.len()
             + self.peer.erasures.purges.operations.len()
             + self.peer.restores.operations.len()
+            + usize::from(self.peer.context.store.probe.is_some())
             + self.peer.durability.retention.acceptances.len()
             + self.peer.dissemination.operations.len()
             + self.peer.sync.operations.len()
