@@ -1,6 +1,6 @@
 //! Opens and maintains this peer's links (its connections to other peers).
 //!
-//! On `Timer::Dial`, `Connector` starts the dials that `DialScheduler` and `CoMembers` have chosen, and
+//! On `Timer::Dial`, `Connector` starts the dials that `DialScheduler` and `ExtraLinks` have chosen, and
 //! closes links that are no longer needed. When a dial fails or a link ends, it sets the backoff for the next
 //! dial.
 //!
@@ -14,9 +14,9 @@ use std::time::Duration;
 use rand::Rng;
 
 use super::backoff::{Retry, cut_off_wait_max};
-use super::co_members::CoMembers;
 use super::dial_scheduler::{DIAL_PAUSE, DialPurpose, DialScheduler, HIGHER_ID_WAIT};
 use super::directory::Directory;
+use super::extra_links::ExtraLinks;
 use super::failure::{Contacts, RECONNECT_DIVISOR, REPORTED_MISSING_DIVISOR};
 use super::gossip::Gossip;
 use super::known_records::Member;
@@ -49,7 +49,7 @@ const DIAL_TIME_MAX: Duration = Duration::from_secs(40);
 #[derive(Debug, Default)]
 pub(crate) struct Connector {
     pub(crate) dial_scheduler: DialScheduler,
-    pub(super) co_members: CoMembers,
+    pub(super) extra_links: ExtraLinks,
     pub(super) near_links: NearLinks,
 }
 
@@ -71,13 +71,13 @@ impl Connector {
 
     /// Replaces the peers with which this one exchanges cursors (subscribers' stored progress).
     pub(crate) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>, ctx: &mut Context) {
-        self.co_members.set_cursor_keepers(keepers);
+        self.extra_links.set_cursor_keepers(keepers);
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
     /// Keeps links to some of the peers that this peer's transactions wait for.
     pub(crate) fn want_destinations(&mut self, peers: Vec<PeerId>, ctx: &mut Context) {
-        if self.co_members.set_destinations(peers) {
+        if self.extra_links.set_destinations(peers) {
             ctx.wake_at(Timer::Dial, ctx.now.time);
         }
     }
@@ -85,7 +85,7 @@ impl Connector {
     /// Keeps links to some peers outside this peer's failure domain from now on. The grid may have none, or
     /// only to a site that is lost.
     pub(crate) fn want_links_outside(&mut self, domain: FailureDomain, ctx: &mut Context) {
-        if self.co_members.want_outside(domain) {
+        if self.extra_links.want_outside(domain) {
             ctx.wake_at(Timer::Dial, ctx.now.time);
         }
     }
@@ -93,7 +93,7 @@ impl Connector {
     /// Whether this peer needs a link to `peer` even if the link has to be relayed, as for a shared private
     /// register.
     pub(crate) fn needs_link(&self, peer: &PeerId) -> bool {
-        self.co_members.wants(peer)
+        self.extra_links.wants(peer)
     }
 
     /// Whether a shortcut to `peer` may be tried: `peer` is not shut out, and has not just declined a link.
@@ -155,7 +155,7 @@ impl Connector {
 
     fn retries_mut(&mut self) -> impl Iterator<Item = &mut Retry> {
         let DialScheduler { bootstrap, contacts, .. } = &mut self.dial_scheduler;
-        bootstrap.retries_mut().chain(contacts.retries_mut()).chain(self.co_members.retries_mut())
+        bootstrap.retries_mut().chain(contacts.retries_mut()).chain(self.extra_links.retries_mut())
     }
 
     /// Runs on `Timer::Dial`: closes unneeded visits and starts all dials that are due. Visits stay open
@@ -179,7 +179,7 @@ impl Connector {
         self.dial_scheduler.visit(&visits, directory, links, ctx);
         let dial_scheduler = &self.dial_scheduler;
         let may_dial = |peer: &PeerId| !dial_scheduler.contacts.dialled.contains(peer);
-        self.co_members.dial(&dial_scheduler.banned, may_dial, directory, links, ctx);
+        self.extra_links.dial(&dial_scheduler.banned, may_dial, directory, links, ctx);
     }
 
     /// Closes visits (links that the grid does not need) once the grid's links are up and this peer has
@@ -192,7 +192,7 @@ impl Connector {
         ctx: &mut Context,
     ) {
         let rows = directory.link_rows(&ctx.sites);
-        let is_wanted = |peer: &PeerId| self.co_members.wants(peer) || self.near_links.wants(peer);
+        let is_wanted = |peer: &PeerId| self.extra_links.wants(peer) || self.near_links.wants(peer);
         // This function runs after every change of a link, and wanted visits stay open for good. So return
         // early if all visits are wanted.
         if rows.is_single() || !is_caught_up || links.visited().all(is_wanted) {
@@ -226,7 +226,7 @@ impl Connector {
 
     /// Handles a dial that opened a link. Returns whether it is a visit, which the grid does not need.
     pub(crate) fn dial_answered(&mut self, op: OpId, peer: &LinkPeer, ctx: &mut Context) -> bool {
-        self.co_members.dial_ended(op, None);
+        self.extra_links.dial_ended(op, None);
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
         let now = ctx.now.time;
         let dial_scheduler = &mut self.dial_scheduler;
@@ -260,8 +260,8 @@ impl Connector {
         let purpose = self.dial_scheduler.end(op);
         let member = match &purpose {
             Some(DialPurpose::Member { peer, .. }) => Some(*peer),
-            // While a relayed link stands, `CoMembers` dials only the member's addresses.
-            _ => self.co_members.dial_ended(op, Some(&error)).filter(|peer| links.is_linked(peer)),
+            // While a relayed link stands, `ExtraLinks` dials only the member's addresses.
+            _ => self.extra_links.dial_ended(op, Some(&error)).filter(|peer| links.is_linked(peer)),
         };
         if let Some(peer) = member
             && out_of_reach::explains_failure(&peer, &error, &self.dial_scheduler.contacts, directory, links)
@@ -520,7 +520,7 @@ impl Connector {
                     .or(contact.and_then(|contact| contact.last_seen)),
                 last_error: contact
                     .and_then(|contact| contact.last_error.clone())
-                    .or_else(|| self.co_members.last_error(id).filter(|_| session.is_none())),
+                    .or_else(|| self.extra_links.last_error(id).filter(|_| session.is_none())),
                 points: ctx.reputation.of(id, now).round() as u32,
                 is_banned: self.dial_scheduler.banned.contains(id),
             }

@@ -23,13 +23,13 @@
 
 mod backoff;
 mod bootstrap;
-mod co_members;
 mod connector;
 mod dial_scheduler;
 mod directory;
 mod duplicates;
 mod eviction;
 mod exchange;
+mod extra_links;
 mod failure;
 mod gossip;
 mod known_records;
@@ -275,7 +275,7 @@ impl Membership {
         if old
             .is_some_and(|old| old.record.site != record.record.site || old.record.zone != record.record.zone)
         {
-            self.connector.co_members.note_moved();
+            self.connector.extra_links.note_moved();
             ctx.wake_in(Timer::Dial, DIAL_PAUSE);
         }
         self.make_room(record, &from, links, ctx);
@@ -574,8 +574,8 @@ impl Membership {
 
     /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
-        let Connector { dial_scheduler, co_members, .. } = &self.connector;
-        let sizes = [self.missing.size(), self.verifications.size(), co_members.size(ctx)];
+        let Connector { dial_scheduler, extra_links, .. } = &self.connector;
+        let sizes = [self.missing.size(), self.verifications.size(), extra_links.size(ctx)];
         [
             self.directory.members.sizes(),
             self.gossip.sizes(),
@@ -593,7 +593,7 @@ impl Membership {
         self.own_record.operations.len()
             + self.verifications.operations.len()
             + self.connector.dial_scheduler.operations.len()
-            + self.connector.co_members.operations.len()
+            + self.connector.extra_links.operations.len()
     }
 
     /// Adds records without verification and switches routing to the resulting grid at once.

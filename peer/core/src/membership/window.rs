@@ -5,8 +5,8 @@
 //! peers start on machines busy with handshakes, they slow down instead of timing out and retrying. Addresses
 //! that do not answer at all do not affect the limit.
 //!
-//! `DialScheduler` applies the limit. The dials to members of private registers have a separate, fixed limit
-//! (`co_members.rs`).
+//! `DialScheduler` applies the limit. The dials of `ExtraLinks`, for example to members of private
+//! registers, have a separate, fixed limit.
 
 use std::time::Duration;
 
