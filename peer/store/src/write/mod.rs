@@ -14,6 +14,7 @@ mod footprint;
 mod group;
 mod plan;
 mod publish;
+mod removal;
 pub(crate) mod retention;
 mod returns;
 

@@ -1,15 +1,18 @@
 //! One step of retention: finds the oldest transactions by publication time, and records that they are
 //! removed. Their bytes leave the disk later, with their segment or its compaction.
 //!
-//! The *floor* is the publication time before which the peer keeps and accepts nothing, so no tombstones are
-//! needed. An open transaction is removed if it is below the floor, or if it is the oldest while the open
-//! transactions exceed `limits.bytes_max`. `limits.keep_from` protects recent transactions from both rules.
-//! Transactions in the *outbox* (submitted here, and not known to be held by another peer) stay. The limits
-//! and the floor apply to the open registers, which every peer may hold. Each private register (for members
-//! only) has a cut-off time of its own.
+//! The *floor* is the publication time before which the peer accepts nothing, so a removed transaction needs
+//! no tombstone to stay away. Transactions in the *outbox* (submitted here, and not known to be held by
+//! another peer) are never removed. For the others, the rule depends on their register:
 //!
-//! The index consists of *parts*, each for some of the transactions. A *rank* is the index of a row in one of
-//! a part's sort orders. A *label* has what several transactions share: origin, incarnation and register.
+//! - A *private* register (for members only) has a cut-off time of its own.
+//! - All other registers are *open*, and share the floor. An open transaction is removed if it is below the
+//!   floor, or if it is the oldest while they exceed `limits.bytes_max`. `limits.keep_from` protects recent
+//!   transactions from both.
+//!
+//! The index consists of *parts*, each for some of the transactions. A part *holds* the transactions that
+//! readers see. It also *keeps* private ones that are *set aside*: hidden while their register does not allow
+//! them. A *rank* is the index of a row in one of a part's sort orders.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,22 +20,19 @@ use std::ops::Range;
 use roaring::RoaringTreemap;
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{RetentionLimits, RetentionStep};
-use sorcha_peer_core::failover::Numbered;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{TxId, WallTime};
-use sorcha_peer_cursors::{EvictedRanges, RemovedRange};
 
 use super::group::Group;
+use super::removal::describe_removal;
 use crate::error::StoreError;
-use crate::index::entry::{Entry, Label, RegisterKey, Row};
+use crate::index::entry::{Entry, RegisterKey, Row};
 use crate::index::part::{LabelReader, Part, first_key_at};
 use crate::index::table::{Order, Table};
 use crate::index::table_format::{TableRow, Times};
 use crate::index::view::View;
 use crate::log::change::{Change, Removal};
-use crate::log::range_record::RangesRecord;
 use crate::shared::Shared;
-use crate::state::removed::Removed;
 
 /// One step removes at most this many open transactions, and as many private ones (guess: delays the next
 /// group of writes by a few milliseconds).
@@ -75,25 +75,6 @@ pub(super) fn plan_step(
         }
     }
 
-    let mut positions = RoaringTreemap::new();
-    let mut removed = Removed::default();
-    let mut held = Vec::with_capacity(expired.len());
-    for entry in &expired {
-        let position = entry.row.position;
-        let label = &entry.label;
-        positions.insert(position);
-        // Transactions that were set aside (hidden) are not remembered as removed, because no reader misses
-        // them.
-        if view.part_at(position).is_some_and(|part| part.held.contains(position)) {
-            step.removed += 1;
-            held.push(entry);
-            let published = entry.row.key.published.as_unix_ms();
-            removed.add_label(label.origin, &label.name, label.register.is_private, position, published);
-            if label.register.is_private {
-                removed.add_number(label.register.id, label.origin, entry.number());
-            }
-        }
-    }
     if expired.is_empty() && step.floor >= old_floor {
         // Nothing is removed, so nothing is written. The raised floor is recorded when the store closes.
         // After a crash, the next step raises it again. A floor that falls, because a clock had been ahead,
@@ -106,70 +87,21 @@ pub(super) fn plan_step(
         }
         return Ok(step);
     }
-    group.add_change(Change::Remove(Box::new(Removal {
-        positions: (&positions).into(),
-        floor_unix_ms: step.floor.as_unix_ms(),
-        labels: removed.labels(),
-        numbers: removed.numbers(),
-        ranges: Some(record_ranges(&view, &held, shared.is_partial)),
-    })));
+
+    let is_visible = |entry: &&Entry| {
+        view.part_at(entry.row.position).is_some_and(|part| part.held.contains(entry.row.position))
+    };
+    let visible: Vec<&Entry> = expired.iter().filter(is_visible).collect();
+    step.removed = visible.len() as u64;
+    let removal = describe_removal(&view, &expired, &visible, step.floor, shared.is_partial);
+    group.add_change(Change::Remove(Box::new(removal)));
+    // The index changes once the record is durable. No further operation may join the group, because it would
+    // be planned as if these transactions were still there.
     group.index.unindexed = expired;
     group.index.oldest_private = oldest_private;
     group.index.expired = step.removed;
     group.is_closed = true;
     Ok(step)
-}
-
-/// Describes the sequence numbers of removed transactions as ranges, in the numbering that this peer's
-/// cursors use. A peer that holds only some open registers (`is_partial`) numbers open transactions within
-/// their register.
-fn record_ranges(view: &View, entries: &[&Entry], is_partial: bool) -> RangesRecord {
-    let to_range = |entry: &Entry, numbered: Numbered| {
-        RemovedRange::new(numbered, &entry.label.name, entry.row.key.published)
-    };
-    let mut ranges = Vec::new();
-    let mut by_label = BTreeMap::<&Label, Vec<&Entry>>::new();
-    for &entry in entries {
-        if is_partial && entry.private_register().is_none() {
-            by_label.entry(&entry.label).or_default().push(entry);
-        } else {
-            ranges.push(to_range(entry, entry.to_numbered()));
-        }
-    }
-    for mut entries in by_label.into_values() {
-        entries.sort_unstable_by_key(|entry| entry.row.sequence);
-        let numbers = read_register_numbers(view, &entries);
-        ranges.extend(entries.into_iter().zip(numbers).map(|(entry, numbered)| to_range(entry, numbered)));
-    }
-    RemovedRange::join_all(&mut ranges);
-    // A single step evicts no ranges, and removes no transaction without recording its number (hence 0).
-    RangesRecord::new(&ranges, EvictedRanges::default(), 0)
-}
-
-/// Returns each transaction's sequence number within its open register. `entries` must have one label, and be
-/// in ascending order.
-///
-/// The index lacks these numbers, so they are read from the log. If five entries begin with number 10 and end
-/// with 14, the three in between need not be read. Otherwise each half is handled in the same way. Damage
-/// must not stop retention, so an unreadable record gets the number that the index has.
-fn read_register_numbers(view: &View, entries: &[&Entry]) -> Vec<Numbered> {
-    let read = |entry: &&Entry| match view.read(&[entry.row.position]).as_deref() {
-        Ok([stored]) => Numbered::new(stored.position, stored.envelope.header(), true),
-        _ => entry.to_numbered(),
-    };
-    let [first, _, .., last] = entries else { return entries.iter().map(read).collect() };
-    let first = read(first);
-    let last = read(last);
-    if first.stream == last.stream
-        && last.sequence.checked_sub(first.sequence) == Some(entries.len() as u64 - 1)
-    {
-        let numbers = entries.iter().zip(first.sequence..=last.sequence);
-        return numbers
-            .map(|(entry, sequence)| Numbered { position: entry.row.position, sequence, ..first })
-            .collect();
-    }
-    let (earlier, later) = entries.split_at(entries.len() / 2);
-    [read_register_numbers(view, earlier), read_register_numbers(view, later)].concat()
 }
 
 /// Adds a record of the floor to a group, if the floor has risen since it was last recorded.
