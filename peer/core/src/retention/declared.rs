@@ -1,7 +1,15 @@
-//! The retention of a private register, as its *declaration* (the signed member list) sets it.
+//! The retention of a *private register*, a named set of transactions that only its members get. The
+//! register's *declaration*, the signed member list, sets it.
 //!
-//! An owner that lengthens the retention also signs an *expiry date*. Transactions published before that date
-//! had expired under the shorter retention, and must not come back from a member that was off.
+//! Suppose that an owner raises the age limit from 7 to 30 days on 20 March. The transactions from before 13
+//! March are deleted already, and must not come back from a member that was off. So the owner also signs 13
+//! March as the *expiry date*, and members accept nothing that was published before it.
+//!
+//! An administrator may want those transactions back, from a backup. There are two exceptions for that:
+//!
+//! - The administrator can tell each member to drop the expiry date, so that it takes restored transactions.
+//! - A peer that becomes a member after 20 March ignores the date. It takes whatever the others hold, which
+//!   includes the restored transactions.
 
 use std::time::Duration;
 
@@ -16,12 +24,12 @@ pub(crate) struct DeclaredRetention {
     pub(crate) age: Option<Duration>,
     /// The expiry date; the Unix epoch if there is none.
     expired_before: WallTime,
-    /// The expiry date that the register had when this peer was added. This peer does not apply that date,
-    /// so that it takes a history which the other members have restored since.
+    /// The expiry date that the register had when this peer was added. Only a later date applies here.
     pub(crate) ignored_expiry: WallTime,
 }
 
 impl DeclaredRetention {
+    /// The retention that a declaration states. The caller sets `ignored_expiry`, which no declaration has.
     pub(crate) fn of(declaration: &Declaration) -> Self {
         Self {
             age: declaration.retention.age_ms.map(Duration::from_millis),
@@ -31,9 +39,10 @@ impl DeclaredRetention {
     }
 
     /// Ignores the expiry date of the first declaration that this peer gets, if the peer (whose URI is `me`)
-    /// was first added after the last change of the retention.
+    /// was first added with or after the last change of the retention.
     pub(crate) fn ignore_expiry_before_joining(&mut self, declaration: &Declaration, me: &str) {
         let first_grant = declaration.changes(me, Role::Member).first();
+        // Each change has the number of the declaration that made it.
         if first_grant.is_some_and(|grant| grant.number >= declaration.retention.number) {
             self.ignored_expiry = WallTime::from_unix_ms(declaration.expired_before_unix_ms);
         }
@@ -47,7 +56,7 @@ impl DeclaredRetention {
         }
     }
 
-    /// The window for everything but a restore.
+    /// The publication times that this peer accepts from other members, and keeps.
     pub(crate) fn window(&self) -> RetentionWindow {
         let applies = self.expired_before > self.ignored_expiry;
         let before = if applies { self.expired_before } else { WallTime::default() };
@@ -61,8 +70,8 @@ impl DeclaredRetention {
         age_max.map_or(floor, |age| floor.max(subtract(at, age)))
     }
 
-    /// The window for a restore from a backup. It includes an ignored expiry date, which the other members
-    /// may still apply.
+    /// The publication times that this peer accepts from a backup. Here an ignored expiry date applies too,
+    /// because the other members may still apply it, and would refuse the restored transactions.
     pub(crate) fn window_for_restore(&self) -> RetentionWindow {
         RetentionWindow { age: self.age, expired: PastExpiry::Declared { before: self.expired_before } }
     }

@@ -3,8 +3,11 @@
 //! transactions.
 //!
 //! A *stream* is one series of sequence numbers from one start of one origin (publishing peer). A `Run` is an
-//! inclusive range of positions. In the index, a *label* has what several transactions share: origin,
-//! incarnation and register.
+//! inclusive range of positions. An origin numbers each private register by itself, and all other registers,
+//! the *open* ones, together. A header also has a number within its open register.
+//!
+//! The index consists of *parts*, each for a range of positions. In a part, a *label* has what several
+//! transactions share: origin, incarnation (the origin's start) and register.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +20,7 @@ use sorcha_peer_cursors::ledger::DatedNumber;
 
 use crate::error::StoreError;
 use crate::index::entry::Entry;
+use crate::index::part::Part;
 use crate::index::table_format::LabelRow;
 use crate::index::view::View;
 use crate::shared::Shared;
@@ -53,9 +57,46 @@ pub(crate) fn read_dated(
     Ok(entries.iter().map(|entry| (entry.to_numbered(), entry.row.key.published)).collect())
 }
 
-/// For each of the `limit` newest streams, the highest number that has arrived up to `position`, even if
-/// retention has removed that transaction. Up to the position `last_unnumbered`, transactions may be gone
-/// without a record of their numbers.
+/// The highest number of each stream, for at most `limit` streams.
+struct HighestNumbers {
+    by_stream: BTreeMap<Stream, DatedNumber>,
+    limit: usize,
+}
+
+impl HighestNumbers {
+    fn raise(&mut self, stream: Stream, number: DatedNumber) {
+        self.by_stream.entry(stream).and_modify(|known| *known = number.max(*known)).or_insert(number);
+        // Streams sort by incarnation, so this drops the oldest stream.
+        if self.by_stream.len() > self.limit {
+            self.by_stream.pop_first();
+        }
+    }
+
+    /// Adds the transactions that a part of the index has at or before `position`.
+    fn add_part(&mut self, part: &Part, position: u64) -> Result<(), StoreError> {
+        if part.last < position {
+            // The whole part counts, so its labels are enough. A label lacks the time of its highest number.
+            // Its oldest time stands in, which can only make a later gap look older.
+            for label in part.table().label_rows(0..part.table().label_count())? {
+                let number = DatedNumber { sequence: label.highest_sequence, published: label.oldest };
+                self.raise(stream_of(&label), number);
+            }
+        } else {
+            let earlier: RoaringTreemap = part.held.iter().take_while(|held| *held <= position).collect();
+            for entry in part.entries_among(&earlier)? {
+                let number = DatedNumber { sequence: entry.row.sequence, published: entry.row.key.published };
+                self.raise(entry.to_numbered().stream, number);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// For each of the `limit` newest streams, the highest number that has arrived up to `position`. It is either
+/// still stored, or among the ranges of numbers that the store remembers of removed transactions.
+///
+/// Earlier versions did not remember such ranges. `last_unnumbered` is the last position at which a
+/// transaction may have been removed without one.
 pub(crate) fn read_highest(
     shared: &Shared,
     position: u64,
@@ -66,37 +107,20 @@ pub(crate) fn read_highest(
     let view = contents.view.clone();
     let removed = Arc::clone(&contents.state.removed.ranges);
     drop(contents);
-    let mut highest: BTreeMap<Stream, DatedNumber> = BTreeMap::new();
-    let mut raise = |stream: Stream, sequence: u64, published: WallTime| {
-        let number = DatedNumber { sequence, published };
-        highest.entry(stream).and_modify(|known| *known = number.max(*known)).or_insert(number);
-        // Streams sort by incarnation, so this drops the oldest stream.
-        if highest.len() > limit {
-            highest.pop_first();
+    let mut highest = HighestNumbers { by_stream: BTreeMap::new(), limit };
+    for range in removed.iter() {
+        let (first_position, last_position) = range.positions;
+        // A range has no holes, so one that extends beyond `position` hides no missed number. But after a
+        // range that ends by `last_unnumbered`, a higher number may be gone without a record.
+        if first_position <= position && last_position > last_unnumbered {
+            highest
+                .raise(range.stream, DatedNumber { sequence: range.numbers.1, published: range.published });
         }
-    };
-    // Skip a range that ends at or before `last_unnumbered`: a higher number of its stream may be gone
-    // without a record.
-    for range in
-        removed.iter().filter(|range| range.positions.0 <= position && range.positions.1 > last_unnumbered)
-    {
-        raise(range.stream, range.numbers.1, range.published);
     }
     for part in view.parts().iter().filter(|part| part.first <= position) {
-        // The labels give the highest numbers of a part of the index that lies wholly before `position`. Of
-        // any other part, the single entries must be read.
-        if part.last < position {
-            for label in part.table().label_rows(0..part.table().label_count())? {
-                raise(stream_of(&label), label.highest_sequence, label.oldest);
-            }
-        } else {
-            let earlier: RoaringTreemap = part.held.iter().take_while(|held| *held <= position).collect();
-            for entry in part.entries_among(&earlier)? {
-                raise(entry.to_numbered().stream, entry.row.sequence, entry.row.key.published);
-            }
-        }
+        highest.add_part(part, position)?;
     }
-    Ok(highest)
+    Ok(highest.by_stream)
 }
 
 /// For each stream in `last_numbers`, the numbers that the store keeps, up to the number given there.
