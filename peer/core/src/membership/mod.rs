@@ -32,6 +32,7 @@ mod exchange;
 mod extra_links;
 mod failure;
 mod gossip;
+mod greeting;
 mod known_records;
 mod marks;
 mod member_table;
@@ -65,7 +66,7 @@ use self::search::Search;
 use self::verification::RecordVerifications;
 use crate::context::timers::Timer;
 use crate::context::{Context, Phase, Signal};
-use crate::data::envelope::{Record, SignedRecord};
+use crate::data::envelope::SignedRecord;
 use crate::event::{Event, EvidenceKind, Output, SendPriority, Verdict};
 use crate::failure_domain::FailureDomains;
 use crate::links::{Links, Session, handshake};
@@ -243,7 +244,7 @@ impl Membership {
             // A past start of this peer may have had a certificate that is expired or revoked by now.
             Verdict::Untrusted(_) if record.peer == ctx.me => {}
             Verdict::Untrusted(distrust) => {
-                ctx.report(record.peer, EvidenceKind::UntrustedSigner, distrust.reason)
+                ctx.report(record.peer, EvidenceKind::UntrustedSigner, distrust.reason);
             }
         }
     }
@@ -360,12 +361,8 @@ impl Membership {
                 || contacts.get(peer).is_some_and(|contact| contact.is_anchor)
         };
         if let Some(evicted) = members.make_room(record, is_kept) {
-            self.drop_member(
-                &evicted,
-                "the member table is full, and this member is in its largest group",
-                false,
-                ctx,
-            );
+            let reason = "the member table is full, and this member is in its largest group";
+            self.drop_member(&evicted, reason, false, ctx);
         }
     }
 
@@ -492,29 +489,14 @@ impl Membership {
         let is_ordinary = session.is_ordinary();
         out_of_reach::link_ready(session, &mut self.connector.dial_scheduler, &mut self.directory, ctx);
         let contacts = &mut self.connector.dial_scheduler.contacts;
-        let report = missing::unrefuted_report(&peer.id, &self.directory, contacts, ctx);
+        let notices = greeting::list_notices(&peer.id, &hello, &self.directory, contacts, ctx);
         contacts.linked(peer.id, now);
         session.was_active = true;
-        let member = self.directory.members.get(&peer.id);
-        session.reachable = member.is_none_or(|member| member.is_reachable);
-        // The record in the hello is not verified yet, but a verified one would also be only the remote
-        // peer's own claim.
-        let record =
-            member.map(|member| &member.record).or(hello.record.as_ref()).map(|signed| &signed.record);
-        let location = member.map(|member| member.location).or_else(|| record.map(Record::location));
-        session.location = location.unwrap_or(ctx.sites.location);
-        session.apart = record.map(|record| FailureDomains::between(&ctx.config, record)).unwrap_or_default();
+        greeting::locate_peer(session, &hello, &self.directory, ctx);
         let ping = session.ping(self.directory.checksum(), now);
         links.send(link, SendPriority::Control, ping, ctx);
-        if let Some(report) = report {
-            links.send(link, SendPriority::Control, Message::Missed { peers: vec![report] }, ctx);
-        }
-        // At peers without a link to the remote peer, such a tombstone would reject its records for ever. Once
-        // the remote peer has seen the tombstone's record, it signs one with a higher incarnation.
-        let incarnation = hello.record.as_ref().map_or(hello.incarnation, |signed| signed.record.incarnation);
-        if let Some(last) = self.directory.members.tombstones.find_later_start(&peer.id, incarnation) {
-            let message = Message::Records { records: vec![last.clone()], news: false, routed: false };
-            links.send(link, SendPriority::Control, message, ctx);
+        for notice in notices {
+            links.send(link, SendPriority::Control, notice, ctx);
         }
         ctx.event(Event::LinkReady { link, peer: peer.clone(), dialled });
         if dialled {

@@ -73,8 +73,8 @@ impl Quarantine {
         self.kept.len()
     }
 
-    /// Quarantines a transaction. Returns `false` if it was quarantined already. The new copy then replaces the
-    /// earlier one, because it may have a newer signature.
+    /// Quarantines a transaction. Returns `false` if it was quarantined already. The new copy then replaces
+    /// the earlier one, because it may have a newer signature.
     pub(crate) fn keep(&mut self, push: Push, from: PeerId, distrust: Distrust, now: Now) -> bool {
         let id = push.envelope.id();
         let earlier_since = self.remove(&id).map(|earlier| earlier.since);
@@ -178,7 +178,8 @@ impl Quarantine {
         extracted
     }
 
-    /// Removes and returns the transactions with the selected causes, and their senders, to be verified again.
+    /// Removes and returns the transactions with the selected causes, and their senders, to be verified
+    /// again.
     pub(crate) fn take(&mut self, is_selected: fn(DistrustCause) -> bool) -> Vec<(Push, PeerId)> {
         self.dropped.clear();
         let taken = self.extract(|kept| is_selected(kept.distrust.cause));

@@ -2,8 +2,8 @@
 //! missing or truncated.
 //!
 //! The file is overwritten after each sync of the log, and is not synced itself. It therefore never claims
-//! more than the log has had. After the process is killed, the file lacks at most the last sync. After a power
-//! failure, it may be as old as the system lets unsynced pages get, usually half a minute.
+//! more than the log has had. After the process is killed, the file lacks at most the last sync. After a
+//! power failure, it may be as old as the system lets unsynced pages get, usually half a minute.
 
 use twox_hash::XxHash3_64;
 

@@ -24,7 +24,8 @@ use crate::folder::FileWriter;
 /// The buffer is written when it has this size, so that a large body is not copied as a whole.
 const BUFFER_BYTES_MAX: usize = 1024 * 1024;
 /// The first bytes of a signature, which are never shared. A batch signature begins with a header of 5 bytes
-/// and its Merkle proof, leaf side first. After four hashes, the rest is the same for 16 neighbours in the batch.
+/// and its Merkle proof, leaf side first. After four hashes, the rest is the same for 16 neighbours in the
+/// batch.
 const OWN_SIGNATURE_BYTES: usize = 5 + 4 * 32;
 /// The end of a signature is shared if at least this many transactions of a group have it. For fewer, the
 /// copies of the shared frame would take more space than sharing saves.

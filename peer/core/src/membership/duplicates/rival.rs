@@ -166,8 +166,8 @@ impl RivalWatch {
     /// Whether the record of an earlier start was signed after this start, with incarnation `mine`, had
     /// begun.
     fn is_signed_after_start(&self, earlier: &Record, mine: u64) -> bool {
-        // An incarnation lies at most `INCARNATION_SPREAD_MS` after the start of its process, unless the clock
-        // was set back since an earlier start. The incarnation then stands in for the start time.
+        // An incarnation lies at most `INCARNATION_SPREAD_MS` after the start of its process, unless the
+        // clock was set back since an earlier start. The incarnation then stands in for the start time.
         let was_clock_set_back = mine.saturating_sub(self.began) > INCARNATION_SPREAD_MS + 1;
         let began = if was_clock_set_back { mine } else { self.began };
         earlier.incarnation < mine

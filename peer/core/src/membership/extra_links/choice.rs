@@ -2,8 +2,8 @@
 //! first.
 //!
 //! A *partial* peer holds only some of the open (non-private) registers, and a *full* peer holds all. A
-//! *failure domain* is a zone or a site, whose peers may fail together. A *destination* keeps transactions for
-//! longer than this peer, and must confirm them before this peer deletes them.
+//! *failure domain* is a zone or a site, whose peers may fail together. A *destination* keeps transactions
+//! for longer than this peer, and must confirm them before this peer deletes them.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! Decides when and how to dial one *target*, a peer to which this peer wants a link.
 //!
 //! A target is dialled at one of its addresses, or through a *relay*, a peer that is linked to both. The two
-//! ways alternate. A *stopgap* link is relayed, or is a shortcut over a LAN or through NATs. It is replaced if
-//! the target has an address.
+//! ways alternate. A *stopgap* link is relayed, or is a shortcut over a LAN or through NATs. It is replaced
+//! if the target has an address.
 //!
 //! The regular links of a peer follow the *grid*, which groups peers into rows by their ids.
 
