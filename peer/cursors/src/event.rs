@@ -2,7 +2,14 @@
 //!
 //! A *cursor* is a subscriber's stored progress. The peers that store a copy of it are its *keepers*. In a
 //! *hand-over*, a keeper that is about to stop sends its last progress to the other keepers, which then serve
-//! its cursors.
+//! its cursors. One keeper at a time, the cursor's *server*, delivers its transactions.
+//!
+//! A *position* is a transaction's place in this peer's log. A *gap* tells the subscriber that it has missed
+//! transactions, for example because retention has removed them.
+//!
+//! A subscriber's *filter* selects registers, by name or by pattern. If a subscriber narrows the filter of a
+//! cursor, the cursor *holds back* what only the earlier filter selects. It neither delivers nor skips those
+//! transactions, in case the earlier filter returns.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,14 +55,15 @@ pub enum Input {
     /// The client of a request, or of the stream that it has opened, has gone.
     Cancel { id: RequestId, cursor: Arc<str> },
     /// Reports that a stream has delivered, skipped or held back positions, or has sent a gap. The caller
-    /// must report a delivery before the client can acknowledge it.
+    /// must report a delivery before the client can acknowledge it. `generation` identifies the stream's
+    /// subscription, because another one may have replaced it.
     Streamed { cursor: Arc<str>, generation: u64, mark: Mark },
     /// The result of an `Output::Read`.
     Read(OperationId, Result<LogData, StoreFault>),
     /// The result of an `Output::Write`. `Ok(false)`: the write had no effect, because another cursor has
     /// taken the name.
     Written(OperationId, Result<bool, StoreFault>),
-    /// The store has new transactions or erasures.
+    /// The store has new transactions, or new orders to erase bodies.
     LogGrew,
     /// The time of `poll_deadline` has come.
     Timeout,
@@ -71,9 +79,10 @@ pub enum Input {
     /// The answer to [`Output::CheckDisclosure`]: the private registers that each keeper may learn of, in the
     /// order in which the keepers were listed.
     Disclosable(Vec<BTreeSet<RegisterId>>),
-    /// All cursors whose pattern selects unacknowledged transactions at this peer, in a private register of
-    /// which the cursor's server is no member. Each comes with that server. The caller sends this every few
-    /// seconds while there are other keepers.
+    /// The cursors that this peer may have to take over, each with its server. A server that is no member of
+    /// a private register cannot deliver it. So a cursor is listed if its pattern matches such a register,
+    /// and this peer has unacknowledged transactions of it. The caller sends this every few seconds while
+    /// there are other keepers.
     Unserved(Vec<(Arc<str>, PeerId)>),
     /// The peer is about to stop serving. [`Output::HandedOver`] follows.
     HandOver,
@@ -106,7 +115,8 @@ pub enum Output {
 pub enum Notice {
     /// This peer now serves a cursor that another peer has served.
     TookOver(Arc<str>),
-    /// This peer has claimed a cursor, because it has a gap that its server with a new disk cannot report.
+    /// This peer has claimed a cursor in order to report a gap. The previous server has a new disk, and so
+    /// does not know what retention had removed.
     TookOverForGap(Arc<str>),
     /// The cursor has put a transaction that keeps failing on its dead-letter list.
     Parked(Arc<str>, TxId, ParkedEntry),

@@ -42,7 +42,7 @@ pub struct Header {
     pub body_bytes: u64,
     /// Root of the Merkle tree over the body's chunks, against which each chunk is verified.
     pub body_root: Hash,
-    /// Set if its submission may be retried at other peers.
+    /// The hashed idempotency key, if the submission may be retried at other peers.
     pub shared_key: Option<SharedKey>,
     /// What the application has attached, such as a content type.
     pub headers: Headers,
@@ -314,6 +314,7 @@ pub struct Record {
     /// Number of the peer's start: later starts have higher ones.
     pub incarnation: u64,
     /// Orders the records of one incarnation: a record with a higher number replaces one with a lower number.
+    /// It is about the wall time of the signature, in ms.
     pub sequence: u64,
     /// Where it can be dialled, best first; empty if it cannot be dialled.
     pub addresses: Vec<Address>,

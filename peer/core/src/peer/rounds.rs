@@ -1,6 +1,11 @@
 //! `Rounds`: starts and ends *rounds* of reconciliation, in which two peers compare their transactions and
 //! exchange the difference, and applies their results to the other subsystems.
 //!
+//! A round covers either the open registers, or the private registers of which both peers are members. It is
+//! *complete* if the comparison has left nothing out, and *caught up* if this peer has also received all that
+//! it lacked. An idle peer skips most periodic rounds, because the answers to its pings show equal digests of
+//! the stored transactions.
+//!
 //! The *outbox* lists the transactions submitted here that are not known to be delivered. A *sweep* is a
 //! series of rounds that compares the whole store range by range. A peer's *floor* is the publication time
 //! before which it accepts nothing.
@@ -47,15 +52,16 @@ impl<'a> Rounds<'a> {
         if !sync.agreement.skip_round(&ctx.store) || is_needed {
             sync.enqueue_random(links, ctx);
         }
+        // After a start, this peer counts as caught up only once it has compared with certain peers.
         sync.enqueue_awaited(links, ctx);
         // Rounds about private registers may be skipped only if nothing hints at a missing transaction: no
-        // undelivered one, no store fault, no lost pushes and no refusals.
+        // undelivered one, no store fault, no lost pushes and no transaction that this peer has refused.
         let may_skip = !durability.outbox.can_be_confirmed()
             && ctx.store.fault.is_none()
             && !dissemination.misses.is_lossy()
             && !dissemination.seen.has_refused();
         for (peer, is_skipped) in sync.enqueue_periodic_private(may_skip, links, ctx) {
-            // A digest also starts the comparison of erasures and their confirmations.
+            // A digest also starts the comparison of erasures, the signed orders to delete bodies.
             if !is_skipped || ctx.erasures.iter().next().is_some() {
                 registers::send_digest(&peer, links, ctx);
             }
@@ -147,7 +153,7 @@ impl<'a> Rounds<'a> {
         // The next sweep would otherwise skip the ranges of the lost transactions as already compared.
         sync.sweeps.forget_all();
         dissemination.forget(ids, ctx);
-        // If this was the only copy, it can no longer be delivered.
+        // This peer can no longer deliver them.
         durability.discard_outbox(ids, ctx);
         dissemination::fetch_lost(ids, links, ctx);
         sync.enqueue_random(links, ctx);

@@ -4,6 +4,14 @@
 //! The *cutoff* is where the window begins at a given time. The *floor* is the publication time before which
 //! the peer accepts nothing. In a private register the two are equal. The floor of the open registers is
 //! stored, and follows the cutoff only as fast as retention deletes.
+//!
+//! The local clock (`wall`) may be wrong, so `TimeBounds` also has the `earliest` and the `latest` time that
+//! may be true. Each decision takes the cautious one. Deleting cannot be undone, so it needs a `TrustedTime`,
+//! which only a steady clock gives.
+//!
+//! The *outbox* lists this peer's transactions until a copy at another peer counts. One that grows too old
+//! there is published again with a new date. In a *drain*, a peer hands over its transactions before it
+//! leaves.
 
 use std::time::Duration;
 
@@ -78,7 +86,8 @@ impl RetentionWindow {
 
     /// Decides whether another peer's copy counts. The outbox (and thereby retention), the holders that a
     /// submitter waits for, a drain, and leaving a register all rely on this answer. A copy counts only at a
-    /// *destination*: a holder that is not draining, and that no other known holder outranks.
+    /// *destination*: a holder that is not draining, and that no other known holder *outranks* by keeping
+    /// transactions for longer or in a safer place.
     ///
     /// `published` is known for a transaction that waits in the outbox. With `None`, the answer is about the
     /// holder alone.
@@ -116,9 +125,9 @@ impl RetentionWindow {
         self.age.map_or(time.trusted(), |age| time.trusted_for(age))
     }
 
-    /// The declared expiry date, if it is later than the age limit gives. A clock that is ahead does not
-    /// raise this date, so the peer deletes up to it without a trusted time. A member that was off would
-    /// otherwise deliver expired transactions until its clock is trusted.
+    /// The declared expiry date, if it is later than the age limit gives. No clock can raise this date beyond
+    /// what an owner has signed, so the peer deletes up to it without a trusted time. A member that was off
+    /// would otherwise deliver expired transactions until its clock is trusted.
     pub(crate) fn declared_expiry(&self, time: TimeBounds) -> Option<WallTime> {
         let PastExpiry::Declared { .. } = self.expired else { return None };
         let cutoff = self.cutoff(time.earliest);
@@ -167,8 +176,8 @@ impl RetentionWindow {
     }
 }
 
-/// The publication time before which a peer with `retention.privateAge` may delete what a full member holds;
-/// `None` until the clock has been steady for long enough.
+/// The publication time before which a peer with `retention.privateAge` may delete its copy of what another
+/// member keeps for the register's whole retention; `None` until the clock has been steady for long enough.
 pub(crate) fn may_trim_before(private_age: Duration, time: TimeBounds) -> Option<WallTime> {
     time.trusted_for(private_age).map(|time| subtract(time.date(), private_age))
 }

@@ -168,7 +168,7 @@ impl OpenTotalsCache {
         }
     }
 
-    /// Keeps the result of a count, unless the cache was emptied meanwhile.
+    /// Keeps the result of a count, unless the cache was emptied meanwhile. Only one count may run at a time.
     pub(crate) fn finish_count(&mut self, mut totals: OpenTotals) {
         let Self::Counting(pending) = &*self else { return };
         for (entry, change) in pending {

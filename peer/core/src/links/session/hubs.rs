@@ -1,5 +1,9 @@
-//! Per-link state about hubs. A *hub* is a peer with a configured address, which spreads the transactions of
-//! its *clients*, the peers on thin lines. `links/hubs.rs` keeps this state up to date.
+//! Per-link state about hubs.
+//!
+//! A till in a shop has little bandwidth, so it should upload each transaction only once. It sends the
+//! transaction to a *hub*, a peer with a configured address such as the head office, which spreads it. The
+//! till is then a *client* of that hub. Linked peers tell each other which hubs they reach, so that a client
+//! sends nothing to a peer that its hub serves. `links/hubs.rs` keeps this state up to date.
 
 use crate::message::Hubs;
 
@@ -15,9 +19,9 @@ pub(crate) struct LinkHubs {
     /// The remote peer has listed this peer as its hub. The flag is never cleared, because a new list can
     /// overtake the transactions that this peer is still to spread.
     pub(crate) is_client: bool,
-    /// This peer is or was a client of the remote peer.
+    /// The remote peer is or was a hub of this peer.
     pub(crate) is_own_hub: bool,
-    /// One of the two peers is a client of the other now. In a large network, that is so only while the first
-    /// links open.
+    /// One of the two peers is a client of the other now. No other peer makes up for a transaction that is
+    /// lost on such a link, so the sender retries it.
     pub(crate) joins_client_and_hub: bool,
 }
