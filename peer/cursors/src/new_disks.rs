@@ -117,8 +117,9 @@ impl NewDisks {
             {
                 *disk.takeovers.entry(name.clone()).or_default() += 1;
                 let name: Arc<str> = name.into();
-                keeper.takeovers.claim(cx, keeper.me, &name, &replica);
-                cx.notify(Notice::TookOverForGap(name));
+                if keeper.takeovers.claim(cx, keeper.me, &name, &replica) {
+                    cx.notify(Notice::TookOverForGap(name));
+                }
             }
         }
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_peer_core::failover::CursorReplica;
+use sorcha_peer_core::failover::{CursorReplica, SharedFilter};
 use sorcha_peer_core::types::PeerId;
 
 use crate::effects::{Context, WritePurpose};
@@ -26,18 +26,40 @@ pub(crate) struct Takeovers {
 }
 
 impl Takeovers {
-    /// Claims a cursor although no subscriber has asked for it.
+    /// Claims a cursor although no subscriber has asked for it. Returns `false` if a client's own claim is
+    /// being written, which would get the same number.
     pub(crate) fn claim(
         &mut self,
         cx: &mut Context<'_>,
         me: PeerId,
         name: &Arc<str>,
         replica: &CursorReplica,
-    ) {
+    ) -> bool {
+        if cx.effects.cursors_in_transition().any(|other| other == &**name) {
+            return false;
+        }
         self.cursors.retain(|other| cx.store.replica(other).is_some());
         self.cursors.insert(Arc::clone(name));
         let update = replica.claimed_by(me, replica.filter.clone());
         cx.write(name, update.into(), WritePurpose::Progress(None));
+        true
+    }
+
+    /// The update by which this peer claims a cursor for a subscriber with this filter.
+    pub(crate) fn claim_for_subscriber(
+        &self,
+        me: PeerId,
+        name: &str,
+        stored: &CursorReplica,
+        filter: SharedFilter,
+    ) -> CursorReplica {
+        let is_claimed_elsewhere = stored.claim.is_some_and(|claim| claim.server != me);
+        if is_claimed_elsewhere && self.cursors.contains(name) {
+            // The claim of the takeover may still be on its way to the disk. The new claim needs a higher
+            // number, or the earlier subscriber's filter could win the merge.
+            return stored.claimed_by(me, None).claimed_by(me, Some(filter));
+        }
+        stored.claimed_by(me, Some(filter))
     }
 
     /// How long a subscriber that arrives now must wait for the previous keeper's report. `takes_now`: its

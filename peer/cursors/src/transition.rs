@@ -198,8 +198,8 @@ impl Transition {
         if replica.claim.is_some_and(|claim| claim.server != keeper.me) {
             cx.notify(Notice::TookOver(Arc::clone(&self.name)));
         }
-        self.result =
-            replica.claimed_by(keeper.me, Some(share_filter(&filter.selection, filter.encoded.clone())));
+        let shared = share_filter(&filter.selection, filter.encoded.clone());
+        self.result = keeper.takeovers.claim_for_subscriber(keeper.me, &self.name, &replica, shared);
         let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
         let mut change = CursorChange::from(CursorReplica { history, ..self.result.clone() });
         if let Some(NewCursor { start, position }) = new {

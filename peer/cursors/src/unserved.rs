@@ -49,8 +49,8 @@ impl UnservedCursors {
             let (name, server) = cursor;
             if let Some(replica) = cx.store.replica(&name)
                 && replica.claim.is_some_and(|claim| claim.server == server)
+                && keeper.takeovers.claim(cx, keeper.me, &name, &replica)
             {
-                keeper.takeovers.claim(cx, keeper.me, &name, &replica);
                 cx.notify(Notice::TookOver(name));
             }
         }

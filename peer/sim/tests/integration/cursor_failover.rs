@@ -151,6 +151,20 @@ fn a_private_register_that_a_keeper_learns_of_later_gets_its_gap() {
     assert!(!report.failed(), "{report}");
 }
 
+/// A keeper with a slow disk claims a cursor for a gap, and at once for a subscriber with a narrower filter.
+#[test]
+fn a_claim_right_after_a_takeover_stores_the_filter_of_its_subscriber() {
+    let report = run(1_122_001_638, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
+/// A worker finishes a private transaction at a keeper with a new disk, which gets it 78 s later.
+#[test]
+fn a_success_for_a_transaction_that_arrives_too_late_may_be_repeated() {
+    let report = run(1_112_001_455, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// In this seed, a second retry wins against the success of the first, and retention then removes the
 /// transaction.
 #[test]
