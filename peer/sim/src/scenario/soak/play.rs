@@ -29,6 +29,9 @@ use crate::world::{WorkerPhase, World};
 /// All stores must be equal, and all outboxes empty, this long after the last fault or the last new
 /// transaction: 18 mean intervals of reconciliation with random peers.
 const CONVERGENCE_MAX: Micros = 180_000_000;
+/// How much longer a peer may be fetching. If a large body was lost with its origin, peers still pass its
+/// first chunks around for up to a minute. Each then keeps them for 180 s, in case a holder returns.
+const LOST_BODY_EXTRA: Micros = 60_000_000;
 /// Maximum clock offset after healing, ms: any two clocks then stay within the core's five minutes.
 const HEALED_CLOCK_OFFSET_MS_MAX: i64 = 120_000;
 /// The core holds back a transaction that is dated further than this into the future, ms.
@@ -266,8 +269,12 @@ fn await_sync(world: &mut World) {
         behind.retain(|peer| {
             !(phase(*peer) == SyncPhase::Synced || is_lied_to && phase(*peer) == SyncPhase::Fetching)
         });
-        let Some(&peer) = behind.first() else { return };
-        if world.state.now >= until {
+        if behind.is_empty() {
+            return;
+        }
+        let deadline =
+            |peer: usize| if phase(peer) == SyncPhase::Fetching { until + LOST_BODY_EXTRA } else { until };
+        if let Some(&peer) = behind.iter().find(|peer| world.state.now >= deadline(**peer)) {
             let detail = format!("peer {peer} is still {:?}", phase(peer));
             return world.state.violated(Property::SyncCompletes, &[peer], detail);
         }
