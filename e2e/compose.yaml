@@ -15,7 +15,7 @@ x-settings: &settings
   SORCHA_LISTEN_ADMIN: "0.0.0.0:7452"
 
 x-peer: &peer
-  image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.4.0}
+  image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.5.0}
   # Configured only through environment variables.
   command: [run, --config, /dev/null]
   healthcheck:
@@ -36,7 +36,7 @@ services:
   # Issues missing certificates, keeps valid ones and exits. The image's own directory makes the new volume
   # owned by its user.
   certificates:
-    image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.4.0}
+    image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.5.0}
     command: [cert, network, --trust-domain, compose.example, --network-id, compose, --out, /var/lib/sorcha,
               peer-0, peer-1, peer-2, peer-3, peer-4, peer-5, peer-6, peer-7, peer-8, peer-9]
     read_only: true

@@ -1,6 +1,6 @@
 # The operator of Sorcha networks: a static program and CA roots, nothing else. From the top of the clone:
 #
-#   docker build -f operator/Dockerfile -t sorcha-operator:0.4.0 .
+#   docker build -f operator/Dockerfile -t sorcha-operator:0.5.0 .
 #
 # `cargo xtask image operator` makes the same without a container engine.
 FROM rust:1.95-slim-bookworm AS build

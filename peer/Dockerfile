@@ -1,6 +1,6 @@
 # A peer of a Sorcha network: a static program and CA roots, nothing else. From the top of the clone:
 #
-#   docker build -f peer/Dockerfile -t sorcha-peer:0.4.0 .
+#   docker build -f peer/Dockerfile -t sorcha-peer:0.5.0 .
 #
 # `cargo xtask image peer` makes the same without a container engine.
 FROM rust:1.95-slim-bookworm AS build

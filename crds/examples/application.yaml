@@ -17,7 +17,7 @@ spec:
     spec:
       containers:
       - name: application
-        image: sorcha-peer:0.4.0
+        image: sorcha-peer:0.5.0
         args: [tail, --from, earliest]
         resources:
           requests:

@@ -30,7 +30,7 @@ spec:
     spec:
       containers:
       - name: bridge
-        image: sorcha-bridge:0.4.0
+        image: sorcha-bridge:0.5.0
         env:
         - name: SORCHA_BRIDGE_SHARE_WITH
           value: 0f6d2c1e8b5a4d3f9e7c6b5a49382716=spiffe://partner.example/bridge/berlin

@@ -8,7 +8,7 @@ spec:
   networkId: ledger-main
   site: edinburgh
   replicas: 7
-  image: example.org/sorcha-peer:0.4.0
+  image: example.org/sorcha-peer:0.5.0
   resources:
     requests:
       cpu: 250m

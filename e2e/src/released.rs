@@ -33,6 +33,8 @@ pub enum Release {
     /// Commit 012bf8a: the same formats, with headers, pending removals, encrypted backups, mutes and the
     /// admin log.
     Fourth,
+    /// Commit fa70361: the same formats, with workers, patterns of registers and the peer's own backup.
+    Fifth,
 }
 
 /// The programs of one release, ready to run.
@@ -52,7 +54,7 @@ pub struct Released {
 
 impl Release {
     /// Every release, oldest first.
-    pub const ALL: [Self; 4] = [Self::First, Self::Second, Self::Third, Self::Fourth];
+    pub const ALL: [Self; 5] = [Self::First, Self::Second, Self::Third, Self::Fourth, Self::Fifth];
 
     /// The abbreviated commit, which is also the name of its folder.
     pub fn commit(self) -> &'static str {
@@ -61,6 +63,7 @@ impl Release {
             Self::Second => "aae4963",
             Self::Third => "29e9f09",
             Self::Fourth => "012bf8a",
+            Self::Fifth => "fa70361",
         }
     }
 
@@ -70,13 +73,14 @@ impl Release {
             Self::First | Self::Second => "0.1.0",
             Self::Third => "0.2.0",
             Self::Fourth => "0.3.0",
+            Self::Fifth => "0.4.0",
         }
     }
 
     fn program_names(self) -> &'static [&'static str] {
         match self {
             Self::First => &["sorcha-peer", "sorcha-operator"],
-            Self::Second | Self::Third | Self::Fourth => &["sorcha-peer", "sorcha-operator", "sorcha-bridge"],
+            _ => &["sorcha-peer", "sorcha-operator", "sorcha-bridge"],
         }
     }
 
@@ -217,6 +221,7 @@ macro_rules! all_released_programs {
             $crate::released_programs!($test, $crate::released::Release::Second),
             $crate::released_programs!($test, $crate::released::Release::Third),
             $crate::released_programs!($test, $crate::released::Release::Fourth),
+            $crate::released_programs!($test, $crate::released::Release::Fifth),
         ]
     };
 }

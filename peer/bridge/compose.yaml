@@ -3,7 +3,7 @@
 services:
   # The name by which Sorcha's services call it.
   peer-service:
-    image: ${SORCHA_BRIDGE_IMAGE:-sorcha-bridge:0.4.0}
+    image: ${SORCHA_BRIDGE_IMAGE:-sorcha-bridge:0.5.0}
     build: !reset null
     command: [run]
     environment: !override
@@ -31,7 +31,7 @@ services:
 
   # Shares only a socket with the bridge, so that either container can restart alone.
   sorcha-peer:
-    image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.4.0}
+    image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.5.0}
     command: [run, --config, /var/lib/sorcha/peer.yaml]
     environment:
       SORCHA_LISTEN_API: unix:/run/sorcha/api.sock

@@ -20,11 +20,12 @@ struct Release<'a> {
     programs: &'a [&'a str],
 }
 
-const RELEASES: [Release<'static>; 4] = [
+const RELEASES: [Release<'static>; 5] = [
     Release { commit: "780105f", programs: &["sorcha-peer", "sorcha-operator"] },
     Release { commit: "aae4963", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
     Release { commit: "29e9f09", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
     Release { commit: "012bf8a", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
+    Release { commit: "fa70361", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
 ];
 
 /// Build the programs of the releases from their commits, or say that they are built already.

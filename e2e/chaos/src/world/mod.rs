@@ -85,7 +85,7 @@ impl World {
             history.shared_lan.then(|| Nat::Dropping.install_for_shop(lab.public.host()?)).transpose()?;
         let machines = create_machines(&lab, shop.as_ref(), &history.archives, &layout, journal)?;
         for &peer in &history.released {
-            machines.get(peer).install(&Release::Fourth.programs().map_err(anyhow::Error::msg)?.peer)?;
+            machines.get(peer).install(&Release::Fifth.programs().map_err(anyhow::Error::msg)?.peer)?;
         }
         for firm in Firm::ALL {
             create_application(firm, &layout, &machines)?;

@@ -48,11 +48,13 @@ fn pass_cursor_both_ways(caller: &mut Caller) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_cursor_passes_between_the_fourth_release_and_today_in_both_directions() -> anyhow::Result<()> {
-    let released =
-        released_programs!("a_cursor_passes_between_the_fourth_release_and_today", Release::Fourth);
-    let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
-    pass_cursor_both_ways(&mut caller)
+fn a_cursor_passes_between_the_latest_releases_and_today_in_both_directions() -> anyhow::Result<()> {
+    for release in [Release::Fourth, Release::Fifth] {
+        let released = released_programs!("a_cursor_passes_between_the_latest_releases_and_today", release);
+        let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
+        pass_cursor_both_ways(&mut caller)?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -7,6 +7,7 @@ use sorcha_e2e::client::{get, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::programs::ProgramOutput;
+use sorcha_e2e::released::Release;
 
 use crate::registers::harness::create;
 
@@ -69,7 +70,8 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
 
 #[test]
 fn tail_with_a_pattern_is_refused_at_a_released_peer() -> anyhow::Result<()> {
-    for released in all_released_programs!("tail_with_a_pattern_is_refused_at_a_released_peer") {
+    let releases = all_released_programs!("tail_with_a_pattern_is_refused_at_a_released_peer");
+    for released in releases.into_iter().filter(|released| released.release < Release::Fifth) {
         let peer = Solo::prepare("office")?.by(&released.peer);
         let _running = peer.start()?;
         submit(&peer, "wages", b"wages")?;

@@ -238,6 +238,15 @@ fn a_site_of_the_fourth_release_shares_privately_with_a_new_one_and_is_upgraded(
     ))
 }
 
+#[test]
+fn a_site_of_the_fifth_release_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
+    skip_without_redis!();
+    share_privately_and_upgrade(released_programs!(
+        "a_site_of_the_fifth_release_shares_privately",
+        Release::Fifth
+    ))
+}
+
 fn share_privately_and_upgrade(released: &Released) -> anyhow::Result<()> {
     for old in 0..2 {
         let mut sites = site::prepare(["home", "copy"])?;

@@ -147,6 +147,7 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     failover::only_the_port_for_applications_moves_a_client,
     released::programs_of_0_2_0_work_with_both_libraries,
     released::programs_of_0_3_0_work_with_both_libraries,
+    released::programs_of_0_4_0_work_with_both_libraries,
     handlers::consume_retries_a_failed_transaction_before_later_ones,
     handlers::consume_loses_nothing_at_a_released_peer,
     handlers::stopping_consume_finishes_running_handlers_and_returns_the_rest,

@@ -35,6 +35,10 @@ pub(crate) fn programs_of_0_3_0_work_with_both_libraries(client: &Client) -> any
     run_with_both_libraries(client, Release::Fourth, "upgraded-from-0.3.0")
 }
 
+pub(crate) fn programs_of_0_4_0_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
+    run_with_both_libraries(client, Release::Fifth, "upgraded-from-0.4.0")
+}
+
 /// `upgraded` names the build of the release's worker with today's library.
 fn run_with_both_libraries(client: &Client, release: Release, upgraded: &'static str) -> anyhow::Result<()> {
     let sources = released_sources!(client.test, release, &SOURCES);

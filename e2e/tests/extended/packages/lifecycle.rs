@@ -60,7 +60,7 @@ fn expect_service(machine: &Machine, wanted: &str) -> anyhow::Result<()> {
 
 #[test]
 fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Result<()> {
-    for release in [Release::Second, Release::Third, Release::Fourth] {
+    for release in [Release::Second, Release::Third, Release::Fourth, Release::Fifth] {
         upgrade_remove_reinstall_and_purge(release).with_context(|| format!("from {release}"))?;
     }
     Ok(())

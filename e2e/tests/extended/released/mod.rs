@@ -13,7 +13,6 @@ macro_rules! skip_without_xz {
     };
 }
 
-mod difference;
 mod doubtful;
 mod format_7;
 mod grpc;

@@ -15,7 +15,7 @@ const SOON: Duration = Duration::from_secs(60);
 
 #[test]
 fn released_peers_and_todays_exchange_everything() -> anyhow::Result<()> {
-    let [first, second, third, fourth] =
+    let [first, second, third, fourth, fifth] =
         all_released_programs!("released_peers_and_todays_exchange_everything");
     let today = Solo::prepare("today")?;
     let peers = [
@@ -23,12 +23,13 @@ fn released_peers_and_todays_exchange_everything() -> anyhow::Result<()> {
         today.beside("second")?.by(&second.peer),
         today.beside("third")?.by(&third.peer),
         today.beside("fourth")?.by(&fourth.peer),
+        today.beside("fifth")?.by(&fifth.peer),
         today,
     ];
-    for old in &peers[..4] {
-        old.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", peers[4].peer_address()))?;
+    for old in &peers[..5] {
+        old.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", peers[5].peer_address()))?;
     }
-    let large = peers[4].path().join("large.bin");
+    let large = peers[5].path().join("large.bin");
     let body: Vec<u8> = (0..300_000_u32).flat_map(|number| (number * 7919).to_le_bytes()).collect();
     std::fs::write(&large, &body)?;
     let large = large.to_string_lossy().into_owned();
@@ -36,8 +37,8 @@ fn released_peers_and_todays_exchange_everything() -> anyhow::Result<()> {
     for from in &peers {
         let small = from.submit("from one to the others")?.ok()?.json()?["id"].clone();
         let whole =
-            from.cli(&["submit", &large, "--ack", "4", "--wait", "60s", "-o", "json"])?.ok()?.json()?;
-        assert_eq!(whole["holders"], 4, "the others have acknowledged it: {whole}");
+            from.cli(&["submit", &large, "--ack", "5", "--wait", "60s", "-o", "json"])?.ok()?.json()?;
+        assert_eq!(whole["holders"], 5, "the others have acknowledged it: {whole}");
         let id = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         for to in &peers {
             wait::until("both are there", SOON, || {

@@ -99,7 +99,7 @@ fn going_back_takes_an_empty_disk_or_a_backup() -> anyhow::Result<()> {
 
 #[test]
 fn going_back_to_the_same_store_format_takes_only_the_program() -> anyhow::Result<()> {
-    for release in [Release::Third, Release::Fourth] {
+    for release in [Release::Third, Release::Fourth, Release::Fifth] {
         let released =
             released_programs!("going_back_to_the_same_store_format_takes_only_the_program", release);
         alternate_with_today(released).with_context(|| format!("back to {release}"))?;

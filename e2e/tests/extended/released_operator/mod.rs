@@ -109,8 +109,8 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
     }
 }
 
-/// Removes the line with the seeds of the network's other pools from a ConfigMap. No release wrote it, so
-/// their pools could stay apart. Peers read the file while they run.
+/// Removes the line with the seeds of the network's other pools from a ConfigMap. Releases before 0.4.0 did not
+/// write it, so their pools could stay apart. Peers read the file while they run.
 fn remove_own_seeds(object: &mut Value, manifest: &Value) {
     let Some(text) = object["data"]["partners"].as_str() else { return };
     let domain = manifest["spec"]["tls"]["trustDomain"].as_str().unwrap_or("sorcha.local");
@@ -124,8 +124,7 @@ fn remove_own_seeds(object: &mut Value, manifest: &Value) {
     }
 }
 
-/// Removes the file that tells a lone peer to expect no other. No release wrote it, and released peers do not
-/// read it.
+/// Removes the file that tells a lone peer to expect no other. Releases before 0.4.0 neither write nor read it.
 fn remove_vacant_seeds(object: &mut Value) {
     if let Some(files) = object.get_mut("data").and_then(Value::as_object_mut) {
         files.remove("vacant");
@@ -149,8 +148,10 @@ fn compare(
         ensure!(digests.0 == digests.1 || is_read_otherwise, "the pods of {name} would be replaced");
         if release >= Release::Second {
             apply_known_differences(release, &mut before, manifest);
-            remove_own_seeds(&mut now, manifest);
-            remove_vacant_seeds(&mut now);
+            if release < Release::Fifth {
+                remove_own_seeds(&mut now, manifest);
+                remove_vacant_seeds(&mut now);
+            }
             ensure!(before == now, "{name} was\n{before}\nand is\n{now}");
         } else if is_latest {
             ensure!(before["data"]["denied"] == now["data"]["denied"], "{name} denies other peers:\n{now}");

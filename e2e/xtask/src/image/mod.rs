@@ -21,7 +21,7 @@ docker-archive. No container engine is needed; the same programs give the same b
   docker load -i target/images/sorcha-peer.docker.tar
   ctr -n k8s.io images import target/images/sorcha-peer.oci.tar
   kind load image-archive target/images/sorcha-peer.docker.tar
-  skopeo copy oci-archive:target/images/sorcha-peer.oci.tar docker://registry.example.org/sorcha-peer:0.4.0")]
+  skopeo copy oci-archive:target/images/sorcha-peer.oci.tar docker://registry.example.org/sorcha-peer:0.5.0")]
 pub(crate) struct Args {
     /// Which [default: all]
     #[arg(value_parser = ["peer", "operator", "bridge"])]

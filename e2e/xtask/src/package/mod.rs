@@ -45,8 +45,8 @@ const PROGRAMS: [(&str, &str); 4] = [
 Builds static programs, which run on any Linux. The same programs give the same bytes at one commit, whose time
 the files get unless SOURCE_DATE_EPOCH is set. Each program gets a bill of materials in CycloneDX (*.cdx.json).
 
-  sudo apt install ./target/packages/sorcha-peer_0.4.0_amd64.deb
-  sudo tar -xzf target/packages/sorcha-0.4.0-amd64.tar.gz -C /usr/local --strip-components=1")]
+  sudo apt install ./target/packages/sorcha-peer_0.5.0_amd64.deb
+  sudo tar -xzf target/packages/sorcha-0.5.0-amd64.tar.gz -C /usr/local --strip-components=1")]
 pub(crate) struct Args {
     /// Directory to write to [default: packages in cargo's target directory]
     #[arg(long, value_name = "DIR")]
