@@ -20,7 +20,7 @@ pub struct Embedded {
 /// Starts a peer on the current runtime with the text of a configuration file
 /// (docs/reference/configuration.md). Returns once all ports listen. Later errors are logged.
 pub async fn embed(config: &str) -> Result<Embedded, RunError> {
-    let loaded = sorcha_config::load(config, &Surroundings::default(), Mode::Run)
+    let loaded = sorcha_config::load(config, &Surroundings::default(), Mode::Strict)
         .map_err(|problems| RunError::Configuration(problems.to_string()))?;
     let (stop_sender, stop) = oneshot::channel();
     let (node_sender, node) = oneshot::channel();

@@ -1,6 +1,5 @@
 //! Formats and parses numbers, times and names for people.
 
-use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
@@ -61,20 +60,9 @@ pub fn round_trip(us: u64) -> String {
     format!("{:.1} ms", us as f64 / 1e3)
 }
 
-/// Writes a warning about an argument to standard error. For the parsers of clap, which run before there is a
-/// console.
-pub fn warn(warning: &str) {
-    let _closed = writeln!(crate::terminal::stderr(), "warning: {warning}");
-}
-
 /// Parses a duration, for clap.
 pub fn duration_or_zero(text: &str) -> Result<Duration, String> {
-    let (read, warning) =
-        sorcha_text::parse_duration_with_warning(text).map_err(|error| error.advice().to_owned())?;
-    if let Some(warning) = warning {
-        warn(&warning);
-    }
-    Ok(read)
+    sorcha_text::parse_duration(text).map_err(|error| error.advice().to_owned())
 }
 
 /// Parses a duration above zero, for clap.
@@ -83,23 +71,14 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     if read.is_zero() { Err("write a time above zero, such as 10s".to_owned()) } else { Ok(read) }
 }
 
-/// As [`duration`], for an option where people mean hours or days: warns that a number without a unit counts
-/// seconds.
+/// As [`duration`], for an option where people mean hours or days: refuses a number without a unit.
 pub fn long_duration(text: &str) -> Result<Duration, String> {
-    let read = duration(text)?;
-    if let Some(warning) = sorcha_text::bare_number_warning(text) {
-        warn(&warning);
-    }
-    Ok(read)
+    sorcha_text::bare_number_warning(text).map_or_else(|| duration(text), Err)
 }
 
-/// As [`long_duration`], for how long data is kept: also warns of less than an hour.
+/// As [`long_duration`], for how long data is kept: also refuses `6m`, which may be meant as months.
 pub fn retention(text: &str) -> Result<Duration, String> {
-    let read = duration(text)?;
-    if let Some(warning) = sorcha_text::retention_warning(text) {
-        warn(&warning);
-    }
-    Ok(read)
+    sorcha_text::retention_warning(text).map_or_else(|| duration(text), Err)
 }
 
 /// Parses whole seconds within a range, as a number or a duration: `15`, `15s`, `10m`.

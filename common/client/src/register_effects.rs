@@ -24,15 +24,13 @@ pub(crate) fn shows_effect(flags: ConfirmArgs, console: &Console<'_>) -> bool {
     flags.dry_run || console.err_width.is_some()
 }
 
-/// Shows the effect and asks, and writes into `change` what the user has agreed to. `is_age_doubtful`: the
-/// retention was typed in a way that got a warning.
+/// Shows the effect and asks, and writes into `change` what the user has agreed to.
 ///
-/// A script sends its change unchecked, and gets the peer's warnings in the answer. The peer delays a
+/// A script sends its change unchecked, and gets the peer's warnings in the answer. The peer refuses a
 /// doubtful retention by itself.
 pub(crate) async fn confirm_change(
     client: &Client,
     change: &mut Change,
-    is_age_doubtful: bool,
     flags: ConfirmArgs,
     console: &mut Console<'_>,
 ) -> Result<Decision, Failure> {
@@ -54,9 +52,6 @@ pub(crate) async fn confirm_change(
         Some(preview) => (preview, true),
         None => (estimate(client, change).await?, false),
     };
-    if is_age_doubtful && preview.lost_transactions > 0 && preview.doubts.is_empty() {
-        doubts.push("deleted transactions do not come back".to_owned());
-    }
     // A real run gets these warnings once the change is made.
     if flags.dry_run {
         for warning in &preview.warnings {

@@ -47,7 +47,7 @@ pub enum RegisterVerb {
         owners: Vec<String>,
         /// How long members keep transactions, such as 1y. Use `none` to keep them indefinitely
         #[arg(long, value_name = "TIME", value_parser = parse_age, default_value = "none")]
-        retention_age: RetentionAge,
+        retention_age: u64,
         /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
@@ -100,7 +100,7 @@ pub enum RegisterVerb {
         /// A time that looks like a mistake and deletes transactions needs a confirmation or --yes, and
         /// otherwise waits for an hour
         #[arg(long, value_name = "TIME", value_parser = parse_age)]
-        retention_age: RetentionAge,
+        retention_age: u64,
         /// `--dry-run` and `--yes`.
         #[command(flatten)]
         confirm: ConfirmArgs,
@@ -206,24 +206,12 @@ struct Readers<'a> {
     members: BTreeSet<&'a str>,
 }
 
-/// The value of `--retention-age`.
-#[derive(Debug, Clone, Copy)]
-pub struct RetentionAge {
-    /// 0 for `none`.
-    ms: u64,
-    /// It has no unit, or is very short.
-    is_doubtful: bool,
-}
-
-fn parse_age(given: &str) -> Result<RetentionAge, String> {
+/// Parses `--retention-age` to milliseconds; 0 for `none`.
+fn parse_age(given: &str) -> Result<u64, String> {
     if given.trim().eq_ignore_ascii_case("none") {
-        return Ok(RetentionAge { ms: 0, is_doubtful: false });
+        return Ok(0);
     }
-    // `1,095d` must not become a day: this option refuses a comma that other options take for a decimal
-    // point.
-    sorcha_text::parse_duration(given).map_err(|error| error.advice().to_owned())?;
-    let ms = u64::try_from(text::retention(given)?.as_millis()).unwrap_or(u64::MAX).max(1);
-    Ok(RetentionAge { ms, is_doubtful: sorcha_text::retention_warning(given).is_some() })
+    Ok(u64::try_from(text::retention(given)?.as_millis()).unwrap_or(u64::MAX).max(1))
 }
 
 fn parse_time(given: &str) -> Result<u64, String> {
@@ -258,8 +246,6 @@ async fn run(
     let client = connector.connect().await?;
     let is_new = matches!(verb, RegisterVerb::Create { .. });
     let is_claim = matches!(verb, RegisterVerb::Recover { owner: None, .. });
-    let is_age_doubtful =
-        matches!(verb, RegisterVerb::Set { retention_age, .. } if retention_age.is_doubtful);
     let (mut change, flags) = match verb {
         RegisterVerb::Recover { name, owner, force, confirm } => (
             Change::Recover(RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force }),
@@ -274,7 +260,7 @@ async fn run(
                 writers,
                 only_listed_writers: false,
                 owners,
-                retention_age_ms: retention_age.ms,
+                retention_age_ms: retention_age,
             };
             (Change::Create(request), confirm)
         }
@@ -290,16 +276,15 @@ async fn run(
             (Change::Remove(RemoveFromRegisterRequest { name, peers, role: role.to_owned(), force }), confirm)
         }
         RegisterVerb::Set { name, retention_age, confirm } => {
-            let request =
-                SetRegisterRetentionRequest { name, age_ms: retention_age.ms, confirmed: confirm.yes };
+            let request = SetRegisterRetentionRequest { name, age_ms: retention_age, confirmed: confirm.yes };
             (Change::Retention(request), confirm)
         }
     };
-    if confirm_change(&client, &mut change, is_age_doubtful, flags, console).await?.is_dry_run() {
+    if confirm_change(&client, &mut change, flags, console).await?.is_dry_run() {
         return Ok(());
     }
     let added: Vec<String> = list_added_peers(&mut change).into_iter().map(|peer| peer.clone()).collect();
-    let register = send_change(&client, change, console).await?;
+    let register = send_change(&client, change).await?;
     warn_of_partial_names(connector, &client, &register, &added, console).await;
     if connector.output() != Format::Table {
         return console.value(connector.output(), &register);
@@ -326,25 +311,14 @@ async fn run(
     Ok(())
 }
 
-async fn send_change(
-    client: &Client,
-    change: Change,
-    console: &mut Console<'_>,
-) -> Result<RegisterInfo, Failure> {
+async fn send_change(client: &Client, change: Change) -> Result<RegisterInfo, Failure> {
     let mut node = client.node();
     match change {
         Change::Create(request) => client.answer(node.create_register(request)).await,
         Change::Add(request) => client.answer(node.add_to_register(request)).await,
         Change::Remove(request) => client.answer(node.remove_from_register(request)).await,
         Change::Recover(request) => client.answer(node.recover_register(request)).await,
-        Change::Retention(request) => {
-            let age_ms = request.age_ms;
-            let register = client.answer(node.set_register_retention(request)).await?;
-            if register.retention_age_ms != age_ms {
-                console.warn("the new retention deletes transactions and may be a mistake, so it waits: add --yes to apply it now");
-            }
-            Ok(register)
-        }
+        Change::Retention(request) => client.answer(node.set_register_retention(request)).await,
     }
 }
 

@@ -130,7 +130,7 @@ async fn has_no_transaction(client: &Client, register: &str) -> bool {
     answer.is_ok_and(|step| step.get_ref().matches.is_empty() && step.get_ref().next == 0)
 }
 
-/// Warns of origins that no peer can have, and of names that a partner's peer has: a name selects only within
+/// Warns of mistyped origins, and of names that a partner's peer has: a name selects only within
 /// the own trust domain.
 pub(crate) async fn warn_of_origins(
     client: &Client,
@@ -140,9 +140,6 @@ pub(crate) async fn warn_of_origins(
 ) -> Result<(), Failure> {
     if origins.is_empty() {
         return Ok(());
-    }
-    for warning in origins.iter().filter_map(|origin| sorcha_text::origin_warning(origin)) {
-        writeln!(console.err, "{}: {warning}", console.program)?;
     }
     let names = list_peer_names(client, own_uri).await;
     for origin in origins.iter().map(|origin| origin.trim().to_ascii_lowercase()) {

@@ -46,7 +46,8 @@ pub(crate) fn build(
     }
     let of_several = check_together(&config).into_iter();
     problems.extend(of_several.map(|(key, message)| Problem::new(key, origin(raw_values, key), message)));
-    warnings.extend(find_backup_without_location(raw_values));
+    config.backup.is_key_waived =
+        config.backup.key_file.is_none() && raw_values.contains_key("backup.keyFile");
     Some(config)
 }
 
@@ -57,17 +58,6 @@ fn widen_to_ipv6(listen: &mut ListenSection) {
             address.set_ip(Ipv6Addr::UNSPECIFIED.into());
         }
     }
-}
-
-/// Other settings of the backup suggest that the administrator expects one. `backup.to: none` turns it off on
-/// purpose.
-fn find_backup_without_location(raw_values: &RawValues) -> Option<Problem> {
-    if raw_values.contains_key("backup.to") {
-        return None;
-    }
-    let (key, raw) = raw_values.iter().find(|(key, _)| key.starts_with("backup."))?;
-    let message = "no backup is written, because backup.to is missing: set it to a bucket or a directory";
-    Some(Problem::new(key, raw.origin.clone(), message.to_owned()))
 }
 
 fn newer_version(raw_values: &RawValues) -> Option<Problem> {

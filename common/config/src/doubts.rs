@@ -6,16 +6,16 @@ use sorcha_text::{YamlValue, bare_number_warning, excerpt, held_labels_warning, 
 use crate::problem::Problem;
 use crate::raw_values::RawValues;
 
-/// A warning for each doubtful value, in the order of the settings.
+/// A problem for each doubtful value, in the order of the settings.
 pub(crate) fn doubtful_values(program: &Program, raw_values: &RawValues) -> Vec<Problem> {
     let problem = |setting: &SettingDefinition| {
         let raw = raw_values.get(setting.key)?;
-        Some(Problem::new(setting.key, raw.origin.clone(), warning(setting, &raw.value)?))
+        Some(Problem::new(setting.key, raw.origin.clone(), find_doubt(setting, &raw.value)?))
     };
     program.settings.iter().filter_map(problem).collect()
 }
 
-fn warning(setting: &SettingDefinition, value: &YamlValue) -> Option<String> {
+fn find_doubt(setting: &SettingDefinition, value: &YamlValue) -> Option<String> {
     match (setting.kind, value) {
         // Where the default is in seconds, people mean seconds.
         (ValueKind::Duration(_), _) if setting.default.ends_with('s') => None,
@@ -42,4 +42,15 @@ fn warning(setting: &SettingDefinition, value: &YamlValue) -> Option<String> {
         }),
         _ => None,
     }
+}
+
+/// Other settings of the backup suggest that the administrator expects one. `backup.to: none` turns it off on
+/// purpose.
+pub(crate) fn find_backup_without_location(raw_values: &RawValues) -> Option<Problem> {
+    if raw_values.contains_key("backup.to") {
+        return None;
+    }
+    let (key, raw) = raw_values.iter().find(|(key, _)| key.starts_with("backup."))?;
+    let message = "backup.to is missing: set it to a bucket or a directory, or to none for no backup";
+    Some(Problem::new(key, raw.origin.clone(), message.to_owned()))
 }

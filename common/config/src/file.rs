@@ -43,9 +43,9 @@ impl ConfigFile {
         serde_saphyr::to_string(self).expect("texts, numbers and lists are always YAML")
     }
 
-    /// Checks the file as a peer does.
+    /// Checks the file as the peer of a pod does.
     pub fn check(&self) -> Result<Config, Problems> {
-        let loaded = load(&self.to_yaml(), &Surroundings::default(), Mode::Check);
+        let loaded = load(&self.to_yaml(), &Surroundings::default(), Mode::Lenient);
         loaded.map(|loaded| loaded.config).map_err(Problems::without_lines)
     }
 }

@@ -54,13 +54,13 @@ pub const VARIABLES: [[&str; 2]; 2] = [config::HTTPS_VARIABLES, config::EXCEPT_V
 /// The kubelet sets this variable in every pod. It changes the default of `discovery.lan`.
 pub const POD_VARIABLE: &str = "KUBERNETES_SERVICE_HOST";
 
-/// How unknown keys are handled.
+/// What to do about a *slip*: an unknown key, a mistyped variable, or a value that is probably a mistake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// With a warning, in a running peer, since the versions of operator and peer may differ by two.
-    Run,
-    /// With an error and a suggestion, in `config check`.
-    Check,
+    /// Refuse it. For the start of a program, and for `config check`.
+    Strict,
+    /// Warn of it. For commands that only look something up, so that a slip cannot block a revocation.
+    Lenient,
 }
 
 /// Inputs from the process, in addition to the file.
@@ -77,7 +77,9 @@ pub struct Surroundings {
 pub struct LoadedConfig {
     /// Every value typed and in range.
     pub config: Config,
-    /// Ignored and doubtful values, for the log and the status.
+    /// The mode that was applied, which also applies to the files that the configuration names.
+    pub mode: Mode,
+    /// Ignored values and tolerated slips, for the log and the status.
     pub warnings: Vec<Problem>,
     /// Every setting, in the order of the reference.
     pub settings: Vec<Setting>,
@@ -95,20 +97,23 @@ pub struct Setting {
 }
 
 /// Reads the YAML text of a file. The error lists all problems.
+///
+/// A file that the operator has written for a pod is always read leniently. The operator has checked the
+/// manifest, and it may be older or newer than this program.
 pub fn load(yaml: &str, surroundings: &Surroundings, mode: Mode) -> Result<LoadedConfig, Problems> {
-    let mut problems = Vec::new();
-    let mut warnings = Vec::new();
-    let mut raw_values = read(&PEER, yaml, surroundings, mode, &mut problems, &mut warnings)?;
-    if surroundings.environment.contains_key(POD_VARIABLE) {
+    let mut findings = Findings::default();
+    let mut raw_values = read(&PEER, yaml, surroundings, &mut findings)?;
+    let is_in_pod = surroundings.environment.contains_key(POD_VARIABLE);
+    if is_in_pod {
         raw_values::add_pod_defaults(&mut raw_values);
     }
-    match config::build(&raw_values, surroundings, &mut problems, &mut warnings) {
-        Some(config) if problems.is_empty() => {
-            let settings = raw_values::effective_settings(&raw_values, &config.name);
-            Ok(LoadedConfig { config, warnings, settings })
-        }
-        _ => Err(Problems::new(problems)),
-    }
+    let mode = if is_in_pod && raw_values::has_seeds_of_operator(&raw_values) { Mode::Lenient } else { mode };
+    findings.slips.extend(doubts::find_backup_without_location(&raw_values));
+    let config = config::build(&raw_values, surroundings, &mut findings.errors, &mut findings.warnings);
+    let warnings = findings.judge(mode)?;
+    let config = config.expect("without an error there is a configuration");
+    let settings = raw_values::effective_settings(&raw_values, &config.name);
+    Ok(LoadedConfig { config, mode, warnings, settings })
 }
 
 /// Reads the settings of a bridge, with warnings for the log. The error lists all problems.
@@ -117,12 +122,36 @@ pub fn load_bridge(
     surroundings: &Surroundings,
     mode: Mode,
 ) -> Result<(bridge::Config, Vec<Problem>), Problems> {
-    let mut problems = Vec::new();
-    let mut warnings = Vec::new();
-    let raw_values = read(&BRIDGE, yaml, surroundings, mode, &mut problems, &mut warnings)?;
+    let mut findings = Findings::default();
+    let raw_values = read(&BRIDGE, yaml, surroundings, &mut findings)?;
     let (config, invalid) = source::read_section(&BRIDGE, &raw_values, surroundings);
-    problems.extend(invalid);
-    if problems.is_empty() { Ok((config, warnings)) } else { Err(Problems::new(problems)) }
+    findings.errors.extend(invalid);
+    Ok((config, findings.judge(mode)?))
+}
+
+/// What is wrong with a configuration, by severity.
+#[derive(Default)]
+struct Findings {
+    errors: Vec<Problem>,
+    /// See [`Mode`].
+    slips: Vec<Problem>,
+    warnings: Vec<Problem>,
+}
+
+impl Findings {
+    /// Returns the warnings, unless the configuration is refused.
+    fn judge(self, mode: Mode) -> Result<Vec<Problem>, Problems> {
+        let Self { mut errors, slips, mut warnings } = self;
+        match mode {
+            Mode::Lenient => warnings.extend(slips),
+            Mode::Strict => {
+                // `retention.age: 30` is also out of range, but the missing unit is the cause.
+                errors.retain(|error| slips.iter().all(|slip| slip.key != error.key));
+                errors.extend(slips);
+            }
+        }
+        if errors.is_empty() { Ok(warnings) } else { Err(Problems::new(errors)) }
+    }
 }
 
 /// Reads file and environment without a check of the values.
@@ -130,18 +159,12 @@ fn read(
     program: &Program,
     yaml: &str,
     surroundings: &Surroundings,
-    mode: Mode,
-    problems: &mut Vec<Problem>,
-    warnings: &mut Vec<Problem>,
+    findings: &mut Findings,
 ) -> Result<raw_values::RawValues, Problems> {
-    let mut unknown = Vec::new();
-    let mut raw_values = raw_values::read_file(program, yaml, problems, &mut unknown)
+    let Findings { errors, slips, warnings } = findings;
+    let mut raw_values = raw_values::read_file(program, yaml, errors, slips)
         .map_err(|problem| Problems::new(vec![problem]))?;
-    match mode {
-        Mode::Run => warnings.extend(unknown),
-        Mode::Check => problems.extend(unknown),
-    }
-    raw_values::override_from(program, &surroundings.environment, &mut raw_values, warnings);
-    warnings.extend(doubts::doubtful_values(program, &raw_values));
+    raw_values::override_from(program, &surroundings.environment, &mut raw_values, slips, warnings);
+    slips.extend(doubts::doubtful_values(program, &raw_values));
     Ok(raw_values)
 }

@@ -11,6 +11,13 @@ use sorcha_text::{YamlKey, YamlNode, YamlValue, excerpt, nearest, read_yaml};
 use crate::Setting;
 use crate::problem::{Origin, Problem};
 
+/// The letters of a variable's name after its prefix, up to which two typing errors make another word.
+const SHORT_NAME_MAX: usize = 5;
+
+/// Variables that resemble settings, but belong to `consume --exec`, the operator, or a script that starts
+/// the peer.
+const OTHER_VARIABLES: [&str; 3] = ["SORCHA_REGISTER", "SORCHA_LOG", "SORCHA_CONFIG"];
+
 /// A value with its origin.
 #[derive(Debug, Clone)]
 pub(crate) struct RawValue {
@@ -104,11 +111,12 @@ fn unknown_key(program: &Program, section: &str, name: &str) -> String {
 }
 
 /// Lets the environment override the file. An empty variable counts as not set, except where an empty value
-/// has a meaning. Variables that look mistyped become warnings; others are ignored.
+/// has a meaning. Variables that look mistyped become `slips`; others are ignored.
 pub(crate) fn override_from(
     program: &Program,
     environment: &BTreeMap<String, String>,
     raw_values: &mut RawValues,
+    slips: &mut Vec<Problem>,
     warnings: &mut Vec<Problem>,
 ) {
     for (variable, raw) in environment {
@@ -133,11 +141,8 @@ pub(crate) fn override_from(
             let value = setting.kind.clean(&YamlValue::Text(text.to_owned()));
             raw_values.insert(setting.key, RawValue { value, origin });
         } else if let Some(meant) = meant_variable(program, variable, raw) {
-            let message = format!(
-                "{variable} is not a variable of {} and is ignored; did you mean {meant}?",
-                program.name
-            );
-            warnings.push(Problem::new("", Origin::Nowhere, message));
+            let message = format!("{variable} is not a variable of {}; did you mean {meant}?", program.name);
+            slips.push(Problem::new("", Origin::Nowhere, message));
         }
     }
 }
@@ -153,20 +158,36 @@ pub(crate) fn add_pod_defaults(raw_values: &mut RawValues) {
     }
 }
 
+/// Whether the first bootstrap address is the one that the operators of all releases write:
+/// `NETWORK-peers-0.NETWORK-peers.NAMESPACE.svc:PORT`. Their files have no other mark, and adding one would
+/// restart every peer.
+pub(crate) fn has_seeds_of_operator(raw_values: &RawValues) -> bool {
+    let Some(addresses) = raw_values.get("bootstrap.addresses") else { return false };
+    let addresses = plain(&addresses.value);
+    let host = addresses.split(':').next().unwrap_or_default();
+    matches!(host.split('.').collect::<Vec<_>>()[..], [pod, service, _, "svc"]
+        if service.ends_with("-peers") && pod.strip_suffix("-0") == Some(service))
+}
+
 /// The variable that a similar name was probably meant for: mistyped, in small letters, shortened
 /// (`SORCHA_STATE_DIR`), lengthened, or without its section (`SORCHA_LINKS_MAX`).
 fn meant_variable(program: &Program, variable: &str, value: &str) -> Option<String> {
     let written = variable.to_ascii_uppercase().replace('-', "_");
     let name = written.strip_prefix(program.variable_prefix)?;
     // Kubernetes makes such variables for a Service whose name begins with sorcha.
-    if name.contains("SERVICE_") || value.contains("://") && name.contains("PORT") {
+    let has_port_number = name.split("PORT_").skip(1).any(|rest| rest.starts_with(char::is_numeric));
+    let is_of_service =
+        name.contains("SERVICE_") || has_port_number || value.contains("://") && name.contains("PORT");
+    if is_of_service || OTHER_VARIABLES.contains(&variable) {
         return None;
     }
+    // SORCHA_HOME is no misspelt SORCHA_NAME.
+    let distance_max = if name.len() <= SHORT_NAME_MAX { 1 } else { 2 };
     let distance = |known: &String| strsim::damerau_levenshtein(known, &written);
     let is_near = |known: &String| {
         let is_lengthened = written.strip_prefix(known.as_str()).is_some_and(|rest| rest.starts_with('_'));
         let is_without_section = name.contains('_') && known.ends_with(&format!("_{name}"));
-        distance(known) <= 2 || known.starts_with(&written) || is_lengthened || is_without_section
+        distance(known) <= distance_max || known.starts_with(&written) || is_lengthened || is_without_section
     };
     program.settings.iter().map(|setting| program.variable(setting)).filter(is_near).min_by_key(distance)
 }

@@ -22,16 +22,17 @@ pub fn reference_markdown() -> String {
          bootstrap:\n\
          \x20 addresses: [peer-1.example.org:7450, \"192.0.2.7:7450\"]\n\
          ```\n\n\
-         Run `sorcha-peer config check FILE` to list all errors in a file, with their line numbers. This command treats an\n\
-         unknown key as an error. A running peer only logs a warning and ignores the key.\n\n\
+         Run `sorcha-peer config check FILE` to list all errors in a file, with their line numbers. A peer does not start\n\
+         with an unknown key or a misspelt `SORCHA_` variable. Only in a pod of the operator are these warnings, because\n\
+         the operator may be newer than the peer.\n\n\
          ## Value formats\n\n\
          Save the file as UTF-8 or UTF-16. Manifests, the command line and the API use the same value formats as this file.\n\n\
          - **Durations** are numbers with units, largest unit first: `15m`, `1h30m`, `90d`, `250ms`.\n\
-         \x20 A whole number without a unit means seconds.\n\
+         \x20 You can leave out the unit only if the default is in seconds. Write a retention as `6mo` or `360s`, not as `6m`.\n\
          - **Sizes** are Kubernetes quantities such as `64Mi` or `1G`, or a plain number of bytes.\n\
          \x20 `64MiB` and `64 MB` are also accepted.\n\
          - **Lists** are YAML lists, or a single string with commas, semicolons or white space between the items.\n\
-         - **Paths** are used literally. The peer does not expand `~` or `$HOME`, and warns if you use them.\n\
+         - **Paths** are used literally. The peer refuses a path that begins with `~` or `$HOME`.\n\
          \x20 A relative path is resolved from the working directory.\n\n\
          ## Environment variables\n\n\
          Each setting has an environment variable, which overrides the value in the file. \

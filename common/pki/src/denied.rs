@@ -16,7 +16,6 @@ use jiff::Timestamp;
 use sorcha_text::file::decode_text_leniently;
 use sorcha_text::{
     IpNetwork, banned_name_warning, excerpt, looks_like_address, parse_network, parse_time, plain_letters,
-    revoked_name_warning,
 };
 
 use crate::spiffe::{SpiffeError, SpiffeId};
@@ -60,39 +59,11 @@ pub struct Denied {
     pub revoked: Revoked,
 }
 
-/// The invalid and the doubtful lines of the file.
+/// The invalid lines of the file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct DeniedError {
     /// Line number from 1, and its fault. Never empty.
-    faults: Vec<(usize, Fault)>,
-}
-
-/// What is wrong with a line.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-enum Fault {
-    /// An unknown first word.
-    #[error("'{0}' is neither ban nor revoke: {USAGE}")]
-    Keyword(String),
-    /// A name that looks like an address. The line applies to a peer of that name.
-    #[error("{0}")]
-    DoubtfulName(String),
-    /// Any other fault, as a message.
-    #[error("{0}")]
-    Entry(String),
-}
-
-impl From<String> for Fault {
-    fn from(message: String) -> Self {
-        Self::Entry(message)
-    }
-}
-
-impl DeniedError {
-    /// Whether a peer starts in spite of these faults: they are doubtful names, or unknown first words, which
-    /// a later version may define.
-    pub fn is_tolerable(&self) -> bool {
-        self.faults.iter().all(|(_, fault)| !matches!(fault, Fault::Entry(_)))
-    }
+    faults: Vec<(usize, String)>,
 }
 
 impl fmt::Display for DeniedError {
@@ -109,14 +80,13 @@ impl fmt::Display for DeniedError {
 
 impl Denied {
     /// Parses the file. `own`: the peer that reads it; plain names are those of peers in its network. Fails
-    /// if any line is invalid or doubtful.
+    /// if any line is invalid.
     pub fn parse(text: &[u8], own: &SpiffeId) -> Result<Self, DeniedError> {
         let (denied, error) = Self::parse_valid_lines(text, own);
         error.map_or(Ok(denied), Err)
     }
 
-    /// Parses the valid and the doubtful lines, and reports all but the valid ones. Comments may be in any
-    /// encoding.
+    /// Parses the valid lines, and reports the others. Comments may be in any encoding.
     pub fn parse_valid_lines(text: &[u8], own: &SpiffeId) -> (Self, Option<DeniedError>) {
         let mut denied = Self::default();
         let mut faults = Vec::new();
@@ -174,7 +144,7 @@ impl Denied {
 
     /// Parses a line, which may be empty, and adds its entry. A leading hyphen and quotes are ignored, and
     /// commas or colons separate words as spaces do.
-    fn add_line(&mut self, line: &str, own: &SpiffeId) -> Result<(), Fault> {
+    fn add_line(&mut self, line: &str, own: &SpiffeId) -> Result<(), String> {
         let is_separator = |letter: char| letter.is_whitespace() || "\"',;=".contains(letter);
         let line = plain_letters(line);
         let entry = line.split('#').next().unwrap_or_default();
@@ -189,17 +159,17 @@ impl Denied {
         let rest = rest.trim_start_matches(is_separator);
         let (target, before) = rest.split_once(is_separator).unwrap_or((rest, ""));
         match (verb.to_ascii_lowercase().as_str(), target, before.trim_start_matches(is_separator)) {
-            ("ban" | "revoke", "", _) => return Err(USAGE.to_owned().into()),
+            ("ban" | "revoke", "", _) => return Err(USAGE.to_owned()),
             ("ban", target, "") => {
+                banned_name_warning(target).map_or(Ok(()), Err)?;
                 self.ban(parse_ban_target(target, own)?)?;
-                banned_name_warning(target).map_or(Ok(()), |warning| Err(Fault::DoubtfulName(warning)))?;
             }
-            ("ban", ..) => return Err(USAGE.to_owned().into()),
-            ("revoke", target, _) if looks_like_address(target) && revoked_name_warning(target).is_none() => {
+            ("ban", ..) => return Err(USAGE.to_owned()),
+            ("revoke", target, _) if looks_like_address(target) => {
                 let target = excerpt(target);
-                let fault =
-                    format!("'{target}' is an address, and certificates belong to peers: name the peer");
-                return Err(fault.into());
+                return Err(format!(
+                    "'{target}' is an address, and certificates belong to peers: name the peer"
+                ));
             }
             ("revoke", target, before) => {
                 let time = |text| {
@@ -208,17 +178,16 @@ impl Denied {
                 };
                 let before = Some(before).filter(|before| !before.is_empty()).map(time).transpose()?;
                 self.revoke(parse_peer(target, own).map_err(|error| error.to_string())?, before)?;
-                revoked_name_warning(target).map_or(Ok(()), |warning| Err(Fault::DoubtfulName(warning)))?;
             }
-            _ => return Err(Fault::Keyword(excerpt(verb))),
+            _ => return Err(format!("'{}' is neither ban nor revoke: {USAGE}", excerpt(verb))),
         }
         Ok(())
     }
 }
 
 /// Parses the target of a ban: an address, a network, or a peer by its URI or by its name in the network of
-/// `own`. A mistyped address that is valid as a name is that name; `banned_name_warning` has the warning for
-/// it.
+/// `own`. A mistyped address that is valid as a name is that name, so that a saved ban of it can be
+/// lifted.
 pub fn parse_ban_target(text: &str, own: &SpiffeId) -> Result<BanTarget, String> {
     if looks_like_address(text) && banned_name_warning(text).is_none() {
         let plain = parse_network(text).map_or_else(|_| text.to_owned(), |(ip, bits)| format!("{ip}/{bits}"));
@@ -290,7 +259,7 @@ mod tests {
             ("ban 192.0.2.300", "line 1: '192.0.2.300' is no address or network"),
             ("ban 10.0.0", "line 1: '10.0.0' is no address or network"),
             ("ban peer_3", "line 1: peer name 'peer_3' is not valid"),
-            ("revoke 192.0.2.7", "line 1: '192.0.2.7' looks like an address"),
+            ("revoke 192.0.2.7", "line 1: '192.0.2.7' is an address"),
             ("revoke 10.0.0.0/8", "line 1: '10.0.0.0/8' is an address"),
             ("revoke peer-4 yesterday", "line 1: 'yesterday' is not a time"),
             ("bann peer-4", "line 1: 'bann' is neither ban nor revoke"),
@@ -301,18 +270,6 @@ mod tests {
         }
         let error = parse(&"bann a\n".repeat(8)).expect_err("eight lines").to_string();
         assert!(error.ends_with("; and 3 more lines"), "{error}");
-    }
-
-    #[test]
-    fn a_name_that_looks_like_an_address_applies_to_a_peer_of_that_name_and_is_tolerated() {
-        let own = "spiffe://example.org/net/me".parse().expect("a URI");
-        let (denied, error) =
-            Denied::parse_valid_lines(b"ban 198.51.100\nrevoke 192.0.2.7\nban laptop", &own);
-        assert!(error.is_some_and(|error| error.is_tolerable()));
-        let by_uri =
-            "ban spiffe://example.org/net/198.51.100\nrevoke spiffe://example.org/net/192.0.2.7\nban laptop";
-        assert_eq!(Ok(denied), parse(by_uri));
-        assert!(!parse("ban 198.51.100\nban a b").expect_err("two words").is_tolerable());
     }
 
     #[test]

@@ -88,7 +88,6 @@ codes! {
     DeliveryAwaited,          Warning,  60,  0, "A peer keeps transactions beyond its retention, because the peers that should keep them are away.";
     TransactionsQuarantined,  Warning,   0,  0, "Transactions are set aside because their signer is not trusted.";
     TransactionsMissed,       Warning,   0,  0, "Retention removed transactions before a peer could fetch them.";
-    RetentionWaits,           Warning,   0,  0, "A retention that is probably a mistake will soon delete transactions.";
     CertificateInvalid,       Error,     0,  0, "A peer has no certificate that other peers accept.";
     CertificateEnds,          Warning,   0,  0, "A certificate has not been renewed in time.";
     AuthorityEnds,            Warning,   0,  0, "A certificate authority expires soon.";

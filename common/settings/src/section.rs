@@ -164,13 +164,13 @@ impl Nested {
     }
 }
 
-/// Declares a field that the caller computes after reading. Until then it is `None`.
+/// Declares a field that the caller computes after reading. Until then it has its default.
 pub(crate) struct Derived;
 
 impl Derived {
     #[expect(clippy::unused_self, reason = "`section!` calls `read` on every declaration")]
-    pub(crate) fn read<T>(self, _doc_comment: &str, _source: &mut dyn Source) -> Option<T> {
-        None
+    pub(crate) fn read<T: Default>(self, _doc_comment: &str, _source: &mut dyn Source) -> T {
+        T::default()
     }
 }
 

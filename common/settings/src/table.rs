@@ -239,9 +239,12 @@ section! {
         /// Bucket or directory to which the running peer writes its backup. A failing backup shows in the
         /// status, and never stops the peer (docs/operating/backup.md).
         to: Option<String> = optional("backup.to", backup_location()),
-        /// File with the backup's encryption keys, from `sorcha-peer backup key`. Without a key, anyone who
-        /// can read the backup can read all bodies. The peer rereads the file before each run.
+        /// File with the backup's encryption keys, from `sorcha-peer backup key`. The peer rereads the file
+        /// before each run. It begins a new backup only if you set this. With an explicit `none`, anyone who
+        /// can read the backup can read all bodies.
         key_file: Option<PathBuf> = optional("backup.keyFile", path()),
+        /// Whether `backup.keyFile` is given as `none`, as opposed to missing.
+        is_key_waived: bool = Derived,
         /// Directory with one file for each variable of the bucket, such as `AWS_ACCESS_KEY_ID`. The peer
         /// rereads the files before each run.
         credentials: Option<PathBuf> = optional("backup.credentials", path()),

@@ -1,13 +1,14 @@
-//! Warnings for values that are valid, but probably do not mean what their writer thinks. A release accepted
-//! them, so they cannot be refused.
+//! Recognises values that parse, but probably do not mean what their writer thinks. Each function returns a
+//! message with the value and what to write instead. Callers refuse the value, except for the permissions of
+//! applications, where a mistake only grants less.
 
 use std::time::Duration;
 
 use crate::address::{is_dns_label, is_host_name, is_lower_case_name};
 use crate::environment::split_list;
-use crate::{excerpt, looks_like_address, parse_duration, parse_network, plain_letters};
+use crate::{excerpt, format_duration, looks_like_address, parse_duration, parse_network, plain_letters};
 
-/// A shorter retention is doubted: its writer may have meant months by `m`.
+/// Guess: few users want a shorter retention.
 const USUAL_RETENTION_MIN: Duration = Duration::from_secs(3600);
 /// How long a doubtful retention waits before it deletes anything. Guess: long enough to notice the problem
 /// in the status.
@@ -22,21 +23,22 @@ pub fn bare_number_warning(text: &str) -> Option<String> {
     let written = plain.trim();
     let is_number = written.bytes().all(|byte| byte.is_ascii_digit());
     let number = written.parse::<u64>().ok().filter(|number| is_number && *number > 0)?;
-    let unit = if number == 1 { "second" } else { "seconds" };
     Some(format!(
-        "'{number}' has no unit, so it means {number} {unit}: write {number}d for days, {number}h for hours, or {number}s"
+        "'{number}' has no unit: write {number}d for days, {number}h for hours, or {number}s for seconds"
     ))
 }
 
-/// The warning for a retention that has no unit, or is shorter than an hour.
+/// The message for a retention without a unit, or with only the unit `m`, which may be meant as months.
 pub fn retention_warning(text: &str) -> Option<String> {
     bare_number_warning(text).or_else(|| {
-        (parse_duration(text).ok()? < USUAL_RETENTION_MIN).then(|| {
-            format!(
-                "'{}' keeps data for less than an hour (m means minutes, not months): write a longer time, such as 6mo",
-                excerpt(text.trim())
-            )
-        })
+        let plain = plain_letters(text);
+        let number = plain.trim().strip_suffix('m')?.trim_end();
+        let age = parse_duration(text).ok().filter(|_| number.parse::<f64>().is_ok())?;
+        let in_other_units =
+            if age < USUAL_RETENTION_MIN { format!("{}s", age.as_secs()) } else { format_duration(age) };
+        Some(format!(
+            "'{number}m' may be minutes or months: write {number}mo for months, or {in_other_units} for minutes"
+        ))
     })
 }
 
@@ -94,13 +96,12 @@ fn is_address_like_name(text: &str) -> bool {
     looks_like_address(text) && is_lower_case_name(&plain_letters(text).trim().to_ascii_lowercase(), "-.")
 }
 
-/// The warning for the subject of a ban that looks like a mistyped address, and so is read as the name of a
-/// peer.
+/// The message for the subject of a ban that looks like a mistyped address.
 pub fn banned_name_warning(text: &str) -> Option<String> {
     (is_address_like_name(text) && parse_network(text).is_err()).then(|| {
         format!(
-            "'{}' is no address or network, so it bans only a peer of that name: write an address as 192.0.2.7 or 10.0.0.0/8, \
-             and such a peer by its SPIFFE URI",
+            "'{}' is no address or network: write one as 192.0.2.7 or 10.0.0.0/8, or give a peer of that name by its \
+             SPIFFE URI",
             excerpt(text)
         )
     })
@@ -110,7 +111,7 @@ pub fn banned_name_warning(text: &str) -> Option<String> {
 pub fn revoked_name_warning(text: &str) -> Option<String> {
     is_address_like_name(text).then(|| {
         format!(
-            "'{}' looks like an address, and revokes only the certificates of a peer of that name: name the peer, or ban the address",
+            "'{}' looks like an address, and certificates belong to peers: name the peer, or ban the address",
             excerpt(text)
         )
     })
@@ -128,7 +129,7 @@ pub fn origin_warning(text: &str) -> Option<String> {
     };
     (!is_peer).then(|| {
         format!(
-            "origin '{}' does not look like a peer, so it may match nothing: write the peer's name (a-z 0-9 - .), SPIFFE URI or id",
+            "origin '{}' does not look like a peer: write the peer's name (a-z 0-9 - .), SPIFFE URI or id",
             excerpt(text)
         )
     })
@@ -141,19 +142,18 @@ mod tests {
     #[test]
     fn only_a_number_without_a_unit_is_doubted() {
         let warning = bare_number_warning(" 90\n").expect("no unit");
-        assert!(warning.starts_with("'90' has no unit, so it means 90 seconds: write 90d"), "{warning}");
+        assert!(warning.starts_with("'90' has no unit: write 90d"), "{warning}");
         for clear in ["90s", "90d", "0", "", "none", "+90", "00:01:30"] {
             assert_eq!(bare_number_warning(clear), None, "{clear}");
         }
     }
 
     #[test]
-    fn a_retention_below_an_hour_is_doubted() {
-        for short in ["6m", "59m59s", "PT6M", "90s"] {
-            assert!(retention_warning(short).is_some_and(|it| it.contains("less than an hour")), "{short}");
+    fn a_retention_in_m_alone_is_doubted_with_both_readings() {
+        for (text, advice) in [("6m", "6mo for months, or 360s"), (" 84 m", "84mo for months, or 1h24m")] {
+            assert!(retention_warning(text).is_some_and(|message| message.contains(advice)), "{text}");
         }
-        assert_eq!(retention_warning("90"), bare_number_warning("90"));
-        for clear in ["1h", "60m", "180d", "none"] {
+        for clear in ["60s", "6min", "6mo", "1h30m", "500ms", "none"] {
             assert_eq!(retention_warning(clear), None, "{clear}");
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 
-use crate::{ValueError, excerpt, plain_letters};
+use crate::{ValueError, plain_letters};
 
 /// Units of [`format_duration`], largest first, in milliseconds.
 const UNITS: [(&str, u128); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
@@ -20,24 +20,6 @@ pub fn parse_duration(text: &str) -> Result<Duration, ValueError> {
         let advice = "its comma could be a thousands separator or a decimal separator; write 1800s or 1.8s";
         return Err(ValueError::new(text, "a duration", advice));
     }
-    parse_with_decimal_comma(text)
-}
-
-/// As [`parse_duration`], but reads `1,800s` as 1.8 seconds, with a warning. For the options of commands,
-/// which 780105f read so.
-pub fn parse_duration_with_warning(text: &str) -> Result<(Duration, Option<String>), ValueError> {
-    let duration = parse_with_decimal_comma(text)?;
-    let warning = divides_thousands(&plain_letters(text)).then(|| {
-        format!(
-            "the comma in '{}' is read as a decimal separator, so it means {}: write thousands without a comma, and decimals with a point",
-            excerpt(text),
-            format_duration(duration)
-        )
-    });
-    Ok((duration, warning))
-}
-
-fn parse_with_decimal_comma(text: &str) -> Result<Duration, ValueError> {
     let written = plain_letters(text);
     let written = written.trim();
     let refused = |advice: &str| Err(ValueError::new(text, "a duration", advice));

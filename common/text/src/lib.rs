@@ -34,7 +34,7 @@ pub use doubts::{
     is_doubtful_shortening, origin_warning, permitted_register_warning, private_name_warning,
     retention_warning, revoked_name_warning,
 };
-pub use duration::{format_duration, parse_duration, parse_duration_with_warning};
+pub use duration::{format_duration, parse_duration};
 pub use error_chain::error_chain;
 pub use file::{TextError, decode_text, read_text_file, read_text_input};
 pub use fingerprint::parse_fingerprint;

@@ -13,7 +13,7 @@ import (
 )
 
 // tenfoldShape has the shortest retention that a peer accepts.
-var tenfoldShape = shape{servers: 3, publishers: 1, bodyBytes: 200, retention: "1m"}
+var tenfoldShape = shape{servers: 3, publishers: 1, bodyBytes: 200, retention: "60s"}
 
 const (
 	// tenfoldDrainMax is how long after the last arrival a message counts as lost: three rounds of reconciliation.

@@ -184,6 +184,8 @@ impl<'a> Backup<'a> {
         command.args(["backup", verb, "--output=json"]).arg(&self.directory);
         if let Some(key_file) = &self.key_file {
             command.arg("--key-file").arg(key_file);
+        } else if verb == "write" {
+            command.arg("--key-file=none");
         }
         let (status, cost) = Cost::measure(command.stdout(output.reopen()?)).await?;
         let text = std::fs::read_to_string(output)?;

@@ -422,7 +422,7 @@ mod tests {
             let mut script = Script::new(&seed);
             let variable = (format!("SORCHA_{}", text(script.part())), text(script.part()));
             let surroundings = Surroundings { environment: [variable].into(), host_name: None };
-            let loaded = sorcha_config::load(&text(script.rest()), &surroundings, Mode::Check);
+            let loaded = sorcha_config::load(&text(script.rest()), &surroundings, Mode::Strict);
             assert!(loaded.is_ok(), "{loaded:?}");
         }
     }

@@ -9,7 +9,7 @@ use sorcha_operator_plan::{ObservedMachine, ObservedNetwork, plan, plan_processe
 use crate::script::Script;
 
 /// A configuration file and one environment variable. Whatever the check accepts must load identically in a
-/// running peer.
+/// command that only looks something up.
 pub(crate) fn configuration(input: &[u8]) {
     let mut script = Script::new(input);
     let name = text(script.part());
@@ -17,11 +17,11 @@ pub(crate) fn configuration(input: &[u8]) {
     let Ok(yaml) = std::str::from_utf8(script.rest()) else { return };
     let environment = BTreeMap::from([(format!("SORCHA_{name}"), value)]);
     let surroundings = Surroundings { environment, host_name: Some("desk".to_owned()) };
-    let checked = sorcha_config::load(yaml, &surroundings, Mode::Check);
-    let run = sorcha_config::load(yaml, &surroundings, Mode::Run);
+    let checked = sorcha_config::load(yaml, &surroundings, Mode::Strict);
+    let run = sorcha_config::load(yaml, &surroundings, Mode::Lenient);
     match (checked, run) {
         (Ok(checked), Ok(run)) => assert_eq!(checked.config, run.config),
-        (Ok(_), Err(problems)) => panic!("a running peer refuses what the check takes: {problems}"),
+        (Ok(_), Err(problems)) => panic!("the lenient mode refuses what the check takes: {problems}"),
         (Err(problems), _) => assert!(!problems.to_string().is_empty()),
     }
 }

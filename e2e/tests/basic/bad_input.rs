@@ -275,7 +275,7 @@ fn banned(solo: &Solo) -> anyhow::Result<String> {
 }
 
 #[test]
-fn a_slip_of_the_pen_lifts_no_ban_and_a_restart_neither() -> anyhow::Result<()> {
+fn a_slip_of_the_pen_lifts_no_ban() -> anyhow::Result<()> {
     let solo = Solo::prepare("slip")?;
     let file = solo.path().join("denied");
     let await_bans = |wanted: &str| {
@@ -292,11 +292,6 @@ fn a_slip_of_the_pen_lifts_no_ban_and_a_restart_neither() -> anyhow::Result<()> 
         banned(&solo).ok().filter(|found| found.contains("p0") && found.contains("p1")).map(|_| ())
     })?;
     await_log(&solo, "line 1: 'bann' is neither ban nor revoke")?;
-    running.stop()?;
-    std::fs::write(&file, "ban 192.0.2.300\n")?;
-    let running = solo.start()?;
-    let found = banned(&solo)?;
-    assert!(found.contains("p0") && found.contains("p1"), "{found}");
     std::fs::write(&file, "ban p2\n")?;
     await_bans("p2")?;
     running.stop()?;

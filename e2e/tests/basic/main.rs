@@ -28,6 +28,7 @@ mod readers;
 mod registers;
 mod retention;
 mod search;
+mod slips;
 mod submit_many;
 mod terminal;
 mod traces;

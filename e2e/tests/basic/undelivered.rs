@@ -14,7 +14,7 @@ use sorcha_e2e::{skip, wait};
 use crate::joining::{manage, prepare_machine, set_up};
 
 /// The shortest that a peer accepts.
-const RETENTION: &str = "retention: {age: 1m}\n";
+const RETENTION: &str = "retention: {age: 60s}\n";
 const SALES: usize = 3;
 
 /// The office and the two tills, which all have the further `settings`.

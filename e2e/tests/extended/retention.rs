@@ -13,7 +13,7 @@ use sorcha_e2e::peers::{await_linked, bootstrap, configure, network, start_linke
 const OPEN: &str = "news";
 const PRIVATE: &str = "solo.test/orders";
 /// The shortest age that a peer accepts.
-const RETENTION: &str = "retention: {age: 1m}\n";
+const RETENTION: &str = "retention: {age: 60s}\n";
 /// A peer that has caught up asks its linked peers about expired transactions twice within this time.
 const OBSERVATION_TIME: Duration = Duration::from_secs(12);
 
@@ -29,7 +29,10 @@ fn a_peer_that_missed_the_last_transactions_warns_until_it_restarts_and_a_newcom
     let [origin, holder, away] = &network(["origin", "holder", "away"])?;
     configure(&[origin, holder, away], RETENTION)?;
     let [_origin_runs, _holder_runs, away_runs] = start_linked([origin, holder, away])?;
-    run_register_command(origin, &["create", "orders", "--members", "holder,away", "--retention-age", "1m"])?;
+    run_register_command(
+        origin,
+        &["create", "orders", "--members", "holder,away", "--retention-age", "60s"],
+    )?;
     for peer in [holder, away] {
         await_register(peer, PRIVATE, |known| known["isMember"] == true)?;
     }

@@ -61,7 +61,7 @@ fn open_shop(network: &mut ShopNetwork, shop: &str) -> anyhow::Result<Vec<SmallD
     let mut disks = Vec::new();
     for name in &names {
         let mut till = Office::prepare(&network.office.program, name, router.lan.host()?)?;
-        till.environment = network.setup.with_setting("SORCHA_RETENTION_PRIVATE_AGE", "1m").environment;
+        till.environment = network.setup.with_setting("SORCHA_RETENTION_PRIVATE_AGE", "60s").environment;
         let state = till.path("state");
         std::fs::create_dir(&state)?;
         disks.push(SmallDisk::mount(state.as_ref(), DISK_MEGABYTES).context("no tmpfs can be mounted")?);

@@ -23,9 +23,8 @@ pub enum BackupCommand {
     /// Print a new encryption key for --key-file. Keep a copy in a safe place: without the key, the backup
     /// cannot be restored
     Key,
-    /// Copy the peer's new transactions to a backup. Without --key-file, anyone with access to the backup can
-    /// read all transaction bodies, including those in private registers. For a backup that continues after a
-    /// reboot, set backup.to in the peer's configuration instead
+    /// Copy the peer's new transactions to a backup. A new backup needs --key-file. For a backup that
+    /// continues after a reboot, set backup.to in the peer's configuration instead
     Write(Box<WriteArgs>),
     /// Tell the peer that a backup location is no longer used, so that it stops reporting the location as
     /// overdue. Deletes nothing

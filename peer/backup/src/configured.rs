@@ -8,7 +8,7 @@ use sorcha_cli::{Console, Failure};
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_client::{Client, PeerConnector};
 use sorcha_proto::v1::BackupReport;
-use sorcha_settings::BackupSection;
+use sorcha_settings::{BackupSection, NONE};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Endpoint;
 
@@ -37,7 +37,8 @@ impl ConfiguredBackup {
             *path = absolute;
         }
         let credentials = settings.credentials.clone();
-        let location = LocationArgs { address, credentials, key_file: settings.key_file.clone() };
+        let key_file = settings.key_file.clone().or_else(|| settings.is_key_waived.then(|| NONE.into()));
+        let location = LocationArgs { address, credentials, key_file };
         Ok(Some(Self { location }))
     }
 
@@ -51,7 +52,7 @@ impl ConfiguredBackup {
 
     /// Reads the key file as a run does.
     pub fn check_keys(&self) -> Result<(), Failure> {
-        self.location.key_file.as_deref().map(Keys::read).transpose().map(drop)
+        self.location.key_path().map(Keys::read).transpose().map(drop)
     }
 
     /// Reads the credentials as a run does. Sends no request.

@@ -17,11 +17,11 @@ use crate::calls::describe;
 use crate::clock::Clock;
 use crate::location::{Address, Volume, VolumeWatch};
 use crate::objects::compute;
-use crate::options::{DeletionArgs, LocationArgs};
+use crate::options::{DeletionArgs, INSTANCE_VARIABLE, LocationArgs};
 use crate::peer_port::PeerPort;
 use crate::restore::{InitialRestore, InitialRestoreArgs};
 use crate::verdict::describe_finding;
-use crate::write::{AWAY, Copied, LEASE_CHECK_INTERVAL, Outcome, Writer, WriterOptions, confirm_writing};
+use crate::write::{AWAY, Copied, LEASE_CHECK_INTERVAL, Outcome, Writer, WriterOptions, preview_writing};
 
 /// The first and the longest pause after a failed run.
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ pub struct WriteArgs {
     certificates: Option<PathBuf>,
     /// Any text that tells this network from a copy with the same names and certificate authority. The
     /// operator uses the manifest's UID
-    #[arg(long, value_name = "ID", env = "SORCHA_BACKUP_NETWORK_INSTANCE", help_heading = OPERATOR_OPTIONS)]
+    #[arg(long, value_name = "ID", env = INSTANCE_VARIABLE, help_heading = OPERATOR_OPTIONS)]
     network_instance: Option<String>,
     #[command(flatten, next_help_heading = OPERATOR_OPTIONS)]
     restore: InitialRestoreArgs,
@@ -96,10 +96,21 @@ pub(crate) async fn write(
 ) -> Result<(), Failure> {
     args.restore.check()?;
     let session = Session::new(connector, args);
-    let asking =
-        confirm_writing(args.confirm, &args.location, args.deletion.retention, session.connect(), console);
-    if Box::pin(asking).await?.is_dry_run() {
-        return Ok(());
+    let address = &args.location.address;
+    if let Some(machine) = address.remote_machine().filter(|machine| !machine.contains('@')) {
+        console.warn(&format!(
+            "{address} is a directory on this machine, not on {machine}: write ./{address} if you mean that"
+        ));
+    }
+    if args.confirm.dry_run {
+        let previewing = preview_writing(
+            args.confirm,
+            &args.location,
+            args.deletion.retention,
+            session.connect(),
+            console,
+        );
+        return Box::pin(previewing).await;
     }
     if !args.follow {
         return session.write_once(&mut args.start_writer(), console).await;
@@ -143,7 +154,13 @@ impl WriteArgs {
         let network_instance = self.network_instance.clone();
         let options =
             WriterOptions { deletion: self.deletion, network_instance, every: self.find_interval() };
-        Writer::new(options, Clock::default())
+        let writer = Writer::new(options, Clock::default());
+        // Only the operator uses the peer's port. It checks the manifest, and cannot give `none` to the
+        // writer of an earlier release.
+        if self.location.key_file.is_some() || !self.peer_port.is_empty() {
+            return writer;
+        }
+        writer.refusing_new_backup(if self.is_configured { "backup.keyFile" } else { "--key-file" })
     }
 }
 
@@ -152,7 +169,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
         let report = BackupReport {
             location: args.location.address.to_string(),
             every_ms: args.find_interval().unwrap_or_default().as_millis() as u64,
-            encrypted: args.location.key_file.is_some(),
+            encrypted: args.location.key_path().is_some(),
             ..BackupReport::default()
         };
         let restore =

@@ -1,17 +1,21 @@
 //! The options that several `backup` commands share.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
 use sorcha_cli::Failure;
 use sorcha_cli::escape::shell_word;
-use sorcha_cli::text::long_duration;
+use sorcha_cli::text::{long_duration, retention};
+use sorcha_settings::NONE;
 
 use crate::encryption::Keys;
 use crate::location::{Address, Location};
 use crate::objects::Repository;
+
+/// The variable of `backup write --network-instance`.
+pub(crate) const INSTANCE_VARIABLE: &str = "SORCHA_BACKUP_NETWORK_INSTANCE";
 
 /// Where a backup lies.
 #[derive(Debug, Clone, Args)]
@@ -25,15 +29,20 @@ pub struct LocationArgs {
     #[arg(long, value_name = "DIR")]
     pub(crate) credentials: Option<PathBuf>,
     /// File with the backup's encryption keys from `backup key`, one per line. The first key encrypts, and
-    /// all keys decrypt
+    /// all keys decrypt. To write a new backup without encryption, give `none`
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
 }
 
 impl LocationArgs {
+    /// The key file, unless it is missing or `none`.
+    pub(crate) fn key_path(&self) -> Option<&Path> {
+        self.key_file.as_deref().filter(|path| !path.as_os_str().eq_ignore_ascii_case(NONE))
+    }
+
     /// Reads the credentials and the keys as they are now.
     pub(crate) fn open(&self) -> Result<Repository, Failure> {
-        let keys = self.key_file.as_deref().map(Keys::read).transpose()?.unwrap_or_default();
+        let keys = self.key_path().map(Keys::read).transpose()?.unwrap_or_default();
         Ok(Repository { location: Location::open(&self.address, self.credentials.as_deref())?, keys })
     }
 
@@ -46,7 +55,9 @@ impl LocationArgs {
     /// The arguments that select the same backup in another command.
     pub fn to_shell_words(&self) -> String {
         let mut words = vec![shell_word(&self.address.to_string())];
-        for (option, path) in [("--credentials", &self.credentials), ("--key-file", &self.key_file)] {
+        for (option, path) in
+            [("--credentials", self.credentials.as_deref()), ("--key-file", self.key_path())]
+        {
             words.extend(path.iter().map(|path| format!("{option} {}", shell_word(&path.to_string_lossy()))));
         }
         words.join(" ")
@@ -58,7 +69,7 @@ impl LocationArgs {
 pub(crate) struct DeletionArgs {
     /// How long the backup keeps a transaction after the peer has deleted it, such as 90d [default:
     /// indefinitely]
-    #[arg(long, value_name = "TIME", value_parser = sorcha_cli::text::retention)]
+    #[arg(long, value_name = "TIME", value_parser = parse_retention)]
     pub(crate) retention: Option<Duration>,
     /// How long an erased transaction body stays in the backup, counted from when this command first sees the
     /// erasure. During this time, `backup extract-erased` can recover the body
@@ -135,6 +146,12 @@ impl RestoreArgs {
             .chain(self.skip_series.iter().map(|name| format!("skip-series={name}")));
         flags.chain(values).collect::<Vec<_>>().join(" ")
     }
+}
+
+/// The operator's writer, which has the variable of `--network-instance`, accepts `6m`. The operator has
+/// checked the manifest, and may be older than this program.
+fn parse_retention(text: &str) -> Result<Duration, String> {
+    if std::env::var_os(INSTANCE_VARIABLE).is_some() { long_duration(text) } else { retention(text) }
 }
 
 fn parse_time(text: &str) -> Result<u64, String> {

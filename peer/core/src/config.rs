@@ -48,11 +48,8 @@ pub struct ProtocolConfig {
     /// The memory for the plain bytes of bodies that are being fetched or wait for the disk; further ones
     /// wait. With their compressed forms they take up to twice as much memory.
     pub fetch_bytes_max: u64,
-    /// This peer's retention. Its `age` is the one in force, which differs from the configured age while that
-    /// waits in `next_retention_age`.
+    /// This peer's retention.
     pub retention: RetentionSection,
-    /// An age that replaces `retention.age` at this time.
-    pub next_retention_age: Option<(WallTime, Duration)>,
     /// The store outlives the machine; otherwise other peers do not count this one as a holder.
     pub durable: bool,
     /// Compressions for bodies, announced to other peers and used with those that announce the same.
@@ -104,7 +101,6 @@ impl Default for ProtocolConfig {
             rows: None,
             fetch_bytes_max: 72 * 1024 * 1024,
             retention: RetentionSection::default(),
-            next_retention_age: None,
             durable: true,
             codings: Codings::ALL,
             // docs/internals/encoding.md. Guess: gossip spreads a record in a second, and the exchange
@@ -126,11 +122,8 @@ impl Default for ProtocolConfig {
 impl ProtocolConfig {
     /// How long a peer with this configuration keeps transactions.
     pub fn keeping(&self) -> Keeping {
-        // A shorter age that still waits is announced already, so that no peer relies on the longer one.
-        let waiting_age = self.next_retention_age.map(|(_, age)| age);
-        let age = waiting_age.or(self.retention.age);
         Keeping {
-            age: age.map(|age| Duration::from_secs(age.as_secs())),
+            age: self.retention.age.map(|age| Duration::from_secs(age.as_secs())),
             bytes: self.retention.bytes,
             private_age: self.retention.private_age.map(|age| Duration::from_secs(age.as_secs())),
             is_volatile: !self.durable,

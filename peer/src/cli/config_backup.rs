@@ -2,6 +2,7 @@
 //! to a bucket.
 
 use std::path::Path;
+use std::time::Duration;
 
 use sorcha_backup::ConfiguredBackup;
 use sorcha_cli::escape::shell_word;
@@ -10,29 +11,54 @@ use sorcha_settings::{BackupSection, Config};
 
 use super::account::{Access, Account};
 use super::membership::{DropIn, find_backup_drop_in, find_unhiding_setting, has_service};
-use super::referenced_files::Findings;
+use super::referenced_files::{Findings, run_within};
+
+/// How long the backup's files may take to answer. Guess: a share that works answers within a second.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Adds what would make the backup fail. Returns the drop-in that systemd's service lacks for it.
 pub(super) fn check(config: &Config, findings: &mut Findings) -> Option<DropIn> {
-    let settings = &config.backup;
-    let backup = ConfiguredBackup::parse(settings)
+    let backup = ConfiguredBackup::parse(&config.backup)
         .map_err(|failure| findings.faults.push(failure.to_string()))
         .ok()
         .flatten()?;
+    if config.backup.key_file.is_none() && !config.backup.is_key_waived {
+        findings.missing.push(
+            "backup.keyFile: it is missing, so the peer only continues an existing backup: set it to a file from `backup key`, or to none for plain text"
+                .to_owned(),
+        );
+    }
+    let drop_in =
+        backup.directory().and_then(|directory| find_backup_drop_in(&directory, &config.state.directory));
+    let config = config.clone();
+    if let Some(found) = run_within(TIMEOUT, move || check_files(&config, &backup)) {
+        findings.faults.extend(found.faults);
+        findings.missing.extend(found.missing);
+    } else {
+        findings
+            .missing
+            .push("backup.to: the backup's directory or key does not answer: check its mount".to_owned());
+    }
+    drop_in
+}
+
+fn check_files(config: &Config, backup: &ConfiguredBackup) -> Findings {
+    let settings = &config.backup;
+    let mut findings = Findings::default();
     let account = Account::of_directory(&config.state.directory);
-    let mut checker = Checker { findings, account, is_own_machine: config.state.directory.exists() };
+    let mut checker =
+        Checker { findings: &mut findings, account, is_own_machine: config.state.directory.exists() };
     if let Some(file) = &settings.key_file
         && checker.check_readable("backup.keyFile", file)
         && let Err(failure) = backup.check_keys()
     {
         checker.findings.faults.push(format!("backup.keyFile: {failure}"));
     }
-    let Some(directory) = backup.directory() else {
-        checker.check_credentials(settings, &backup);
-        return None;
-    };
-    checker.check_directory(&directory);
-    find_backup_drop_in(&directory)
+    match backup.directory() {
+        Some(directory) => checker.check_directory(&directory),
+        None => checker.check_credentials(settings, backup),
+    }
+    findings
 }
 
 struct Checker<'a> {

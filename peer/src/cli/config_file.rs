@@ -33,7 +33,7 @@ pub(super) fn load(file: &Path, name: Option<&str>, mode: Mode) -> Result<Loaded
 /// The configuration in a regular file, if it is valid. A pipe is left alone, because the command may still
 /// have to read it.
 pub(super) fn peek(file: &Path) -> Option<Config> {
-    file.is_file().then(|| load(file, None, Mode::Run))?.ok().map(|loaded| loaded.config)
+    file.is_file().then(|| load(file, None, Mode::Lenient))?.ok().map(|loaded| loaded.config)
 }
 
 /// As [`load`], with the SHA-256 of the file as it was read.
@@ -44,11 +44,9 @@ pub(super) fn load_with_digest(
 ) -> Result<(LoadedConfig, [u8; 32]), Failure> {
     let shown = file.display();
     let bytes = read_input(file).map_err(|error| {
-        let name = match mode {
-            Mode::Run => "with `--config FILE`, or as in `config show FILE`",
-            Mode::Check => "after `config check`",
-        };
-        Failure::Usage(format!("{error}; name the configuration file {name}"))
+        Failure::Usage(format!(
+            "{error}; name the configuration file with `--config FILE`, or after `config check`"
+        ))
     })?;
     if bytes.len() > FILE_BYTES_MAX {
         return Err(Failure::Usage(format!(
@@ -56,21 +54,27 @@ pub(super) fn load_with_digest(
         )));
     }
     let yaml = decode_text(&bytes).map_err(|error| Failure::Usage(format!("{shown}: {error}")))?;
-    let mut loaded = sorcha_config::load(&yaml, &surroundings(name), mode).map_err(|problems| {
-        let lines: Vec<_> = problems.iter().map(|problem| format!("{shown}: {problem}")).collect();
-        Failure::Usage(lines.join("\n"))
-    })?;
+    let mut loaded = sorcha_config::load(&yaml, &surroundings(name), mode)
+        .map_err(|problems| refuse(file, problems.iter()))?;
     if let Some(raw) = std::env::var_os(STATE_DIRECTORY) {
         find_store(&mut loaded, Path::new(&raw));
     }
-    warn_of_foreign_paths(&mut loaded);
-    loaded.warnings.extend(unreadable_variables());
+    let mut slips = [find_foreign_paths(&loaded), find_undialable_addresses(&loaded)].concat();
+    slips.extend(unreadable_variables());
     if let Some(message) = referenced_files::misnamed_denied_file(file) {
-        loaded.warnings.push(Problem { key: String::new(), message, origin: Origin::Nowhere });
+        slips.push(Problem { key: String::new(), message, origin: Origin::Nowhere });
     }
-    warn_of_undialable_addresses(&mut loaded);
+    if loaded.mode == Mode::Strict && !slips.is_empty() {
+        return Err(refuse(file, slips.iter()));
+    }
+    loaded.warnings.extend(slips);
     tls_directory::resolve(&mut loaded);
     Ok((loaded, Sha256::digest(&bytes).into()))
+}
+
+fn refuse<'a>(file: &Path, problems: impl Iterator<Item = &'a Problem>) -> Failure {
+    let lines: Vec<_> = problems.map(|problem| format!("{}: {problem}", file.display())).collect();
+    Failure::Usage(lines.join("\n"))
 }
 
 /// Whether `host:port` names no machine, as `0.0.0.0`, which is an address for listening.
@@ -81,22 +85,23 @@ pub(super) fn is_undialable(address: &str) -> bool {
     address.parse::<SocketAddr>().is_ok_and(|address| is_no_machine(address.ip().to_canonical()))
 }
 
-fn warn_of_undialable_addresses(loaded: &mut LoadedConfig) {
-    let Some(setting) = loaded.settings.iter().find(|setting| setting.key == "advertise") else { return };
-    for address in loaded.config.advertise.iter().filter(|address| is_undialable(address)) {
-        let message = format!(
+fn find_undialable_addresses(loaded: &LoadedConfig) -> Vec<Problem> {
+    let Some(setting) = loaded.settings.iter().find(|setting| setting.key == "advertise") else {
+        return Vec::new();
+    };
+    let describe = |address: &String| Problem {
+        key: setting.key.to_owned(),
+        message: format!(
             "no other machine can dial {address}: write this machine's name or its address in the network, or remove the entry"
-        );
-        loaded.warnings.push(Problem {
-            key: setting.key.to_owned(),
-            message,
-            origin: setting.origin.clone(),
-        });
-    }
+        ),
+        origin: setting.origin.clone(),
+    };
+    loaded.config.advertise.iter().filter(|address| is_undialable(address)).map(describe).collect()
 }
 
-/// Warns of a path that only a shell or Windows understands, which is a relative path here.
-fn warn_of_foreign_paths(loaded: &mut LoadedConfig) {
+/// The paths that only a shell or Windows understands, which are relative paths here.
+fn find_foreign_paths(loaded: &LoadedConfig) -> Vec<Problem> {
+    let mut problems = Vec::new();
     for setting in loaded.settings.iter().filter(|setting| is_path(setting.key)) {
         let path = setting.value.as_str();
         let is_drive = |path: &[u8]| path[0].is_ascii_alphabetic() && path[1] == b':' && path[2] == b'\\';
@@ -111,21 +116,19 @@ fn warn_of_foreign_paths(loaded: &mut LoadedConfig) {
         } else {
             continue;
         };
-        let there = absolute_path(Path::new(path));
-        let message = format!("{why}, so {} is used: write an absolute path", there.display());
-        loaded.warnings.push(Problem {
-            key: setting.key.to_owned(),
-            message,
-            origin: setting.origin.clone(),
-        });
+        let message = format!(
+            "{why}, so '{path}' is a relative path: write an absolute path, or ./{path} to keep the files that are there"
+        );
+        problems.push(Problem { key: setting.key.to_owned(), message, origin: setting.origin.clone() });
     }
+    problems
 }
 
-/// A warning for each of the peer's variables whose value is not UTF-8. They are ignored.
+/// A problem for each of the peer's variables whose value is not UTF-8.
 fn unreadable_variables() -> impl Iterator<Item = Problem> {
     std::env::vars_os().filter_map(|(key, value)| {
         let key = key.into_string().ok().filter(|key| is_read(key) && value.to_str().is_none())?;
-        let message = format!("{key} is ignored, because its value is not UTF-8: save it as UTF-8");
+        let message = format!("the value of {key} is not UTF-8: save it as UTF-8");
         Some(Problem { key: String::new(), message, origin: Origin::Nowhere })
     })
 }
@@ -185,7 +188,7 @@ pub(super) fn proxy_of_environment(uri: &SpiffeId) -> Result<Option<Proxy>, Fail
     let mut surroundings = surroundings(None);
     surroundings.environment.retain(|variable, _| variable.to_ascii_uppercase().contains("PROXY"));
     let yaml = format!("networkId: '{network}'\ntrustDomain: '{domain}'\nname: '{name}'\n");
-    let loaded = sorcha_config::load(&yaml, &surroundings, Mode::Run);
+    let loaded = sorcha_config::load(&yaml, &surroundings, Mode::Lenient);
     loaded.map(|loaded| loaded.config.proxy).map_err(|problems| Failure::Usage(problems.to_string()))
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn enrol(args: &EnrolArgs, console: &mut Console<'_>) -> Result
     let (directory, proxy) = if let Some(out) = &args.out {
         (out.clone(), proxy_of_environment(&token.uri)?)
     } else {
-        let config = load(&args.config, None, Mode::Run)?.config;
+        let config = load(&args.config, None, Mode::Lenient)?.config;
         check_identity(&config, &token)?;
         (config.tls.directory, config.proxy)
     };

@@ -163,6 +163,9 @@ fn start(config: Option<PathBuf>) -> Result<(), Failure> {
 }
 
 fn run_peer(config: &Path, name: Option<&str>) -> Result<(), Failure> {
-    let (loaded, sha256) = config_file::load_with_digest(config, name, sorcha_config::Mode::Run)?;
+    let (loaded, sha256) = config_file::load_with_digest(config, name, sorcha_config::Mode::Strict)?;
+    if loaded.mode == sorcha_config::Mode::Strict {
+        referenced_files::check_start(&loaded.config, config)?;
+    }
     crate::run::run(config, config == Path::new(FILE_DEFAULT), loaded, sha256)
 }

@@ -63,7 +63,7 @@ pub(super) async fn preflight(
         args.file.clone()
     };
     let mut checks = Checks::default();
-    match config_file::load(&file, args.name.as_deref(), Mode::Check) {
+    match config_file::load(&file, args.name.as_deref(), Mode::Strict) {
         Err(failure) => {
             for line in failure.to_string().lines() {
                 checks.fail("configuration", line);

@@ -1,9 +1,12 @@
 //! Checks the files that a peer reads beside its configuration and certificates, for `config check` and
 //! `preflight`: tokens, applications, proxy credentials, enrolment files, `partners` and the file `denied`,
-//! which lists banned and revoked peers.
+//! which lists banned and revoked peers. A starting peer repeats a part of these checks.
 
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::Duration;
 
+use sorcha_cli::Failure;
 use sorcha_config::{Config, DENIED_FILE, PARTNERS_FILE};
 use sorcha_peer_api::application_port::directory::{
     APPLICATIONS_FILE, check_applications, check_certificate,
@@ -20,11 +23,22 @@ use super::account::{Access, Account};
 /// The problems, each with the path of its file.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// The peer would refuse or ignore the file.
+    /// The peer would not start, or could not use the file.
     pub(super) faults: Vec<String>,
-    /// The file does not exist here, or the peer's user cannot open it. That may differ on the machine that
-    /// the configuration is for. Also the faulty lines in spite of which the peer starts.
+    /// The file does not exist here, which may differ on the machine that the configuration is for. Also the
+    /// doubts in spite of which the peer starts.
     pub(super) missing: Vec<String>,
+}
+
+/// Runs a check on its own thread, because a call to a lost network share may never return. `None` after the
+/// timeout.
+pub(super) fn run_within<T: Send + 'static>(
+    timeout: Duration,
+    check: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    let (sender, result) = mpsc::sync_channel(1);
+    std::thread::spawn(move || drop(sender.send(check())));
+    result.recv_timeout(timeout).ok()
 }
 
 struct Checker {
@@ -41,9 +55,7 @@ pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
     if configuration.as_os_str() != "-" {
         checker.check_access(configuration, Access::Read);
         let denied = configuration.with_file_name(DENIED_FILE);
-        let mut tolerated = None;
-        checker.check(&denied, None, |content| check_denied(content, config).map(|found| tolerated = found));
-        checker.warn(&denied, tolerated);
+        checker.check(&denied, None, |content| check_denied(content, config));
         let partners_file = configuration.with_file_name(PARTNERS_FILE);
         checker.warn(&partners_file, partners::find_faults(&partners_file));
         checker.check_access(&partners_file, Access::Read);
@@ -85,6 +97,20 @@ pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
         checker.check_access(&path, Access::Write);
     }
     checker.findings
+}
+
+/// Fails if `denied` has an invalid line, or a list of applications has an unknown key. Either may be a
+/// safeguard that the peer would lack. [`check`] finds these faults too.
+pub(super) fn check_start(config: &Config, configuration: &Path) -> Result<(), Failure> {
+    let refuse = |path: &Path, fault: String| Failure::Usage(format!("{}: {fault}", path.display()));
+    let denied = configuration.with_file_name(DENIED_FILE);
+    let content = files::read_optional(&denied).map_err(Failure::usage)?;
+    check_denied(&content, config).map_err(|fault| refuse(&denied, fault))?;
+    let listen = &config.listen;
+    let port_directory = listen.applications_directory.as_ref().filter(|_| listen.applications.is_some());
+    let of_port = port_directory.map(|directory| directory.join(APPLICATIONS_FILE));
+    let mut lists = listen.applications_file.iter().chain(&of_port);
+    lists.try_for_each(|list| applications::check_keys(list).map_err(|fault| refuse(list, fault)))
 }
 
 /// The files that the store opens for writing; damaged copies have longer names.
@@ -132,7 +158,7 @@ impl Checker {
     fn check_access(&mut self, path: &Path, access: Access) {
         if let Some(account) = self.account.filter(|account| path.exists() && account.is_denied(access, path))
         {
-            self.findings.missing.push(format!(
+            self.findings.faults.push(format!(
                 "{} cannot be opened by user {}, which owns state.directory: correct the owner or mode of the file and its directories",
                 path.display(),
                 account.user
@@ -171,19 +197,15 @@ pub(super) fn misnamed_denied_file(configuration: &Path) -> Option<String> {
         std::fs::read_dir(folder).ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let name = names.find(resembles_denied)?;
     Some(format!(
-        "{} is ignored: rename it to {DENIED_FILE} if it lists the peers to deny",
+        "the peer does not read {}: rename it to {DENIED_FILE}, or remove it",
         there.with_file_name(name).display()
     ))
 }
 
-/// Returns the faults in spite of which a peer starts.
-fn check_denied(content: &[u8], config: &Config) -> Result<Option<String>, String> {
+fn check_denied(content: &[u8], config: &Config) -> Result<(), String> {
     let own = SpiffeId::new(&config.trust_domain, &config.network_id, &config.name);
     let own = own.map_err(|error| error.to_string())?;
-    match Denied::parse(content, &own) {
-        Err(error) if !error.is_tolerable() => Err(error.to_string()),
-        tolerated => Ok(tolerated.err().map(|error| error.to_string())),
-    }
+    Denied::parse(content, &own).map(drop).map_err(|error| error.to_string())
 }
 
 fn check_token(content: &[u8]) -> Result<(), String> {

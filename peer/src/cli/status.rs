@@ -52,7 +52,7 @@ pub(super) async fn status(
     if options.is_typed("--peer") || options.is_typed("--api") {
         return Err(Failure::usage("--config selects the peer: leave out --peer and --api"));
     }
-    let options = options.with_config(&config_file::load(file, None, Mode::Run)?.config);
+    let options = options.with_config(&config_file::load(file, None, Mode::Lenient)?.config);
     run(&options, args, console).await.map_err(|failure| advise_preflight(failure, file))
 }
 

@@ -46,7 +46,7 @@ pub(super) fn complete_config(mut file: Value, directory: &Path) -> Result<Loade
         file[section] = json!({"directory": directory.join(section).display().to_string()});
     }
     file["nat"] = json!({"detect": false, "answerStun": false, "portMapping": false});
-    sorcha_config::load(&file.to_string(), &Surroundings::default(), Mode::Check).map_err(Failure::usage)
+    sorcha_config::load(&file.to_string(), &Surroundings::default(), Mode::Strict).map_err(Failure::usage)
 }
 
 /// The CA's key is never stored, so no other peer can join, and the certificate cannot be renewed. It lasts

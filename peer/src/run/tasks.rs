@@ -46,10 +46,8 @@ impl BackgroundTasks {
     ) -> Self {
         let Parts { node, metrics, .. } = parts;
         let bans = spawn_essential("bans", parts.ban_file.clone().save_changes());
-        let mut abortable = vec![
-            spawn_certificates(config, parts, sources),
-            spawn_essential("reports", Arc::clone(reports).serve()),
-        ];
+        let mut abortable =
+            vec![spawn_certificates(parts, sources), spawn_essential("reports", Arc::clone(reports).serve())];
         abortable.extend(spawn_membership(config, parts, reports));
         abortable.extend(spawn_partners(config, file, parts));
         abortable.push(spawn_file_warnings(config, file, parts));
@@ -85,12 +83,11 @@ impl BackgroundTasks {
     }
 }
 
-fn spawn_certificates(config: &Config, parts: &Parts, sources: CertificateSources) -> JoinHandle<()> {
+fn spawn_certificates(parts: &Parts, sources: CertificateSources) -> JoinHandle<()> {
     let users = CertificateUsers {
         readiness: parts.readiness.clone(),
         transport: parts.transport.clone(),
         inputs: parts.completions.clone(),
-        state_directory: config.state.directory.clone(),
     };
     spawn_essential("certificates", maintain_certificates(Arc::clone(&parts.tls), sources, users))
 }

@@ -24,7 +24,7 @@ fn refused(yaml: &str, mode: Mode) -> String {
 
 #[test]
 fn the_least_file_takes_every_default() {
-    let loaded = load(LEAST, &Surroundings::default(), Mode::Check).unwrap();
+    let loaded = load(LEAST, &Surroundings::default(), Mode::Strict).unwrap();
     assert!(loaded.warnings.is_empty());
     let config = loaded.config;
     assert_eq!(config.uri(), "spiffe://example.org/net/alice");
@@ -64,7 +64,7 @@ fn the_least_file_takes_every_default() {
 #[test]
 fn lan_discovery_is_off_in_a_pod_unless_it_is_turned_on() {
     let is_on = |more: &str, variables: &[(&str, &str)]| {
-        let loaded = load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Check).unwrap();
+        let loaded = load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Strict).unwrap();
         assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
         loaded.config.discovery.lan
     };
@@ -192,7 +192,7 @@ fn a_file_built_in_memory_loads_with_the_given_values() {
 fn every_ipv4_address_takes_ipv6_too_where_a_file_asks_for_it() {
     let load = |listen: &str| {
         let file = format!("{LEAST}listen: {{{listen}}}\n");
-        let config = load(&file, &surroundings(&[]), Mode::Check).unwrap().config;
+        let config = load(&file, &surroundings(&[]), Mode::Strict).unwrap().config;
         [config.listen.peer, config.listen.admin].map(|address| address.to_string())
     };
     let everywhere = "peer: '0.0.0.0:7450', admin: '0.0.0.0:7452'";
@@ -204,7 +204,7 @@ fn every_ipv4_address_takes_ipv6_too_where_a_file_asks_for_it() {
 #[test]
 fn a_backup_needs_a_location_and_a_retention_with_its_unit() {
     let load_backup =
-        |fields: &str| load(&format!("{LEAST}backup: {{{fields}}}\n"), &surroundings(&[]), Mode::Run);
+        |fields: &str| load(&format!("{LEAST}backup: {{{fields}}}\n"), &surroundings(&[]), Mode::Lenient);
     let backup = load_backup("to: s3://bucket/ledger").unwrap().config.backup;
     assert_eq!((backup.to.as_deref(), backup.retention), (Some("s3://bucket/ledger"), None));
     assert_eq!(backup.erasure_delay, Duration::from_secs(7 * 86_400));
@@ -212,6 +212,9 @@ fn a_backup_needs_a_location_and_a_retention_with_its_unit() {
     assert!(forgotten.warnings[0].to_string().contains("backup.to is missing"));
     let off = load_backup("to: none, keyFile: backup.key").unwrap();
     assert!(off.config.backup.to.is_none() && off.warnings.is_empty());
+    assert!(
+        !backup.is_key_waived && load_backup("to: /mnt, keyFile: none").unwrap().config.backup.is_key_waived
+    );
     assert!(load_backup("to: /mnt/backup, retention: 365").unwrap_err().to_string().contains("out of range"));
 }
 
@@ -223,7 +226,7 @@ fn a_collector_is_an_address_without_tls() {
 }
 
 fn proxy_of(more: &str, variables: &[(&str, &str)]) -> Result<Option<Proxy>, String> {
-    let loaded = load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Check);
+    let loaded = load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Strict);
     loaded.map(|loaded| loaded.config.proxy).map_err(|problems| problems.to_string())
 }
 
@@ -286,7 +289,7 @@ fn the_proxy_of_the_environment_is_checked_beside_other_problems_but_not_in_plac
 fn an_invalid_entry_of_no_proxy_gives_a_warning() {
     let list = "localhost,192.168.*,\t[::1] <local>;/var/run/docker.sock,10.0.0.0/99,b c.test:x, d.test";
     let environment = surroundings(&[("HTTPS_PROXY", "\"http://p:1\""), ("NO_PROXY", list)]);
-    for mode in [Mode::Run, Mode::Check] {
+    for mode in [Mode::Lenient, Mode::Strict] {
         let loaded = load(LEAST, &environment, mode).unwrap();
         let proxy = loaded.config.proxy.unwrap();
         for address in ["192.168.7.7:1", "registry:1", "b:1", "x.d.test:1", "[::1]:1"] {
@@ -301,7 +304,7 @@ fn an_invalid_entry_of_no_proxy_gives_a_warning() {
         }
     }
     let strict =
-        load(&format!("{LEAST}proxy: {{except: [/var/run/docker.sock]}}\n"), &environment, Mode::Run);
+        load(&format!("{LEAST}proxy: {{except: [/var/run/docker.sock]}}\n"), &environment, Mode::Lenient);
     assert!(strict.unwrap_err().to_string().contains("proxy.except: '/var/run/docker.sock' is not"));
 }
 
@@ -317,7 +320,7 @@ fn a_wrong_value_is_refused_with_its_key_its_text_and_the_way_out() {
     /// `line` is appended to a good file as its fourth line.
     #[track_caller]
     fn check(line: &str, wanted: &str) {
-        let error = refused(&format!("{LEAST}{line}\n"), Mode::Run);
+        let error = refused(&format!("{LEAST}{line}\n"), Mode::Lenient);
         assert_eq!(error.lines().count(), 1, "{error}");
         assert!(error.contains(wanted), "\n{error}\nwanted: {wanted}");
         assert!(error.ends_with(" (line 4)"), "{error}");
@@ -411,7 +414,7 @@ fn a_wrong_value_is_refused_with_its_key_its_text_and_the_way_out() {
 fn an_invalid_name_is_refused_with_the_rule_for_names() {
     #[track_caller]
     fn check(yaml: &str, wanted: &str) {
-        let error = refused(yaml, Mode::Run);
+        let error = refused(yaml, Mode::Lenient);
         assert!(error.contains(wanted), "\n{error}\nwanted: {wanted}");
     }
     check("trustDomain: a\n", "networkId: it is missing: set it, or SORCHA_NETWORK_ID");
@@ -429,7 +432,7 @@ fn an_invalid_name_is_refused_with_the_rule_for_names() {
 #[test]
 fn all_problems_are_found_at_once_in_the_order_of_the_file() {
     let yaml = "networkId: Net\nlisten:\n  peer: '0.0.0.0:99999'\n  admin: here\nlimits:\n  linksMax: 0\nlog:\n  levle: info\n";
-    let error = refused(yaml, Mode::Check);
+    let error = refused(yaml, Mode::Strict);
     let keys: Vec<_> = error.lines().map(|line| line.split(':').next().unwrap()).collect();
     assert_eq!(
         keys,
@@ -445,9 +448,9 @@ fn an_unknown_key_warns_a_running_peer_and_fails_a_check() {
     #[track_caller]
     fn check(line: &str, wanted: &str) {
         let yaml = format!("{LEAST}{line}\n");
-        let loaded = load(&yaml, &surroundings(&[]), Mode::Run).unwrap();
+        let loaded = load(&yaml, &surroundings(&[]), Mode::Lenient).unwrap();
         assert_eq!(loaded.warnings.len(), 1);
-        let error = refused(&yaml, Mode::Check);
+        let error = refused(&yaml, Mode::Strict);
         assert_eq!(error, loaded.warnings[0].to_string());
         assert!(error.contains(wanted), "{error}");
     }
@@ -472,7 +475,7 @@ fn the_environment_overrides_the_file() {
         ("SORCHA_PEER_SERVICE_HOST", "10.0.0.1"),
         ("SITE", "other"),
     ];
-    let loaded = load(&yaml, &surroundings(&variables), Mode::Check).unwrap();
+    let loaded = load(&yaml, &surroundings(&variables), Mode::Strict).unwrap();
     assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
     let config = loaded.config;
     assert_eq!((config.site.as_str(), config.name.as_str()), ("env", "carol"));
@@ -480,23 +483,23 @@ fn the_environment_overrides_the_file() {
     assert_eq!((config.limits.links_max, config.discovery.refresh_interval), (5, Duration::from_secs(20)));
 
     let wrong = surroundings(&[("SORCHA_LIMITS_LINKS_MAX", "many"), ("SORCHA_LIMITS_LINK_MAX", "5")]);
-    let error = load(LEAST, &wrong, Mode::Run).unwrap_err().to_string();
+    let error = load(LEAST, &wrong, Mode::Lenient).unwrap_err().to_string();
     assert_eq!(
         error,
         "limits.linksMax: 'many' is not a whole number; write 1 to 65536 (from the environment's SORCHA_LIMITS_LINKS_MAX)"
     );
     let slip = surroundings(&[("SORCHA_LIMITS_LINK_MAX", "5")]);
-    let warnings = load(LEAST, &slip, Mode::Run).unwrap().warnings;
+    let warnings = load(LEAST, &slip, Mode::Lenient).unwrap().warnings;
     assert!(warnings[0].to_string().ends_with("did you mean SORCHA_LIMITS_LINKS_MAX?"), "{}", warnings[0]);
 }
 
 #[test]
 fn file_and_environment_take_the_same_spellings() {
     let yaml = "nat: {detect: No, answerStun: 0, portMapping: on}\nlog: {level: off, format: JSON}\nsite: no\n\
-        discovery: {refreshInterval: 600, heartbeatInterval: 10sec, forgetAfter: 0h2m0s}\nretention: {age: 90 days}\n\
+        discovery: {refreshInterval: 600s, heartbeatInterval: 10sec, forgetAfter: 0h2m0s}\nretention: {age: 90 days}\n\
         limits: {linksMax: 3.0, submissionsMax: '8', bodyBytesMax: 64 MB}\nlisten: {api: 'http://127.0.0.1:7451/'}\n\
         bootstrap: {addresses: ['http://a.test:1']}\n";
-    let of_file = load(&format!("{LEAST}{yaml}"), &surroundings(&[]), Mode::Check).unwrap().config;
+    let of_file = load(&format!("{LEAST}{yaml}"), &surroundings(&[]), Mode::Strict).unwrap().config;
     let variables = [
         ("SORCHA_NAT_DETECT", "False\n"),
         ("SORCHA_NAT_ANSWER_STUN", "\"off\""),
@@ -516,7 +519,7 @@ fn file_and_environment_take_the_same_spellings() {
         ("SORCHA_SHUTDOWN_DEADLINE", ""),
         ("SORCHA_STATE_DIRECTORY", "\"/var/lib/sorcha\""),
     ];
-    let of_environment = load(LEAST, &surroundings(&variables), Mode::Check).unwrap().config;
+    let of_environment = load(LEAST, &surroundings(&variables), Mode::Strict).unwrap().config;
     assert_eq!(of_file, of_environment);
     assert_eq!((of_file.discovery.refresh_interval, of_file.limits.links_max), (Duration::from_secs(600), 3));
     assert_eq!((of_file.site.as_str(), of_file.log.level.as_str()), ("no", "off"));
@@ -532,7 +535,11 @@ fn file_and_environment_take_the_same_spellings() {
 fn the_host_name_stands_in_for_a_name() {
     let yaml = "networkId: net\ntrustDomain: example.org\n";
     let with = |host: Option<&str>| {
-        load(yaml, &Surroundings { environment: BTreeMap::new(), host_name: host.map(Into::into) }, Mode::Run)
+        load(
+            yaml,
+            &Surroundings { environment: BTreeMap::new(), host_name: host.map(Into::into) },
+            Mode::Lenient,
+        )
     };
     assert_eq!(with(Some("Host-7.example")).unwrap().config.name, "host-7.example");
     let error = with(Some("host_7")).unwrap_err().to_string();
@@ -544,7 +551,7 @@ fn the_host_name_stands_in_for_a_name() {
 fn invalid_yaml_is_refused_with_its_line() {
     #[track_caller]
     fn check(yaml: &str, wanted: &str) {
-        let error = refused(yaml, Mode::Run);
+        let error = refused(yaml, Mode::Lenient);
         assert!(error.contains(wanted), "{error}");
     }
     check("networkId: [", "this is not YAML");
@@ -573,13 +580,13 @@ fn the_reference_page_is_current() {
 #[test]
 fn a_peer_holds_all_open_registers_or_those_that_are_listed() {
     let hold = |more: &str, variables: &[(&str, &str)]| {
-        load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Check).unwrap().config.registers.hold
+        load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Strict).unwrap().config.registers.hold
     };
     assert_eq!(hold("", &[]), ["*"]);
     assert_eq!(hold("", &[("SORCHA_REGISTERS_HOLD", "")]), ["*"]);
     assert_eq!(hold("registers: {hold: [news, prices]}", &[]), ["news", "prices"]);
     assert!(hold("registers: {hold: []}", &[]).is_empty());
     for (list, expected) in [("['*', news]", "stands for all"), ("['news-*']", "is a pattern")] {
-        assert!(refused(&format!("{LEAST}registers: {{hold: {list}}}"), Mode::Check).contains(expected));
+        assert!(refused(&format!("{LEAST}registers: {{hold: {list}}}"), Mode::Strict).contains(expected));
     }
 }

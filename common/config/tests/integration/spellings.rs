@@ -11,7 +11,13 @@ fn loaded(yaml: &str, variables: &[(&str, &str)]) -> LoadedConfig {
     let environment: BTreeMap<String, String> =
         variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let surroundings = Surroundings { environment, host_name: None };
-    load(yaml, &surroundings, Mode::Check).unwrap_or_else(|error| panic!("{error}\n{yaml}\n{variables:?}"))
+    load(yaml, &surroundings, Mode::Strict).unwrap_or_else(|error| panic!("{error}\n{yaml}\n{variables:?}"))
+}
+
+fn refusal(yaml: &str, variables: &[(&str, &str)]) -> Option<String> {
+    let environment = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let surroundings = Surroundings { environment: environment.collect(), host_name: None };
+    load(yaml, &surroundings, Mode::Strict).err().map(|problems| problems.to_string())
 }
 
 fn file(more: &str) -> Config {
@@ -131,7 +137,7 @@ fn a_comment_that_may_be_part_of_a_path_gives_a_warning() {
 }
 
 #[test]
-fn a_misspelt_variable_gives_a_warning_with_a_suggestion() {
+fn a_misspelt_variable_is_refused_with_a_suggestion() {
     for (name, value, meant) in [
         ("SORCHA_STATE_DIR", "/srv", Some("SORCHA_STATE_DIRECTORY")),
         ("sorcha_name", "bob", Some("SORCHA_NAME")),
@@ -140,11 +146,14 @@ fn a_misspelt_variable_gives_a_warning_with_a_suggestion() {
         ("SORCHA_LISTEN_PEER_ADDRESS", "a:1", Some("SORCHA_LISTEN_PEER")),
         ("SORCHA_PEER_SERVICE_HOST", "10.0.0.1", None),
         ("SORCHA_LISTEN_PORT_7450_TCP", "tcp://10.0.0.1:7450", None),
+        ("SORCHA_SITE_PORT_80_TCP_ADDR", "10.0.0.1", None),
+        ("SORCHA_HOME", "/opt", None),
+        ("SORCHA_REGISTER", "orders", None),
+        ("SORCHA_REGISTERS_ONLYLISTED", "true", Some("SORCHA_REGISTERS_ONLY_LISTED")),
         ("SORCHA_NAMESPACE", "a", None),
         ("SORCHA_PEER", "127.0.0.1:7451", None),
     ] {
-        let warnings = loaded(LEAST, &[(name, value)]).warnings;
-        let warning = warnings.first().map(ToString::to_string);
+        let warning = refusal(LEAST, &[(name, value)]);
         let is_right = match meant {
             Some(meant) => {
                 warning.as_ref().is_some_and(|warning| warning.ends_with(&format!("did you mean {meant}?")))
@@ -156,10 +165,12 @@ fn a_misspelt_variable_gives_a_warning_with_a_suggestion() {
 }
 
 #[test]
-fn a_doubtful_value_keeps_its_meaning_and_gets_a_warning() {
+fn a_value_that_is_probably_a_mistake_is_refused_with_its_cure() {
     for (more, expected) in [
-        ("retention: {age: 90}", "retention.age: '90' has no unit, so it means 90 seconds"),
-        ("retention: {age: 6m}", "retention.age: '6m' keeps data for less than an hour"),
+        ("retention: {age: 90}", "retention.age: '90' has no unit: write 90d for days"),
+        ("retention: {age: 30}", "retention.age: '30' has no unit"),
+        ("backup: {keyFile: backup.key}", "backup.to is missing"),
+        ("retention: {age: 6m}", "retention.age: '6m' may be minutes or months"),
         ("retention: {idempotencyKeys: '72'}", "'72' has no unit"),
         ("discovery: {refreshInterval: 15.0}", "'15' has no unit"),
         ("registers: {hold: all}", "registers.hold: 'all' means the one register"),
@@ -169,16 +180,28 @@ fn a_doubtful_value_keeps_its_meaning_and_gets_a_warning() {
             "contains characters that were corrupted by a change of encoding",
         ),
     ] {
-        let warnings = loaded(&format!("{LEAST}{more}\n"), &[]).warnings;
-        assert!(warnings.len() == 1 && warnings[0].to_string().contains(expected), "{more}: {warnings:?}");
+        let refused = refusal(&format!("{LEAST}{more}\n"), &[]).expect(more);
+        assert!(refused.lines().count() == 1 && refused.contains(expected), "{more}: {refused}");
     }
-    assert_eq!(file("retention: {age: 90}"), file("retention: {age: 90s}"));
-    assert_eq!(loaded(LEAST, &[("SORCHA_RETENTION_AGE", "6m")]).warnings.len(), 1);
-    assert_eq!(loaded(LEAST, &[("SORCHA_RETENTION_AGE", "90")]).warnings.len(), 1);
+    for age in ["6m", "90"] {
+        assert!(refusal(LEAST, &[("SORCHA_RETENTION_AGE", age)]).is_some(), "{age}");
+    }
     assert_eq!(
-        loaded(&format!("{LEAST}shutdown: {{deadline: 30}}\nretention: {{age: 7200s}}\n"), &[]).warnings,
+        loaded(&format!("{LEAST}shutdown: {{deadline: 30}}\nretention: {{age: 60s}}\n"), &[]).warnings,
         []
     );
+}
+
+#[test]
+fn only_the_file_of_an_operator_in_a_pod_may_have_slips() {
+    let in_pod = [(sorcha_config::POD_VARIABLE, "10.96.0.1")];
+    let with_seed = |seed: &str| {
+        format!("{LEAST}bootstrap: {{addresses: ['{seed}:7450']}}\nretention: {{age: 1m}}\nlater: true\n")
+    };
+    let generated = with_seed("net-peers-0.net-peers.shop.svc");
+    assert_eq!(loaded(&generated, &in_pod).warnings.len(), 2);
+    assert!(refusal(&generated, &[]).is_some());
+    assert!(refusal(&with_seed("sorcha.shop.svc"), &in_pod).is_some());
 }
 
 #[test]
@@ -190,7 +213,7 @@ fn an_ambiguous_value_is_refused_with_its_line() {
         ("---\nnetworkId: other", "a second document begins after '---'"),
         ("listen:\n\tpeer: '[::]:1'", "indent with spaces (line 5)"),
     ] {
-        let error = load(&format!("{LEAST}{more}\n"), &Surroundings::default(), Mode::Run);
+        let error = load(&format!("{LEAST}{more}\n"), &Surroundings::default(), Mode::Lenient);
         let error = error.expect_err(more).to_string();
         assert!(error.contains(expected), "{error}");
     }

@@ -37,8 +37,9 @@ pub(super) fn read_next_step(
 ) -> Vec<Remedy> {
     let command = parse_command(find_peer(step).unwrap_or(peer), command);
     match code {
-        "TooFewIssuers" | "AuthorityEnds" | "PeerDrained" | "CursorStuck" | "RemovalUnfinished"
-        | "RetentionWaits" => command.into_iter().collect(),
+        "TooFewIssuers" | "AuthorityEnds" | "PeerDrained" | "CursorStuck" | "RemovalUnfinished" => {
+            command.into_iter().collect()
+        }
         "DiskDamaged" if step.contains("before you restart") => Vec::new(),
         "DiskDamaged" | "TransactionsMissed" => command.into_iter().chain([Remedy::Restart(peer)]).collect(),
         "PeerRemoved" if step.contains("join with a new invitation") => vec![Remedy::JoinAgain(peer)],

@@ -136,8 +136,6 @@ impl<'a, 'w> Repair<'a, 'w> {
                 message.contains("keeps data for less than an hour") || message.contains("is not encrypted")
             }
             "CursorParked" => true,
-            // An upgraded peer takes the short retention for new if the release has not run it yet.
-            "RetentionWaits" => problem["subject"] == peer.name(),
             // Only time ends these problems.
             "ClockWrong" | "TransactionsNotDelivered"
                 if message.contains("dated more than 5 minutes ahead") =>

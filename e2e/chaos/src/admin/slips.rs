@@ -3,47 +3,29 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Duration;
 
 use anyhow::Result;
 use serde_json::Value;
 use sorcha_e2e::client::{items, text};
-use sorcha_e2e::wait;
 
-use super::roles;
 use super::terminal::Terminal;
 use crate::cast::{Firm, Peer, Register};
 use crate::journal::{Ack, Event, Outcome, Submission};
 use crate::marker;
 
-/// How long the status may take to show a problem that "appears at once" (guess).
-const PROBLEM_WAIT: Duration = Duration::from_secs(20);
 /// The commands of one step with dry runs (guess: they take a few seconds).
 const DRY_RUNS_PER_STEP: usize = 5;
 
-/// Sets a retention of 60 seconds from a script. The retention must wait, and the status must say so.
+/// Sets a retention of `60` from a script. The command must refuse it.
 pub(super) fn mistype_retention(terminal: Terminal<'_>, at: Peer, register: Register) -> Result<()> {
-    if roles::show_register(terminal, at, register)["transactions"].as_u64().unwrap_or(0) == 0 {
-        terminal.journal.record(Event::Note(format!("{at} has no transaction of {register} to protect")));
+    if terminal.world.machine(at).is_released() {
+        terminal.journal.record(Event::Note(format!("{at} runs a release, which accepts that retention")));
         return Ok(());
     }
     let began_ms = terminal.journal.now_ms();
     let line = format!("sorcha-peer register set {register} --retention-age 60");
-    if terminal.run(at, &line)?.code != Some(0) {
-        return Ok(());
-    }
-    let is_reported = || {
-        let list = terminal.get(at, "/v1/problems");
-        items(&list["problems"]).iter().any(|problem| problem["code"] == "RetentionWaits").then_some(())
-    };
-    let harm = if roles::show_register(terminal, at, register)["retentionAgeMs"].as_u64() > Some(0) {
-        Some("takes effect at once")
-    } else {
-        wait::until("the status warns", PROBLEM_WAIT, is_reported)
-            .err()
-            .map(|_| "causes no problem in the status")
-    };
-    record_slip(terminal, at, began_ms, line, harm.map(str::to_owned));
+    let harm = (terminal.run(at, &line)?.code == Some(0)).then(|| "is accepted".to_owned());
+    record_slip(terminal, at, began_ms, line, harm);
     Ok(())
 }
 
@@ -130,7 +112,7 @@ fn list_destructive_commands(terminal: Terminal<'_>, at: Peer, register: Registe
     // The operator manages the bank's members and its register.
     if at.firm() == Firm::Acme {
         commands.extend([
-            format!("sorcha-peer register set {name} --retention-age 60"),
+            format!("sorcha-peer register set {name} --retention-age 60s"),
             format!("sorcha-peer register add {name} {}", Peer::Shop2),
             format!("sorcha-peer register remove {name} {member} --force"),
             format!("sorcha-peer register recover {name} --force"),

@@ -149,11 +149,8 @@ fn excuse_expired_copy(
     ageing: Period,
 ) -> Option<Excuse> {
     let life = order.life_until(ageing.to_ms);
-    let retention_waits = peer.retention_waits_ms.iter().any(|at_ms| ageing.contains(*at_ms));
     if !facts.was_undisturbed(order.firm, ageing) {
         Some("the network was disturbed")
-    } else if retention_waits && peer.ran_release(Period::new(0, ageing.to_ms)) {
-        Some("upgraded before the short retention had run")
     } else if facts.week_passed(ageing.with_lead(age_ms)) {
         Some("the clocks have just jumped")
     } else if facts.origins(order).any(|origin| origin.clock_ahead_ms(life) > 0) {

@@ -233,11 +233,8 @@ fn excuse_remaining(facts: &Facts, peer: &PeerFacts, at_ms: u64, problem: &Probl
     }
     match problem.code.as_str() {
         "CursorParked" => Some("some orders always fail"),
-        "ConfigFaulty" if problem.text.contains("less than an hour") => {
+        "ConfigFaulty" if problem.text.contains("less than an hour") && peer.ran_release(so_far) => {
             Some("the retention is short on purpose")
-        }
-        "RetentionWaits" if problem.subject == peer.name && peer.ran_release(so_far) => {
-            Some("upgraded before the short retention had run")
         }
         "ConfigFaulty" if problem.text.contains("is not encrypted") => {
             Some("the backup is searchable on purpose")

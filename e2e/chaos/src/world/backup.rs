@@ -47,6 +47,8 @@ impl Backup {
         service.arg(layout.program(Peer::BACKED_UP)).args(["backup", "write", "--follow"]);
         service.arg(format!("--every={}s", BACKUP_INTERVAL.as_secs()));
         service.arg(format!("--erasure-delay={}s", ERASURE_DELAY.as_secs())).arg(folder.join(LOCATION));
+        // A release would read `none` as a path.
+        service.args((!machine.is_released()).then_some("--key-file=none"));
         [LOCATION, BENEATH_MOUNT].iter().try_for_each(|name| fs::create_dir_all(folder.join(name)))?;
         let volume = SmallDisk::mount(&folder.join(LOCATION), VOLUME_MEGABYTES)
             .context("cannot mount the backup's volume")?;

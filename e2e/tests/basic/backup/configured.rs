@@ -84,6 +84,45 @@ fn config_check_reports_an_unusable_key_and_prints_the_drop_in() -> anyhow::Resu
     ensure!(invalid.code == Some(2) && invalid.err.contains("has no valid key"), "{invalid:?}");
     std::fs::write(&key_file, "01".repeat(32))?;
     let shown = check()?.ok()?.text();
-    ensure!(shown.contains("\n[Service]\nReadWritePaths=\"-/mnt/100%% safe\"\n"), "{shown}");
+    ensure!(shown.contains("\n[Service]\nProtectSystem=full\n\n"), "{shown}");
+    ensure!(!shown.contains("/mnt"), "the start would depend on the location: {shown}");
     Ok(())
+}
+
+#[test]
+fn config_check_ends_although_a_file_of_the_backup_never_answers() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("first")?;
+    let key_file = peer.path().join("backup.key");
+    programs::run(std::process::Command::new("mkfifo").arg(&key_file))?.ok()?;
+    peer.configure(&format!("backup: {{to: /mnt/backup, keyFile: {}}}\n", key_file.display()))?;
+    let checked = programs::peer(&["config", "check", &peer.config_file().display().to_string()])?.ok()?;
+    ensure!(checked.err.contains("does not answer"), "{checked:?}");
+    Ok(())
+}
+
+#[test]
+fn a_new_backup_needs_a_key_or_none_and_an_existing_one_continues() -> anyhow::Result<()> {
+    let location = Location::directory()?;
+    let address = location.address();
+    let peer = &Solo::prepare("first")?;
+    let start = |key: &str| {
+        peer.configure(&format!("backup: {{to: {address}, every: 1s{key}}}\n"))?;
+        peer.start()
+    };
+    let running = start("")?;
+    submit(peer, "news", b"1")?;
+    let problem = await_failure(peer)?;
+    ensure!(text(&problem["message"]).contains("needs a key: set backup.keyFile"), "{problem}");
+    let refused = peer.cli(&["backup", "write", &address])?;
+    ensure!(refused.code == Some(4) && refused.err.contains("set --key-file"), "{refused:?}");
+    ensure!(location.read_all()?.is_empty());
+    running.stop()?;
+
+    let running = start(", keyFile: none")?;
+    await_backup(peer, 1)?;
+    running.stop()?;
+
+    let _running = start("")?;
+    submit(peer, "news", b"2")?;
+    await_backup(peer, 2)
 }

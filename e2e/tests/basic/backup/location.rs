@@ -57,10 +57,13 @@ impl Location {
         command
     }
 
-    /// `sorcha-peer --api PEER backup VERB LOCATION ARGS`.
+    /// `sorcha-peer --api PEER backup VERB LOCATION ARGS`. Without a key, `write` writes plain text.
     pub(crate) fn command(&self, peer: &Solo, verb: &str, args: &[&str]) -> Command {
         let mut command = self.program();
         command.args(["--api", &peer.api(), "backup", verb, &self.address()]).args(args);
+        if verb == "write" && !args.iter().any(|arg| arg.starts_with("--key-file")) {
+            command.arg("--key-file=none");
+        }
         command
     }
 

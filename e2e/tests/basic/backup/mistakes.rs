@@ -108,6 +108,7 @@ fn a_bundle_of_many_roots_is_accepted() -> anyhow::Result<()> {
     std::fs::write(&bundle, std::fs::read(peer.path().join("tls/ca.crt"))?.repeat(150))?;
     let mut write = location.program();
     write.env("AWS_CA_BUNDLE", bundle).args(["--api", &peer.api(), "backup", "write", &location.address()]);
+    write.arg("--key-file=none");
     Worker::start(&write)?.finish(SOON)?.ok().map(drop)
 }
 

@@ -93,7 +93,7 @@ fn a_restore_gives_an_old_archive_the_later_roots_and_removals() -> anyhow::Resu
     let Offices { office, running, code_file, .. } = Offices::start()?;
     let backup = path_of(&office, "backup");
     manage(&office, &["remove", "laptop", "--code-file", &code_file])?.ok()?;
-    office.cli(&["backup", "write", &backup])?.ok()?;
+    office.cli(&["backup", "write", &backup, "--key-file=none"])?.ok()?;
     drop(running);
     fs::remove_dir_all(office.state())?;
     fs::rename(office.path().join("archive"), office.state())?;
@@ -181,10 +181,10 @@ fn a_drill_refuses_what_the_recovery_refuses() -> anyhow::Result<()> {
     // The laptop does not learn of its removal, and its own backup has what it signs afterwards.
     manage(&office, &["remove", "laptop"])?.ok()?;
     submit(&laptop, "news", b"after its removal")?;
-    laptop.cli(&["backup", "write", &backup])?.ok()?;
+    laptop.cli(&["backup", "write", &backup, "--key-file=none"])?.ok()?;
     drop(laptop_process);
     let running = office.start()?;
-    office.cli(&["backup", "write", &backup])?.ok()?;
+    office.cli(&["backup", "write", &backup, "--key-file=none"])?.ok()?;
     drop(running);
     wipe(&office)?;
 
@@ -206,7 +206,7 @@ fn recover_reports_a_lost_journal_before_the_confirmation() -> anyhow::Result<()
     let running = office.start()?;
     let backup = path_of(&office, "backup");
     submit(&office, "news", b"open")?;
-    office.cli(&["backup", "write", &backup])?.ok()?;
+    office.cli(&["backup", "write", &backup, "--key-file=none"])?.ok()?;
     drop(running);
     wipe(&office)?;
     for series in fs::read_dir(office.path().join("backup/series"))? {
@@ -227,7 +227,7 @@ fn a_recovery_beside_a_living_issuer_is_warned_of_and_previews_change_nothing() 
     let (laptop, _laptop_process) = join(&office, "laptop")?;
     await_member(&office, "laptop", "connected")?;
     let backup = path_of(&office, "backup");
-    office.cli(&["backup", "write", &backup])?.ok()?;
+    office.cli(&["backup", "write", &backup, "--key-file=none"])?.ok()?;
 
     let config = path_of(&office, "spare.yaml");
     let state = path_of(&office, "spare");

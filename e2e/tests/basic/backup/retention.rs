@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_answer, await_count, items, run_register_command, submit};
+use sorcha_e2e::client::{await_answer, await_count, run_register_command, submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{certify, configure, network, start_linked};
@@ -41,16 +41,10 @@ fn after_a_wrong_retention_is_corrected_include_expired_brings_the_transactions_
     running.into_iter().try_for_each(|running| running.stop().map(drop))?;
 
     // The shortest age. A peer removes nothing by age until its clock has run so long without a jump.
-    configure(&peers, "retention: {age: 1m}\n")?;
-    // Both retentions wait for an hour, which passes while the peers are stopped.
-    let running = start_linked(peers)?;
-    run_register_command(first, &["set", ORDERS, "--retention-age", "1m"])?;
-    await_answer(first, "/v1/problems", |list| {
-        items(&list["problems"]).iter().filter(|problem| problem["code"] == "RetentionWaits").count() == 2
-    })?;
-    running.into_iter().try_for_each(|running| running.stop().map(drop))?;
+    configure(&peers, "retention: {age: 60s}\n")?;
     clock.set(0)?;
     let running = start_linked(peers)?;
+    run_register_command(first, &["set", ORDERS, "--retention-age", "60s", "--yes"])?;
     std::thread::sleep(Duration::from_secs(60));
     peers.iter().try_for_each(|peer| await_count(peer, 0))?;
     location.back_up(first, &[])?;
@@ -116,7 +110,7 @@ fn a_backup_deletes_a_transaction_only_when_its_retention_has_passed_since_the_p
     ensure!(preview.contains("delete up to 2 transactions"), "{preview}");
     let noticed = Instant::now();
     for _ in 0..2 {
-        location.back_up(first, &["--retention=10m"])?;
+        location.back_up(first, &["--retention=600s"])?;
     }
     assert_eq!(location.ensure_whole()?, 3, "they are older than ten minutes, and were removed just now");
     let writer = location.follow(first, &["--retention=3s"])?;

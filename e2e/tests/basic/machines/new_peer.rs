@@ -120,9 +120,11 @@ fn an_address_that_no_other_machine_can_dial_is_not_promised() -> anyhow::Result
     init(directory.path(), "", "192.0.2.7")?;
     let config = directory.path().join("etc/sorcha/peer.yaml");
     std::fs::write(&config, std::fs::read_to_string(&config)?.replace("192.0.2.7", "0.0.0.0"))?;
-    let checked =
-        programs::run(programs::command("sorcha-peer").args(["config", "check"]).arg(config))?.ok()?;
-    ensure!(checked.err.contains("no other machine can dial 0.0.0.0:7450"), "{checked:?}");
+    let checked = programs::run(programs::command("sorcha-peer").args(["config", "check"]).arg(config))?;
+    ensure!(
+        checked.code == Some(2) && checked.err.contains("no other machine can dial 0.0.0.0:7450"),
+        "{checked:?}"
+    );
     Ok(())
 }
 

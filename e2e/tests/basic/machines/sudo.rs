@@ -48,7 +48,7 @@ fn what_root_adds_to_the_backup_of_a_user_belongs_to_that_user() -> anyhow::Resu
     chown(&backup, Some(SERVICE), Some(SERVICE))?;
     let _running = peer.start()?;
     peer.submit("kept")?.ok()?;
-    peer.cli(&["backup", "write", &backup.display().to_string()])?.ok()?;
+    peer.cli(&["backup", "write", &backup.display().to_string(), "--key-file=none"])?.ok()?;
     expect_owned(&backup, "a backup")
 }
 
@@ -109,18 +109,18 @@ fn a_check_under_sudo_names_the_files_that_the_peers_user_cannot_open() -> anyho
         skip!("machines::sudo_check", reason);
     }
     let peer = peer_of_service()?;
-    let check = || {
-        programs::run(programs::command("sorcha-peer").args(["config", "check"]).arg(peer.config_file()))?
-            .ok()
-    };
-    ensure!(check()?.err.is_empty(), "{}", check()?.err);
+    let check =
+        || programs::run(programs::command("sorcha-peer").args(["config", "check"]).arg(peer.config_file()));
+    ensure!(check()?.ok()?.err.is_empty(), "{}", check()?.err);
     let files = ["peer.yaml", "tls/tls.key", "state/store.redb", "state/store/tail"]
         .map(|name| peer.path().join(name));
     for file in &files {
         chown(file, Some(0), Some(0))?;
         std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o600))?;
     }
-    let warnings = check()?.err;
+    let refused = check()?;
+    ensure!(refused.code == Some(2), "{refused:?}");
+    let warnings = refused.err;
     for file in &files {
         ensure!(
             warnings.contains(&format!("{} cannot be opened by user {SERVICE}", file.display())),

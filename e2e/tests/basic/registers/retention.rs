@@ -20,7 +20,7 @@ fn a_member_that_was_off_neither_keeps_nor_brings_back_expired_transactions() ->
     absent_runs.stop()?;
 
     // The shortest retention is one minute.
-    run_register_command(owner, &["set", ORDERS, "--retention-age", "1m", "--yes"])?;
+    run_register_command(owner, &["set", ORDERS, "--retention-age", "60s", "--yes"])?;
     await_answer_within(owner, &format!("/v1/registers/{ORDERS}"), 3 * SOON, |known| {
         known["transactions"] == 0
     })?;
@@ -54,7 +54,7 @@ fn a_till_deletes_what_the_office_holds_and_fetches_only_recent_sales_after_a_re
     clock.set(-3600)?;
     certify(&clock, &[office, till])?;
     // The shortest age. A peer deletes nothing until its clock has run so long without a jump.
-    configure_till("1m")?;
+    configure_till("60s")?;
     let [_office_runs, till_runs] = start_linked([office, till])?;
     create(office, ORDERS, &[till])?;
     submit(till, &format!("{ORDERS}&ack=1"), b"an hour old")?;
@@ -66,7 +66,7 @@ fn a_till_deletes_what_the_office_holds_and_fetches_only_recent_sales_after_a_re
     let recent = submit(till, &format!("{ORDERS}&ack=1"), b"recent")?;
     till_runs.stop()?;
     std::fs::remove_dir_all(till.state())?;
-    configure_till("30m")?;
+    configure_till("1800s")?;
     let _till_runs = till.start()?;
     await_register(till, ORDERS, |known| known["caughtUp"] == true && known["transactions"] != 0)?;
     let stored = stored_ids(till, ORDERS)?;

@@ -41,29 +41,23 @@ fn a_dry_run_gives_the_warnings_of_the_real_run() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_retention_without_a_unit_is_questioned_or_waits_until_it_is_called_off() -> anyhow::Result<()> {
+fn a_very_short_retention_needs_a_confirmation() -> anyhow::Result<()> {
     let peer = &Solo::prepare("owner")?;
-    let running = peer.start()?;
+    let _running = peer.start()?;
     run_register_command(peer, &["create", "wages"])?;
     submit(peer, WAGES, b"Ann")?;
     let age_ms = || anyhow::Ok(get(peer, &format!("/v1/registers/{WAGES}"))?["retentionAgeMs"].clone());
     let shown = run_register_command(peer, &["set", "wages", "--retention-age", "1y", "--dry-run"])?;
     ensure!(shown.contains("This would delete 0 transactions of register"), "{shown}");
-    let screen = answer(peer, "register set wages --retention-age 60", "n")?;
+    let screen = answer(peer, "register set wages --retention-age 60s", "n")?;
     ensure!(screen.contains("Continue?") && age_ms()? == 0, "{screen}");
 
-    let shown = run_register_command(peer, &["set", "wages", "--retention-age", "60"])?;
-    ensure!(shown.contains("will delete 1 transaction at"), "{shown}");
-    running.stop()?;
-    let _running = peer.start()?;
-    await_problem(peer, "RetentionWaits", true)?;
-    assert_eq!(age_ms()?, 0);
-    run_register_command(peer, &["set", "wages", "--retention-age", "none"])?;
-    await_problem(peer, "RetentionWaits", false)?;
+    let refused = peer.cli(&["register", "set", "wages", "--retention-age", "60s"])?;
+    ensure!(refused.code == Some(4) && refused.err.contains("--yes") && age_ms()? == 0, "{refused:?}");
 
-    answer(peer, "register set wages --retention-age 600", "y")?;
+    answer(peer, "register set wages --retention-age 600s", "y")?;
     assert_eq!(age_ms()?, 600_000);
-    run_register_command(peer, &["set", "wages", "--retention-age", "300", "--yes"])?;
+    run_register_command(peer, &["set", "wages", "--retention-age", "300s", "--yes"])?;
     assert_eq!(age_ms()?, 300_000);
     Ok(())
 }

@@ -15,7 +15,7 @@ use super::shell::{ensure_says, try_run};
 pub(super) fn the_volume_is_not_mounted(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
     let berlin = scenario.start(Solo::prepare("berlin")?)?;
     let location = berlin.path().join("volume/backup").display().to_string();
-    let back_up = || berlin.cli(&["backup", "write", &location]);
+    let back_up = || berlin.cli(&["backup", "write", "--key-file=none", &location]);
     ensure_says(&back_up()?.err, "does not exist")?;
     let problem = scenario.await_problem(&berlin, "BackupFails", &location)?;
 
@@ -29,7 +29,16 @@ pub(super) fn the_writer_has_died(scenario: &mut Scenario<'_>) -> anyhow::Result
     let berlin = scenario.start(Solo::prepare("berlin")?)?;
     let location = berlin.path().join("backup").display().to_string();
     let mut follow = programs::command("sorcha-peer");
-    follow.args(["--api", &berlin.api(), "backup", "write", &location, "--follow", "--every=1s"]);
+    follow.args([
+        "--api",
+        &berlin.api(),
+        "backup",
+        "write",
+        "--key-file=none",
+        &location,
+        "--follow",
+        "--every=1s",
+    ]);
     let writer = Worker::start(&follow)?;
     await_answer(&berlin, "/v1/status", |status| status["backup"]["completedUnixMs"].as_u64() > Some(0))?;
     drop(writer);
@@ -44,7 +53,7 @@ pub(super) fn a_pack_is_moved_away(scenario: &mut Scenario<'_>) -> anyhow::Resul
     let berlin = scenario.start(Solo::prepare("berlin")?)?;
     // The printed command has to quote this name.
     let location = berlin.path().join("nightly backup").display().to_string();
-    let back_up = || berlin.cli(&["backup", "write", &location]);
+    let back_up = || berlin.cli(&["backup", "write", "--key-file=none", &location]);
     submit(&berlin, "news", b"only in the backup")?;
     back_up()?.ok()?;
     // With its old disk, the peer would simply copy the transaction again.

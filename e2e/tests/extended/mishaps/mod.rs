@@ -68,7 +68,6 @@ const MISHAPS: &[(&str, Mishap)] = with_names![
     disks::the_disk_loses_the_only_copies,
     backups::the_volume_is_not_mounted,
     backups::a_pack_is_moved_away,
-    settings::minutes_are_meant_as_months,
     settings::a_line_of_partners_lacks_its_trust_domain,
 ];
 

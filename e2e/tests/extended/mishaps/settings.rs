@@ -22,18 +22,6 @@ pub(super) fn a_clock_is_slow(scenario: &mut Scenario<'_>) -> anyhow::Result<()>
     scenario.await_cure(&paris, &problem)
 }
 
-pub(super) fn minutes_are_meant_as_months(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
-    let berlin = Solo::prepare("berlin")?;
-    berlin.configure("retention: {age: 6m}\n")?;
-    let berlin = scenario.start(berlin)?;
-    let problem = scenario.await_problem(&berlin, "ConfigFaulty", "berlin")?;
-
-    ensure_says(&problem.step, "Correct it. If you change the configuration file itself, restart the peer")?;
-    berlin.configure("retention: {age: 4380h}\n")?;
-    scenario.restart(&berlin)?;
-    scenario.await_cure(&berlin, &problem)
-}
-
 pub(super) fn a_line_of_partners_lacks_its_trust_domain(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
     let berlin = Solo::prepare("berlin")?;
     let partner = Solo::prepare_in("partner.test", "rome")?;

@@ -62,7 +62,7 @@ fn set_up_backup(machine: &Machine) -> anyhow::Result<()> {
         "mkdir -p $(dirname {DROP_IN}); echo '{content}' >{DROP_IN}; systemctl daemon-reload; systemctl restart sorcha-peer"
     ))?;
     let shown = machine.shell("sorcha-peer config check")?;
-    ensure!(!shown.contains("ReadWritePaths"), "{shown}");
+    ensure!(!shown.contains(DROP_IN), "{shown}");
     Ok(())
 }
 

@@ -42,7 +42,7 @@ reasons! {
     TransactionsQuarantined: [TransactionsQuarantined, PartnerQuarantined],
     CertificateEnds: [NotRenewed],
     AuthorityEnds: [AuthorityEnds, ApplicationRootExpires],
-    RetentionWaits: [RetentionWaits],
+    ChangeStuck: [RetentionWaits],
     RegisterSingleHolder: [SingleHolder],
     RegisterConflict: [RegisterConflict],
     ConfigFaulty: [PatternWithoutMatch, PeersShareNode, VolumesDiffer],

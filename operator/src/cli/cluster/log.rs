@@ -39,13 +39,10 @@ pub(super) fn init(level: &str, format: LogFormat) -> Result<(), Failure> {
 }
 
 fn filter(level: &str) -> Result<EnvFilter, Failure> {
-    // Helm's values and 780105f accept every filter of `tracing-subscriber`, also a module without a level.
-    let directives = parse_log_filter(level).unwrap_or_else(|error| {
-        sorcha_cli::text::warn(&format!(
-            "--log-level: {error}. An unknown word is read as the name of a module, and then other modules may log nothing"
-        ));
-        level.to_owned()
-    });
+    // Helm passes an empty value on.
+    let level = if level.is_empty() { "info" } else { level };
+    let directives =
+        parse_log_filter(level).map_err(|error| Failure::Usage(format!("--log-level: {error}")))?;
     let directives: Vec<String> = directives.split(',').map(with_module_path).collect();
     // The operator logs failed requests itself. A filter can enable the logs of kube's crates.
     EnvFilter::try_new(format!("kube_client=off,kube_runtime=off,{}", directives.join(",")))
@@ -72,12 +69,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_word_names_a_module_and_an_unknown_level_of_a_module_is_refused() {
-        for accepted in ["verbose", "3", "", "info,kube_client"] {
-            assert!(filter(accepted).is_ok(), "{accepted}");
+    fn an_unknown_level_is_refused() {
+        for refused in ["verbose", "3", "sorcha_operator=verbose"] {
+            let failure = filter(refused).expect_err(refused).to_string();
+            assert!(failure.starts_with("--log-level"), "{failure}");
         }
-        let failure = filter("sorcha_operator=verbose").expect_err("no level").to_string();
-        assert!(failure.contains("cannot be read"), "{failure}");
     }
 
     /// Logs one line from each of several targets, and returns those that pass the filter.

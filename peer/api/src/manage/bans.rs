@@ -47,6 +47,9 @@ pub(crate) async fn ban(
     duration_ms: u64,
 ) -> Result<v1::Bans, ApiError> {
     let node = &context.node;
+    if let Some(doubt) = banned_name_warning(who) {
+        return Err(ApiError::invalid("who", doubt));
+    }
     let (subject, name) = parse_target(node, who)?;
     if subject == Subject::Peer(node.identity().id) {
         return Err(ApiError::invalid("who", "a peer cannot ban itself"));
@@ -76,8 +79,7 @@ pub(crate) async fn ban(
     }
     context.record("ban.set", action).await;
     save(node).await?;
-    let warning = banned_name_warning(who).inspect(|warning| tracing::warn!("{warning}"));
-    Ok(v1::Bans { warning: warning.unwrap_or_default(), ..to_response(&bans) })
+    Ok(to_response(&bans))
 }
 
 /// The target of a ban for people. A peer that is given by its id has no `name`.

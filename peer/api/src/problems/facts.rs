@@ -9,7 +9,7 @@ use std::time::Duration;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::DistrustCause;
 use sorcha_peer_core::view::{DuplicateView, OutboxView};
-use sorcha_peer_node::handle::{ConfigWarning, OpenNamesake, WaitingRetention};
+use sorcha_peer_node::handle::{ConfigWarning, OpenNamesake};
 use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
 use sorcha_proto::v1;
@@ -60,10 +60,6 @@ pub(super) struct Facts {
     pub(super) cursors: BTreeMap<String, CursorFacts>,
     /// The private registers that need attention.
     pub(super) registers: Vec<RegisterFacts>,
-    /// The configured age of open registers, while it waits.
-    pub(super) open_retention: Option<WaitingRetention>,
-    /// The retentions of private registers that wait, by full name.
-    pub(super) private_retentions: BTreeMap<String, WaitingRetention>,
     pub(super) open_namesakes: Vec<OpenNamesake>,
 }
 

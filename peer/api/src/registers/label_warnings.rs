@@ -4,7 +4,7 @@
 use sorcha_peer_core::label::{Spelling, has_private_form};
 use sorcha_proto::v1::SubscribeOpen;
 use sorcha_registers::wildcard::matches_pattern;
-use sorcha_text::{excerpt, nearest, origin_warning};
+use sorcha_text::{excerpt, nearest};
 
 use crate::context::RequestContext;
 
@@ -33,10 +33,9 @@ pub(crate) fn for_submission(context: &RequestContext, label: &str) -> Option<St
     })
 }
 
-/// The warning for a subscription with an origin that no peer can have, or with a `*` in a register's name.
+/// The warning for a subscription with a `*` in a register's name.
 pub(crate) fn for_subscription(context: &RequestContext, open: &SubscribeOpen) -> Option<String> {
-    let of_origin = open.origins.iter().find_map(|origin| origin_warning(origin));
-    of_origin.or_else(|| open.registers.iter().find_map(|label| for_literal_star(context, label)))
+    open.registers.iter().find_map(|label| for_literal_star(context, label))
 }
 
 fn for_literal_star(context: &RequestContext, label: &str) -> Option<String> {

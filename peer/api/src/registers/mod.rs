@@ -157,22 +157,22 @@ fn parse_removal(request: v1::RemoveFromRegisterRequest) -> Result<(String, Regi
     Ok((name, RegisterChange::Remove { peers, role, force }))
 }
 
-/// Sets how long members keep transactions. A retention that is probably a mistake waits, unless the caller
-/// has confirmed it.
+/// Sets how long members keep transactions. A retention that is probably a mistake is refused, unless the
+/// caller has confirmed it.
 pub(crate) async fn set_retention(
     context: &RequestContext,
     request: v1::SetRegisterRetentionRequest,
 ) -> Result<v1::RegisterInfo, ApiError> {
     let v1::SetRegisterRetentionRequest { name, age_ms, confirmed } = request;
-    let view =
-        sorcha_peer_node::registers::set_retention(&context.node, &name, age(age_ms), confirmed).await?;
-    let name = &view.declaration.name;
-    let action = match context.node.registers().settings().retention_waits.private(name) {
-        Some(waiting) => waiting.describe(),
-        None => describe_request(&RegisterChange::SetRetention(age(age_ms))),
-    };
-    context.record("register.changed", format!("register {name}: {action}")).await;
-    Ok(describe_changed(context, &view).await)
+    let change = RegisterChange::SetRetention(age(age_ms));
+    if !confirmed {
+        let (present, next) = RegisterEditor::new(&context.node).preview(&name, &change).await?;
+        if let Some(doubt) = preview::doubt_retention(&present, &next) {
+            let message = format!("{doubt}: if you mean it, add --yes, or set confirmed in the API");
+            return Err(ApiError::new(ErrorKind::Conflict, message));
+        }
+    }
+    apply(context, &name, change).await
 }
 
 /// Checks a change, and reports its effect.
@@ -325,12 +325,7 @@ async fn describe_all(
     let shut_out = ShutOut::at(&context.node);
     let described = views.iter().zip(counts).map(|(view, count)| {
         let count = if context.access.may_read(&view.declaration.name) { count } else { 0 };
-        let mut info = describe(view, count, &context.node, &shut_out);
-        let waiting = context.node.registers().settings().retention_waits.private(&info.name);
-        let waiting = waiting.filter(|_| context.access.may_read(&info.name));
-        info.warnings
-            .extend(waiting.map(|waiting| warnings::for_retention(&view.declaration.name, &waiting)));
-        info
+        describe(view, count, &context.node, &shut_out)
     });
     Ok(described.collect())
 }

@@ -4,12 +4,13 @@
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_node::handle::{NodeHandle, count_published_before};
 use sorcha_peer_node::registers::{
-    RegisterChange, RegisterEditor, RegisterError, find_offer, plan_retention_wait, resolve_short_names,
+    RegisterChange, RegisterEditor, RegisterError, find_offer, resolve_short_names,
 };
 use sorcha_peer_system::clock::wall_now;
 use sorcha_problems::wording::{count, span};
 use sorcha_proto::v1;
 use sorcha_registers::{Declaration, Role};
+use sorcha_text::is_doubtful_shortening;
 
 use super::history::list_history;
 use super::removals::returning_writer_warning;
@@ -45,13 +46,17 @@ pub(super) async fn describe_change(
         preview.lost_transactions =
             read_store(node.store(), move |store| count_published_before(store, Some(id), before_unix_ms))
                 .await?;
-        if plan_retention_wait(node, &present, &next).await?.is_some() {
-            let doubt =
-                format!("a retention of {} is probably a mistake, and cannot be undone", span(age_ms));
-            preview.doubts.push(doubt);
-        }
     }
+    preview.doubts.extend(doubt_retention(&present, &next));
     Ok(preview)
+}
+
+/// The doubt about a retention that is shortened to an unusual value. gRPC carries no unit, so the value
+/// decides.
+pub(super) fn doubt_retention(present: &Declaration, next: &Declaration) -> Option<String> {
+    let age_ms = next.retention.age_ms?;
+    is_doubtful_shortening(present.retention.age_ms, age_ms)
+        .then(|| format!("a retention of {} is probably a mistake, and cannot be undone", span(age_ms)))
 }
 
 /// For a claim, and for the consent to a claim or to another register of the same name.

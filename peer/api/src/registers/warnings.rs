@@ -5,7 +5,7 @@ use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::{Feature, RegisterView};
 use sorcha_peer_net::transport::printable;
-use sorcha_peer_node::handle::{NodeHandle, WaitingRetention};
+use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::registers::{ShutOut, summarize_names};
 use sorcha_registers::{Declaration, Role, trust_domain_of};
 
@@ -224,15 +224,6 @@ fn conflict_warning(view: &RegisterView, own: &str) -> Option<RegisterWarning> {
         )
     };
     Some(RegisterCondition::NameConflict.warn(text))
-}
-
-/// The warning about a shorter retention that this peer has not signed yet.
-pub(super) fn for_retention(name: &str, waiting: &WaitingRetention) -> String {
-    format!(
-        "a shorter retention waits: {}; to call that off, run `sorcha-peer register set {name} --retention-age {}` here",
-        waiting.describe(),
-        waiting.format_present_age()
-    )
 }
 
 /// The warning in the answer to a submission that reaches no other member. `own`: the URI of this peer.

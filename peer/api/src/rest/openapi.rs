@@ -132,8 +132,14 @@ fn parameter(parameter: &Parameter) -> Value {
         Some(max) => json!({ "type": "array", "items": value_schema(parameter.value_type), "maxItems": max }),
     };
     let unit = match parameter.value_type {
-        ValueType::Millis { .. } => "; in milliseconds, or with a unit such as `5s`",
-        _ => "",
+        ValueType::Millis { .. } if parameter.bare_step_ms > 1 => {
+            format!(
+                "; with a unit such as `5s`, or in milliseconds as a multiple of {}",
+                parameter.bare_step_ms
+            )
+        }
+        ValueType::Millis { .. } => "; in milliseconds, or with a unit such as `5s`".to_owned(),
+        _ => String::new(),
     };
     without_nulls(json!({
         "name": parameter.name,

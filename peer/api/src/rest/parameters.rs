@@ -61,11 +61,21 @@ pub(super) struct Parameter {
     pub(super) is_required: bool,
     /// How often it may be repeated, if it may.
     pub(super) times_max: Option<usize>,
+    /// A time without a unit must be a multiple of so many milliseconds.
+    pub(super) bare_step_ms: u64,
 }
 
 impl Parameter {
     const fn new(location: Location, name: &'static str, value_type: ValueType) -> Self {
-        Self { name, location, description: "", value_type, is_required: false, times_max: None }
+        Self {
+            name,
+            location,
+            description: "",
+            value_type,
+            is_required: false,
+            times_max: None,
+            bare_step_ms: 1,
+        }
     }
 
     /// In the query.
@@ -98,6 +108,12 @@ impl Parameter {
         Self { times_max: Some(times_max), ..self }
     }
 
+    /// Accepts a time without a unit only if it is a multiple of `step_ms`. The caller of `lease=600` means
+    /// seconds, and the caller of `lease=30000` milliseconds.
+    pub(super) const fn bare_multiple_of(self, step_ms: u64) -> Self {
+        Self { bare_step_ms: step_ms, ..self }
+    }
+
     /// Checks a value.
     pub(super) fn check(&self, value: &str) -> Result<(), ApiError> {
         let name = self.name;
@@ -121,6 +137,11 @@ impl Parameter {
                 Err(advice) => wrong(format!("{name} '{}' is not a number: {advice}", excerpt(value))),
                 Ok(millis) if millis > max => {
                     wrong(format!("{name} {} is out of range: use 0 to {max} ms", excerpt(value)))
+                }
+                Ok(millis) if value.parse::<u64>().is_ok() && !millis.is_multiple_of(self.bare_step_ms) => {
+                    wrong(format!(
+                        "{name} {millis} has no unit: write {millis}s for seconds, or {millis}ms for milliseconds"
+                    ))
                 }
                 Ok(_) => Ok(()),
             },

@@ -17,7 +17,7 @@ use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{CursorFilter, Store};
 use sorcha_pki::SpiffeId;
 use sorcha_proto::v1::{SubscribeOpen, subscribe_open};
-use sorcha_text::excerpt;
+use sorcha_text::{excerpt, origin_warning};
 
 use crate::context::{RequestContext, own_identity};
 use crate::error::ApiError;
@@ -157,16 +157,11 @@ fn check_open(open: &SubscribeOpen) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Parses the URI, name or id of a peer. A URI or plain word that no peer can have is accepted, and matches
-/// nothing.
+/// Parses the URI, name or id of a peer.
 fn parse_origin(own: &SpiffeId, text: &str) -> Result<PeerId, ApiError> {
-    let is_word = !text.is_empty()
-        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
     match parse_subject(text, own) {
-        Ok((Subject::Peer(id), _)) => Ok(id),
-        _ if text.starts_with("spiffe://") => Ok(PeerId::of_uri(text)),
-        _ if is_word => {
-            Ok(PeerId::of_uri(&format!("spiffe://{}/{}/{text}", own.trust_domain(), own.network())))
+        Ok((Subject::Peer(id), _)) => {
+            origin_warning(text).map_or(Ok(id), |doubt| Err(ApiError::invalid("origin", doubt)))
         }
         Ok((Subject::Network(network), _)) => {
             let message = format!(
@@ -183,8 +178,6 @@ fn parse_origin(own: &SpiffeId, text: &str) -> Result<PeerId, ApiError> {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_text::origin_warning;
-
     use super::*;
 
     #[test]
@@ -194,11 +187,8 @@ mod tests {
         for text in ["spiffe://test.local/net/other", "other", "Other", &other.to_string()] {
             assert_eq!(parse_origin(&own, text).expect(text), other);
         }
-        for doubtful in ["peer_1", "-peer", "10.0.0.1", "spiffe://test.local/net", "spiffe://te st/net/a"] {
-            assert_ne!(parse_origin(&own, doubtful).expect(doubtful), other);
-            assert!(origin_warning(doubtful).is_some(), "{doubtful}");
-        }
-        for wrong in ["", "a b", "x/y", "10.0.0.0/8"] {
+        for wrong in ["", "a b", "x/y", "10.0.0.0/8", "10.0.0", "peer_1", "-peer", "spiffe://test.local/net"]
+        {
             assert_eq!(parse_origin(&own, wrong).expect_err("no peer").field, Some("origin"), "{wrong}");
         }
     }

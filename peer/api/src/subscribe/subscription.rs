@@ -16,7 +16,6 @@ use sorcha_peer_cursors::{ClientKind, Reader, Reply, Request};
 use sorcha_peer_store::CursorState;
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::{self, SubscribeEvent, SubscribeOpen, SubscribeRequest, subscribe_request};
-use sorcha_text::origin_warning;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -145,9 +144,6 @@ async fn serve(
     on_start: impl FnOnce(SubscriptionStart),
 ) -> Result<(), ApiError> {
     let subscription = read_subscription(context, &open, u64::MAX).await?;
-    for warning in open.origins.iter().filter_map(|origin| origin_warning(origin)) {
-        tracing::warn!("a subscription: {warning}");
-    }
     let cursor = context.access.stored_cursor(&open.cursor);
     let filter = Arc::clone(&subscription.filter);
     let mut claim = None;

@@ -42,7 +42,7 @@ pub(crate) use self::lease::LEASE_CHECK_INTERVAL;
 use self::lease::{LeaseWatch, LocationAccess, choose_lease_ms};
 use self::network::{NetworkIdentity, NetworkRelation};
 use self::open_series::OpenSeries;
-pub(crate) use self::preview::confirm_writing;
+pub(crate) use self::preview::preview_writing;
 use self::upkeep::{Upkeep, UpkeepRun};
 use crate::calls::{Peer, describe};
 use crate::clock::Clock;
@@ -94,6 +94,8 @@ pub(crate) struct Writer {
     clock: Clock,
     is_prepared: bool,
     is_new_backup: bool,
+    /// The option or setting for the key, if the user has given neither a key nor `none`.
+    missing_key_option: Option<&'static str>,
     open: Option<OpenSeries>,
     /// The series in which this writer has last acknowledged a run.
     last_series: Option<SeriesName>,
@@ -111,6 +113,7 @@ impl Writer {
         Self {
             is_prepared: false,
             is_new_backup: false,
+            missing_key_option: None,
             open: None,
             last_series: None,
             due_bodies: 0,
@@ -121,6 +124,11 @@ impl Writer {
             options,
             clock,
         }
+    }
+
+    /// Makes the writer continue only an existing backup, because the user has not given `key_option`.
+    pub(crate) fn refusing_new_backup(self, key_option: &'static str) -> Self {
+        Self { missing_key_option: Some(key_option), ..self }
     }
 
     /// Creates the directory if the peer accepts the writer. It does so only once: a directory that is
@@ -226,6 +234,11 @@ impl Writer {
         if vanished.is_some() && matches!(repo.location.address(), Address::Directory(_)) {
             return Err(Failure::Failed(format!(
                 "the backup has vanished from {repo}: mount its volume again, or restart the writer (with backup.to, the peer) to begin a new backup there"
+            )));
+        }
+        if let Some(option) = self.missing_key_option.filter(|_| evidence.series.is_empty()) {
+            return Err(Failure::Refused(format!(
+                "a new backup in {repo} needs a key: set {option} to a file from `sorcha-peer backup key`, or to none to write all bodies in plain text"
             )));
         }
         let instance = self.options.network_instance.as_deref();

@@ -73,7 +73,7 @@ impl BridgeAddress {
     }
 
     fn load_config(&self) -> Result<Config, Failure> {
-        Ok(config::load(self.config.as_deref(), Mode::Run)?.config)
+        Ok(config::load(self.config.as_deref(), Mode::Lenient)?.config)
     }
 
     fn resolve(&self) -> Result<String, Failure> {

@@ -41,8 +41,8 @@ impl ArrivingBatch<'_> {
 
     /// The worker learns of a lost lease with its own next request.
     async fn extend(&mut self, batch: &str) {
-        let lease_ms = self.lease.as_millis().to_string();
-        let query = serde_urlencoded::to_string([("batch", batch), ("lease", lease_ms.as_str())])
+        let lease = format_lease(self.lease);
+        let query = serde_urlencoded::to_string([("batch", batch), ("lease", lease.as_str())])
             .expect("pairs of text");
         let request = PeerRequest::new(Method::POST, format!("{}/extend?{query}", self.cursor_path));
         if let Err(error) = self.connection.call::<IgnoredAny>(request, self.lease).await {
@@ -56,4 +56,10 @@ fn parse_batch_name(beginning: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(beginning);
     let (name, _) = text.strip_prefix("{\"batch\":\"")?.split_once('"')?;
     (!name.is_empty()).then(|| name.to_owned())
+}
+
+/// Peers refuse a lease without a unit unless it is whole seconds, and those of 0.1.0 know no units.
+pub(super) fn format_lease(lease: Duration) -> String {
+    let unit = if lease.subsec_millis() == 0 { "" } else { "ms" };
+    format!("{}{unit}", lease.as_millis())
 }

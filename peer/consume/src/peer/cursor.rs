@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::arriving_batch::ArrivingBatch;
+use super::arriving_batch::{ArrivingBatch, format_lease};
 use super::channel::PeerRequest;
 use super::connection::Connection;
 use super::endpoint::Endpoint;
@@ -105,7 +105,7 @@ impl CursorClient {
     pub(crate) fn new(endpoint: Arc<Endpoint>, args: &ConsumeArgs) -> Self {
         let mut subscription = vec![
             ("from", args.from.clone()),
-            ("lease", millis(args.lease)),
+            ("lease", format_lease(args.lease)),
             // Also sent if it is false, so that a peer before 0.3.0 refuses the worker before any work.
             ("ordered", args.is_ordered().to_string()),
             ("erasures", args.on_erasure.is_some().to_string()),
@@ -186,7 +186,7 @@ impl CursorClient {
     /// Saves the progress of a batch. Returns whether the peer has extended its lease.
     pub(crate) async fn extend(&mut self, report: &Report) -> Result<bool, RequestError> {
         let mut parameters = describe_results("batch", report);
-        parameters.push(("lease", millis(self.lease)));
+        parameters.push(("lease", format_lease(self.lease)));
         self.last_request = RequestKind::Report;
         let request = self.build_request("extend", &parameters);
         Ok(self.connection.call::<ExtendAnswer>(request, Duration::ZERO).await?.extended)

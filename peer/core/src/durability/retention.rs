@@ -33,7 +33,6 @@ impl Retention {
     /// Asks the store to delete the transactions beyond the retention limits.
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
         let time = ctx.time_bounds();
-        apply_next_age(time, ctx);
         send_pending_acks(links, ctx);
         let (limits, kind) =
             ctx.store.floor.begin_run(ctx.config.retention.age, ctx.config.retention.bytes, time);
@@ -91,16 +90,6 @@ pub(super) fn send_pending_acks(links: &mut Links, ctx: &mut Context) {
     links.send_acks(NEVER, ctx);
 }
 
-/// Switches to the age limit that is configured to begin at a later date, once that date has come. The switch
-/// is not undone, so it waits until the clock is trusted: a clock that jumps ahead must not cause it.
-fn apply_next_age(time: TimeBounds, ctx: &mut Context) {
-    let Some((due, age)) = ctx.config.next_retention_age else { return };
-    if time.trusted_for(age).is_some_and(|trusted| trusted.date() >= due) {
-        ctx.config.retention.age = Some(age);
-        ctx.config.next_retention_age = None;
-    }
-}
-
 /// The private registers from which the store may delete now, each with the time before which it may.
 fn list_private_deletions(time: TimeBounds, ctx: &Context) -> Vec<(RegisterId, WallTime)> {
     let held = ctx.registers.iter().filter(|(_, register)| register.has_transactions);
@@ -119,8 +108,7 @@ fn list_private_deletions(time: TimeBounds, ctx: &Context) -> Vec<(RegisterId, W
 pub(super) fn start(ctx: &mut Context) {
     let has_private =
         ctx.registers.iter().any(|(_, register)| register.retention.window().is_limited(ctx.now.wall));
-    let has_age = ctx.config.retention.age.is_some() || ctx.config.next_retention_age.is_some();
-    if has_age || ctx.config.retention.bytes.is_some() || has_private {
+    if ctx.config.retention.age.is_some() || ctx.config.retention.bytes.is_some() || has_private {
         plan(ctx);
     }
     if ctx.config.retention.private_age.is_some() {

@@ -150,11 +150,9 @@ impl Views<'_> {
             let held_since = WallTime::from_unix_ms(register.shared_since_unix_ms.unwrap_or(0));
             retentions.insert(Series::Private(*id), SeriesRetention { age, held_since });
         }
-        // A shorter age that still waits here may be in force at other peers.
-        let waiting_age = config.next_retention_age.map(|(_, age)| age);
         // A limit in bytes may delete any transaction that is older than `RETAINED_AGE_MIN`.
         let by_size = config.retention.bytes.map(|_| RETAINED_AGE_MIN);
-        if let Some(age) = [config.retention.age, waiting_age, by_size].into_iter().flatten().min() {
+        if let Some(age) = [config.retention.age, by_size].into_iter().flatten().min() {
             let retention = SeriesRetention { age, held_since: WallTime::default() };
             match &config.holds {
                 OpenRegisters::All => retentions.extend([(Series::AllOpen, retention)]),

@@ -80,7 +80,7 @@ impl TlsState {
     /// Loads `tls.crt` and `tls.key`, or if they do not exist `<peer>.crt` and `<peer>.key`, with `ca.crt`.
     /// They have to be valid for this peer at this time.
     pub fn load(directory: &Path, identity: SpiffeId, now: Timestamp) -> Result<Self, TlsError> {
-        Self::load_with(directory, None, None, identity, |identity, denied| {
+        Self::load_with(directory, None, identity, |identity, denied| {
             load_credentials(directory, identity, denied, now, Tolerance::None)
         })
     }
@@ -88,18 +88,15 @@ impl TlsState {
     /// Loads the credentials of a peer that starts, and the bans and revocations of `denied_file`. The
     /// certificate may be expired or revoked, or the clock may be wrong: see
     /// [`Credentials::certificate_fault`]. A peer whose source `obtains_certificates` may have none yet, and
-    /// then uses a self-signed one. If a line of `denied_file` is invalid, what was `denied_before` stays
-    /// denied; without `denied_before` this fails, unless the line is only doubtful or may be of a later
-    /// version.
+    /// then uses a self-signed one. Invalid lines of `denied_file` become a fault that the peer reports.
     pub fn load_to_start(
         directory: &Path,
         denied_file: Option<PathBuf>,
-        denied_before: Option<&Denied>,
         identity: SpiffeId,
         now: Timestamp,
         obtains_certificates: bool,
     ) -> Result<Self, TlsError> {
-        Self::load_with(directory, denied_file, denied_before, identity, |identity, denied| {
+        Self::load_with(directory, denied_file, identity, |identity, denied| {
             if !obtains_certificates {
                 return load_credentials(directory, identity, denied, now, Tolerance::Lapsed);
             }
@@ -114,18 +111,11 @@ impl TlsState {
     fn load_with(
         directory: &Path,
         denied_file: Option<PathBuf>,
-        denied_before: Option<&Denied>,
         identity: SpiffeId,
         load: impl FnOnce(&SpiffeId, DenyList) -> Result<Credentials, TlsError>,
     ) -> Result<Self, TlsError> {
         let text = read_denied(denied_file.as_deref())?;
-        if denied_before.is_none()
-            && let (_, Some(error)) = Denied::parse_valid_lines(&text, &identity)
-            && !error.is_tolerable()
-        {
-            return Err(TlsError::invalid(&denied_file.unwrap_or_default())(error));
-        }
-        let denied = DenyList::parse(&text, &identity, denied_before.unwrap_or(&Denied::default()));
+        let denied = DenyList::parse(&text, &identity, &Denied::default());
         let is_revoked_for_good = AtomicBool::new(denied.revokes_for_good(&identity));
         let credentials = load(&identity, denied)?;
         Ok(Self {

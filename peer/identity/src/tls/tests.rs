@@ -321,9 +321,8 @@ async fn the_denied_file_is_reloaded_and_an_error_in_it_does_not_block_a_certifi
     let from = Timestamp::now();
     let authority = Authority::generate("example.org", from, ROOT_VALIDITY).unwrap();
     write(&tls, &authority, identity("alice"), from);
-    let state = Arc::new(
-        TlsState::load_to_start(&tls, Some(file.clone()), None, identity("alice"), from, false).unwrap(),
-    );
+    let state =
+        Arc::new(TlsState::load_to_start(&tls, Some(file.clone()), identity("alice"), from, false).unwrap());
     let following = tokio::spawn(reload_on_change(Arc::clone(&state), Duration::from_millis(10)));
     let refuses = |peer: &str| state.current().bundle.is_revoked(&identity(peer), from);
     assert!(!refuses("bob"));
@@ -344,7 +343,7 @@ async fn the_denied_file_is_reloaded_and_an_error_in_it_does_not_block_a_certifi
     std::fs::write(&file, "revoke dave").unwrap();
     until("the file again", || refuses("dave") && !refuses("carol")).await;
     let message =
-        TlsState::load_to_start(&tls, Some(file.clone()), None, identity("dave"), from, false).unwrap_err();
+        TlsState::load_to_start(&tls, Some(file.clone()), identity("dave"), from, false).unwrap_err();
     assert!(message.to_string().contains("this peer is configured as"), "{message}");
     std::fs::write(&file, "revoke alice").unwrap();
     until("the own one", || state.fault().is_some_and(|fault| fault.contains("was revoked"))).await;
@@ -357,18 +356,15 @@ async fn the_denied_file_is_reloaded_and_an_error_in_it_does_not_block_a_certifi
 }
 
 #[tokio::test]
-async fn a_ban_stays_after_an_error_in_the_file_and_a_restart() {
+async fn a_ban_stays_after_an_error_in_the_file() {
     let directory = tempfile::tempdir().unwrap();
     let tls = directory.path().join("tls");
     let file = directory.path().join("denied");
     let from = Timestamp::now();
     let authority = Authority::generate("example.org", from, ROOT_VALIDITY).unwrap();
     write(&tls, &authority, identity("alice"), from);
-    let load = |before: Option<&sorcha_pki::Denied>| {
-        TlsState::load_to_start(&tls, Some(file.clone()), before, identity("alice"), from, false)
-    };
     std::fs::write(&file, "ban bob\nban carol\n").unwrap();
-    let state = load(None).unwrap();
+    let state = TlsState::load_to_start(&tls, Some(file.clone()), identity("alice"), from, false).unwrap();
     let banned = |state: &TlsState| {
         let names = state.current().deny_list.denied.bans.iter().map(ToString::to_string).collect::<Vec<_>>();
         names.iter().map(|name| name.rsplit('/').next().unwrap().to_owned()).collect::<Vec<_>>().join(" ")
@@ -378,7 +374,7 @@ async fn a_ban_stays_after_an_error_in_the_file_and_a_restart() {
         ("BAN Bob\n", "bob"),
         ("bann bob\n", "bob"),
         ("ban dave\nban b ob\n", "dave bob"),
-        ("ban 192.0.2.300\n", "192.0.2.300 dave bob"),
+        ("ban 192.0.2.300\n", "dave bob"),
         ("ban eve\n", "eve"),
         ("bna eve\n", "eve"),
     ] {
@@ -389,14 +385,6 @@ async fn a_ban_stays_after_an_error_in_the_file_and_a_restart() {
             text.to_lowercase().contains("ban bob\r") || ["BAN Bob\n", "ban eve\n"].contains(&text);
         assert_eq!(state.fault().is_none(), is_whole, "{text:?}: {:?}", state.fault());
     }
-    let before = state.current().deny_list.denied.clone();
-    assert_eq!(banned(&load(Some(&before)).unwrap()), "eve");
-    std::fs::write(&file, "ban 192.0.2.0/40\n").unwrap();
-    assert_eq!(banned(&load(Some(&before)).unwrap()), "eve");
-    let refused = load(None).unwrap_err().to_string();
-    assert!(refused.contains("denied: line 1: '192.0.2.0/40' is not an IP address"), "{refused}");
-    std::fs::write(&file, "ban 192.0.2.300\nban bob\n").unwrap();
-    assert_eq!(banned(&load(None).unwrap()), "192.0.2.300 bob");
 }
 
 #[test]
@@ -407,7 +395,7 @@ fn a_peer_starts_with_an_expired_certificate_and_reports_it() {
     let authority = authority();
     write(&tls, &authority, identity("alice"), now());
     let start =
-        |at, enrols| TlsState::load_to_start(&tls, Some(denied.clone()), None, identity("alice"), at, enrols);
+        |at, enrols| TlsState::load_to_start(&tls, Some(denied.clone()), identity("alice"), at, enrols);
     let day = SignedDuration::from_hours(24);
     for (at, wanted) in [
         (now(), None),
@@ -449,8 +437,8 @@ fn a_peer_that_enrols_signs_with_a_self_signed_certificate_until_it_has_another(
     let directory = tempfile::tempdir().unwrap();
     for at in [now(), Timestamp::from_second(600).unwrap()] {
         let tls = directory.path().join(at.to_string());
-        assert!(TlsState::load_to_start(&tls, None, None, identity("alice"), at, false).is_err());
-        let state = TlsState::load_to_start(&tls, None, None, identity("alice"), at, true).unwrap();
+        assert!(TlsState::load_to_start(&tls, None, identity("alice"), at, false).is_err());
+        let state = TlsState::load_to_start(&tls, None, identity("alice"), at, true).unwrap();
         let provisional = state.current();
         let fault = provisional.certificate_fault(at).unwrap();
         assert!(fault.contains("no certificate has been issued"), "{fault}");

@@ -29,7 +29,7 @@ use crate::awaited_origins::AwaitedOrigins;
 use crate::bans::{self, BanFile};
 use crate::driver::{Batch, Completions, Driver, Effects, InputChannels, Stop};
 use crate::handle::history::EventHistory;
-use crate::handle::{Command, HandleSetup, NodeHandle, OwnLabels, RetentionWaits};
+use crate::handle::{Command, HandleSetup, NodeHandle, OwnLabels};
 use crate::members::{MEMBERS_DIRECTORY, RosterExchange};
 use crate::partners::Partners;
 use crate::telemetry::metrics::Metrics;
@@ -65,7 +65,6 @@ pub struct SavedState {
     store: Store,
     recovered: RecoveredState,
     own_labels: OwnLabels,
-    retention_waits: RetentionWaits,
     bans: Vec<Ban>,
     address_book: AddressBook,
     addresses: SavedAddresses,
@@ -76,12 +75,9 @@ impl SavedState {
     pub async fn open(config: &Config, own: &SpiffeId, open_store: OpenStore) -> Result<Self, AssemblyError> {
         let options = settings::store_options(config);
         let own = own.clone();
-        let retention_age = config.retention.age;
         let open = move || {
             let (store, mut recovered) = open_store(&options)?;
             let own_labels = OwnLabels::load(&options.directory, &store);
-            let retention_waits =
-                RetentionWaits::load(&options.directory, &store, retention_age, recovered.floor);
             let bans = bans::load_saved(&options.directory, &own);
             let (address_book, addresses) = AddressBook::open(
                 &options.directory,
@@ -89,7 +85,7 @@ impl SavedState {
                 store.clone(),
                 std::mem::take(&mut recovered.records),
             );
-            Ok(Self { store, recovered, own_labels, retention_waits, bans, address_book, addresses })
+            Ok(Self { store, recovered, own_labels, bans, address_book, addresses })
         };
         tokio::task::spawn_blocking(open).await.map_err(std::io::Error::from)?
     }
@@ -181,7 +177,7 @@ pub fn connect_parts(
     state: SavedState,
     services: impl FnOnce(PeerPortParts) -> Router,
 ) -> Result<(Parts, MainLoop), AssemblyError> {
-    let SavedState { store, recovered, own_labels, retention_waits, bans, address_book, addresses } = state;
+    let SavedState { store, recovered, own_labels, bans, address_book, addresses } = state;
     let readiness = Readiness::new(Arc::clone(&tls));
 
     let current_bans = watch::Sender::new(bans.clone());
@@ -194,7 +190,7 @@ pub fn connect_parts(
         store,
         state_directory: config.state.directory.clone(),
         submit_settings: settings::submit_settings(config),
-        register_settings: settings::register_settings(config, &tls, own_labels, retention_waits),
+        register_settings: settings::register_settings(config, &tls, own_labels),
         reach: ReachHandle::new(settings::has_configured_address(config)),
         ban_file: ban_file.clone(),
     });
@@ -230,7 +226,7 @@ pub fn connect_parts(
         roster_exchange,
     };
 
-    let bans = parts.enforce_bans(config, bans);
+    let bans = parts.enforce_bans(bans);
     let clock = Clock::start();
     let core = parts.create_core(config, recovered, bans, addresses, clock);
     let effects = parts.create_effects(current_bans)?;
@@ -242,8 +238,7 @@ pub fn connect_parts(
 impl Parts {
     /// Adds the bans of the configuration to the saved ones, and passes all to the transport. Returns them
     /// for the core.
-    fn enforce_bans(&self, config: &Config, mut bans: Vec<Ban>) -> Vec<Ban> {
-        bans::save_denied(&config.state.directory, &self.tls.current());
+    fn enforce_bans(&self, mut bans: Vec<Ban>) -> Vec<Ban> {
         bans.extend(bans::list_configured(&self.tls.current(), wall_now()));
         self.transport.set_bans(&bans);
         bans

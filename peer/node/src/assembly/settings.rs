@@ -2,7 +2,6 @@
 //! several settings or from the saved state.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use sorcha_config::problem::Origin;
 use sorcha_peer_core::config::ProtocolConfig;
@@ -11,13 +10,13 @@ use sorcha_peer_core::path::TraversalConfig;
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
 use sorcha_peer_core::types::bounds::LABEL_BYTES_MAX;
-use sorcha_peer_core::types::{Address, PeerId, WallTime};
+use sorcha_peer_core::types::{Address, PeerId};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{Timeouts, TransportConfig};
 use sorcha_peer_store::StoreOptions;
-use sorcha_settings::{Compression, Config, RetentionSection, TransportKind};
+use sorcha_settings::{Compression, Config, TransportKind};
 
-use crate::handle::{Identity, OwnLabels, RegisterSettings, RetentionWaits, SubmitSettings};
+use crate::handle::{Identity, OwnLabels, RegisterSettings, SubmitSettings};
 
 /// The register of the operator's test transactions.
 pub const TEST_REGISTER: &str = "sorcha.test";
@@ -98,13 +97,11 @@ pub(super) fn register_settings(
     config: &Config,
     tls: &Arc<TlsState>,
     own_labels: OwnLabels,
-    retention_waits: RetentionWaits,
 ) -> RegisterSettings {
     RegisterSettings {
         configured: config.registers.clone(),
         own_labels: Arc::new(own_labels),
         open_namesakes: Arc::default(),
-        retention_waits: Arc::new(retention_waits),
         tls: Some(Arc::clone(tls)),
     }
 }
@@ -116,10 +113,6 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
         advertise.push(std::net::SocketAddr::new(config.listen.peer.ip(), port).to_string());
     }
     let own_labels = registers.own_labels.list();
-    let waiting = registers.retention_waits.open();
-    let age_in_force = waiting
-        .as_ref()
-        .map_or(config.retention.age, |waiting| waiting.present_age_ms.map(Duration::from_millis));
     let mut core_registers = config.registers.clone();
     // The operator's test must work with `registers.onlyListed` too.
     core_registers.open.push(TEST_REGISTER.to_owned());
@@ -132,10 +125,7 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
         software: concat!("sorcha-peer/", env!("CARGO_PKG_VERSION")).to_owned(),
         discovery: config.discovery,
         limits: config.limits,
-        retention: RetentionSection { age: age_in_force, ..config.retention },
-        next_retention_age: waiting.map(|waiting| {
-            (WallTime::from_unix_ms(waiting.due_unix_ms), Duration::from_millis(waiting.age_ms))
-        }),
+        retention: config.retention,
         durable: config.state.durable,
         codings: match config.links.compression {
             Compression::Lz4 => Codings::ALL,

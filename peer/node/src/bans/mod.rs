@@ -5,6 +5,6 @@ mod denied;
 mod file;
 mod subject;
 
-pub use denied::{list_configured, load_denied, save_denied};
+pub use denied::list_configured;
 pub use file::{BanFile, find_lost_bans, load_saved};
 pub use subject::parse_subject;

@@ -5,7 +5,6 @@ pub mod kept_roots;
 pub mod sources;
 pub mod trust_log;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,8 +31,6 @@ pub struct CertificateUsers {
     pub transport: Transport,
     /// Sends inputs to the core through the main loop, which may have ended.
     pub inputs: Completions,
-    /// Where the denied peers are saved.
-    pub state_directory: PathBuf,
 }
 
 /// Runs the sources, and applies each certificate that they load. Never ends.
@@ -52,7 +49,7 @@ pub async fn maintain_certificates(tls: Arc<TlsState>, sources: CertificateSourc
 }
 
 async fn apply_reloads(tls: &TlsState, users: &CertificateUsers) {
-    let CertificateUsers { readiness, transport, inputs, state_directory } = users;
+    let CertificateUsers { readiness, transport, inputs } = users;
     let mut loads = tls.loads();
     let mut certificate = tls.current().certificate_sha256;
     // There may have been a load since the core was created.
@@ -62,14 +59,8 @@ async fn apply_reloads(tls: &TlsState, users: &CertificateUsers) {
         send_trust(&credentials, inputs);
         readiness.set_credentials(&credentials);
         let transport = transport.clone();
-        let denied = Arc::clone(&credentials);
-        let state = state_directory.clone();
         // Blocks: it verifies the certificates of all links.
-        let _done = tokio::task::spawn_blocking(move || {
-            bans::save_denied(&state, &denied);
-            transport.trust_changed();
-        })
-        .await;
+        let _done = tokio::task::spawn_blocking(move || transport.trust_changed()).await;
         let configured = bans::list_configured(&credentials, wall_now());
         let before = std::mem::replace(&mut certificate, credentials.certificate_sha256);
         let renewed = (certificate != before).then_some(Input::CertificateChanged);

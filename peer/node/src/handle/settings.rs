@@ -10,7 +10,6 @@ use sorcha_settings::{LimitsSection, RegistersSection};
 
 use super::open_namesakes::OpenNamesakes;
 use super::own_labels::OwnLabels;
-use super::retention_waits::RetentionWaits;
 
 /// The identity of this peer in this run.
 #[derive(Debug, Clone)]
@@ -55,8 +54,6 @@ pub struct RegisterSettings {
     pub own_labels: Arc<OwnLabels>,
     /// The open registers under which it has recently published what was probably meant to be private.
     pub open_namesakes: Arc<OpenNamesakes>,
-    /// The shorter retentions that are not in force yet.
-    pub retention_waits: Arc<RetentionWaits>,
     /// Signs declarations, and says which trust domains are trusted. Without it the peer cannot change
     /// registers.
     pub tls: Option<Arc<TlsState>>,

@@ -348,7 +348,7 @@ mod tests {
         let mut roster = Roster::new(key.public_key());
         files.create_roster(&roster).unwrap();
         roster.set_issuer(&key, ("office", files.create_issuer(now).unwrap().root()), false, now).unwrap();
-        let tls = TlsState::load_to_start(state, None, None, uri, now, true).unwrap();
+        let tls = TlsState::load_to_start(state, None, uri, now, true).unwrap();
         let exchange = RosterExchange::new(SharedRoster::load(files.clone()).unwrap(), Arc::new(tls));
         let obstacle = files.directory.join("lock");
         std::fs::create_dir(&obstacle).unwrap();

@@ -26,7 +26,6 @@ use tokio::time::sleep;
 
 use super::change::RegisterError;
 use super::editor::RegisterEditor;
-use super::retention::sign_due_retentions;
 use super::shut_out::ShutOut;
 use crate::handle::NodeHandle;
 
@@ -84,10 +83,7 @@ pub async fn maintain_declarations(
     };
     loop {
         let restore = read_restore();
-        let mut errors = update_all(&node, tls.current(), restore).await;
-        if restore != RestoreState::Unfinished {
-            errors.extend(sign_due_retentions(&node).await);
-        }
+        let errors = update_all(&node, tls.current(), restore).await;
         let restore_ends = async {
             while read_restore() == restore {
                 sleep(RESTORE_CHECK_INTERVAL).await;

@@ -68,8 +68,9 @@ impl TestNetwork {
              tls: {{directory: '{0}/tls'}}\nstate: {{directory: '{0}/state'}}\n{settings}",
             folder.display()
         );
-        let config =
-            sorcha_config::load(&text, &Surroundings::default(), Mode::Run).expect("valid settings").config;
+        let config = sorcha_config::load(&text, &Surroundings::default(), Mode::Lenient)
+            .expect("valid settings")
+            .config;
         let sources = CertificateSources::open(&config, &own).expect("certificates in files");
         let tls = sources.load_tls(&config, Some(folder.join(DENIED_FILE))).expect("valid files");
         let state = SavedState::open(&config, &own, open_store).await.expect("the store opens");

@@ -74,7 +74,7 @@ impl ConfigArgs {
                 self.config.display()
             )));
         }
-        let config = config_file::load(&self.config, None, Mode::Run)?.config;
+        let config = config_file::load(&self.config, None, Mode::Lenient)?.config;
         let uri: SpiffeId = config.uri().parse().map_err(Failure::usage)?;
         let files = MemberFiles::new(&config.state.directory, &config.tls.directory, uri);
         if files.has_roster()? {

@@ -25,6 +25,8 @@ const DROP_IN_DIRECTORY: &str = "/etc/systemd/system/sorcha-peer.service.d";
 const STATE_DROP_IN: &str = "state.conf";
 /// Opens it for `backup.to`. The administrator writes this file.
 const BACKUP_DROP_IN: &str = "backup.conf";
+/// The line of a drop-in that lets the service read the home directories.
+const SHOW_HOMES: &str = "ProtectHome=read-only\n";
 /// The `StateDirectory=` of the unit.
 pub(in crate::cli) const STATE_DEFAULT: &str = "/var/lib/sorcha";
 /// Describes the service's user to systemd-sysusers(8).
@@ -166,7 +168,7 @@ fn escape_path(path: &Path) -> String {
 pub(in crate::cli) fn find_unhiding_setting(path: &Path) -> &'static str {
     let is_in = |directories: &[&str]| directories.iter().any(|directory| path.starts_with(directory));
     if is_in(&["/home", "/root", "/run/user"]) {
-        "ProtectHome=read-only\n"
+        SHOW_HOMES
     } else if is_in(&["/tmp", "/var/tmp"]) {
         "PrivateTmp=no\n"
     } else {
@@ -193,16 +195,21 @@ pub(in crate::cli) struct DropIn {
 
 /// The drop-in that lets the service write its backup to this directory. `None` if it needs none, or has this
 /// one already.
-pub(in crate::cli) fn find_backup_drop_in(directory: &Path) -> Option<DropIn> {
-    // With the hyphen, and without `RequiresMountsFor=`, the peer starts even if the directory is gone.
-    let content = format!(
-        "[Service]\nReadWritePaths=\"-{}\"\n{}",
-        escape_path(directory),
-        find_unhiding_setting(directory)
-    );
+pub(in crate::cli) fn find_backup_drop_in(directory: &Path, state: &Path) -> Option<DropIn> {
+    // The drop-in does not name the directory. systemd would look it up before each start, and fail or hang
+    // if it is on a lost share. The permissions of the files still confine the service's user.
+    let is_in_system = ["/usr", "/etc", "/boot", "/efi"].iter().any(|system| directory.starts_with(system));
+    let mut content = format!("[Service]\nProtectSystem={}\n", if is_in_system { "no" } else { "full" });
+    match find_unhiding_setting(directory) {
+        // The drop-in of the state directory comes later, and makes the home directories read-only again.
+        SHOW_HOMES if find_unhiding_setting(state) == SHOW_HOMES => {
+            content = format!("[Service]\nReadWritePaths=\"-{}\"\n", escape_path(directory));
+        }
+        SHOW_HOMES => content.push_str("ProtectHome=no\n"),
+        other => content.push_str(other),
+    }
     let path = Path::new(DROP_IN_DIRECTORY).join(BACKUP_DROP_IN);
-    let is_installed = std::fs::read_to_string(&path).is_ok_and(|installed| {
-        content.lines().all(|line| installed.lines().any(|other| other.trim() == line))
-    });
+    let is_installed = std::fs::read_to_string(&path)
+        .is_ok_and(|installed| installed.split_whitespace().eq(content.split_whitespace()));
     (!is_installed && !directory.starts_with(STATE_DEFAULT)).then_some(DropIn { path, content })
 }

@@ -146,8 +146,6 @@ impl<'a> Facts<'a> {
                 for problem in problems {
                     if problem.code == "TransactionsMissed" {
                         self.peer_mut(peer).misses_ms.push(at_ms);
-                    } else if problem.code == "RetentionWaits" && problem.subject == *peer {
-                        self.peer_mut(peer).retention_waits_ms.push(at_ms);
                     }
                 }
             }

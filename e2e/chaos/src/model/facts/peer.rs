@@ -24,8 +24,6 @@ pub(crate) struct PeerFacts<'a> {
     pub(crate) fills_ms: Vec<u64>,
     /// When a backup was restored into the peer.
     pub(crate) restores_ms: Vec<u64>,
-    /// When the peer reported that the retention of its open registers waits.
-    pub(crate) retention_waits_ms: Vec<u64>,
     /// The periods whose writes were lost when the disk was replaced.
     pub(super) lost_writes: Vec<Period>,
     /// When the peer reported that transactions had expired before it could fetch them.

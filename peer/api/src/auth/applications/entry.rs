@@ -20,7 +20,7 @@ pub const TOKEN_BYTES_MAX: usize = 4096;
 /// Characters of an application's name.
 const NAME_CHARS_MAX: usize = 63;
 /// The keys of an application.
-const KEYS: [&str; 9] = [
+pub(super) const KEYS: [&str; 9] = [
     "name",
     "tokenFile",
     "token",

@@ -16,6 +16,7 @@ use sorcha_text::{YamlNode, YamlValue, read_text_file, read_yaml};
 pub(crate) use self::entry::{Application, ApplicationEntry, Credential, ServiceAccount};
 pub use self::entry::{TOKEN_BYTES_MAX, check_name};
 use self::fields::{Fields, resolve_path, text_of};
+use self::sections::{ACCOUNTS_KEYS, FAILOVER_KEYS};
 pub(crate) use self::sections::{AccountSettings, FailoverSettings};
 
 /// The keys of the file.
@@ -129,6 +130,24 @@ impl ApplicationList {
 /// Reads the file and the files that it names, and returns the first mistake. Blocks the thread.
 pub fn check(path: &Path) -> Result<(), String> {
     ApplicationList::read(path)?.check_complete()
+}
+
+/// Fails if the file is not YAML, or has an unknown key. A file that cannot be read passes, because it may
+/// come later. Blocks the thread.
+pub fn check_keys(path: &Path) -> Result<(), String> {
+    let Ok(text) = read_text_file(path) else { return Ok(()) };
+    for file in &parse_yaml(&text)? {
+        let fields = Fields::of(file, "the file", &SECTIONS)?;
+        for (section, keys) in [("serviceAccounts", ACCOUNTS_KEYS), ("failover", FAILOVER_KEYS)] {
+            fields.get(section).map(|(_, node)| Fields::of(node, section, &keys)).transpose()?;
+        }
+        if let Some((_, YamlNode { value: YamlValue::List(entries), .. })) = fields.get("applications") {
+            for node in entries {
+                Fields::of(node, "an application", &entry::KEYS)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// What is probably a mistake in a valid file. `is_known` tells whether a private register exists. Blocks the

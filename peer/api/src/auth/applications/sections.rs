@@ -9,6 +9,10 @@ use sorcha_text::{YamlKey, YamlNode, YamlValue, clean_token, read_text_file};
 
 use super::fields::{Fields, resolve_path, text_of};
 
+/// The keys of the section `serviceAccounts`.
+pub(super) const ACCOUNTS_KEYS: [&str; 2] = ["audience", "keysFile"];
+/// The keys of the section `failover`.
+pub(super) const FAILOVER_KEYS: [&str; 2] = ["keyFile", "peers"];
 /// Characters of the failover key: 128 bits if they are hexadecimal digits.
 const FAILOVER_KEY_CHARS_MIN: usize = 32;
 
@@ -41,7 +45,7 @@ pub(super) fn parse_accounts(
     node: &YamlNode,
     directory: &Path,
 ) -> Result<AccountSettings, String> {
-    let fields = Fields::of(node, "serviceAccounts", &["audience", "keysFile"])?;
+    let fields = Fields::of(node, "serviceAccounts", &ACCOUNTS_KEYS)?;
     let audience = clean_value(fields.required_text(key, "audience")?.1).to_owned();
     let (line, written) = fields.required_text(key, "keysFile")?;
     let keys = read_keys(&resolve_path(directory, written)).map_err(|error| format!("line {line}: {error}"));
@@ -60,7 +64,7 @@ pub(super) fn parse_failover(
     node: &YamlNode,
     directory: &Path,
 ) -> Result<FailoverSettings, String> {
-    let fields = Fields::of(node, "failover", &["keyFile", "peers"])?;
+    let fields = Fields::of(node, "failover", &FAILOVER_KEYS)?;
     let (line, written) = fields.required_text(key, "keyFile")?;
     let path = resolve_path(directory, written);
     let secret = read_text_file(&path).map_err(|error| format!("line {line}: {error}"))?;

@@ -91,13 +91,6 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
         quarantine: quarantine.iter().map(describe_quarantined).collect(),
         cursors,
         registers,
-        open_retention: node
-            .registers()
-            .settings()
-            .retention_waits
-            .open()
-            .filter(|waiting| !waiting.is_due()),
-        private_retentions: node.registers().settings().retention_waits.list_private(),
         restore_silence: node.transactions().running_restore().silence(),
         open_namesakes: node.registers().settings().open_namesakes.list(),
     })

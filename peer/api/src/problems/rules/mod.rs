@@ -10,7 +10,6 @@ mod links;
 mod member_command;
 mod process;
 mod registers;
-mod retention;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -32,7 +31,6 @@ pub(super) fn find_problems(facts: &Facts) -> Vec<Problem> {
         transactions::find(facts),
         cursors::find(facts),
         registers::find(facts),
-        retention::find(facts),
         backups::find(facts),
     ]);
     // Messages quote errors of any length, some of them from other machines.

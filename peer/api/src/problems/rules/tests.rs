@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::view::{DuplicateView, OutboxRoute, OutboxView};
-use sorcha_peer_node::handle::{ConfigWarning, OpenNamesake, WaitingRetention};
+use sorcha_peer_node::handle::{ConfigWarning, OpenNamesake};
 use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
 use sorcha_problems::{Code, Severity, public_forms};
@@ -206,8 +206,6 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::RegisterNotShared, SECRET, |it| it.status.refused_registers.push(format!("{SECRET}: too many")), recover),
     (Code::RegisterNotShared, SECRET, mistype_writer, recover),
     (Code::RegisterNameOpen, SECRET, |it| it.open_namesakes.push(OpenNamesake { private_name: SECRET.into(), ..OpenNamesake::default() }), recover),
-    (Code::RetentionWaits, "berlin", |it| it.open_retention = Some(WaitingRetention::default()), recover),
-    (Code::RetentionWaits, SECRET, |it| it.private_retentions.extend([(SECRET.into(), WaitingRetention::default())]), recover),
     (Code::RegisterConflict, SECRET, |it| add_register(it, RegisterCondition::Claimed), |it| it.registers.clear()),
     (Code::RegisterChangeBlocked, SECRET, |it| add_register(it, RegisterCondition::NoOwner), |it| it.registers.clear()),
     (Code::BackupFails, "s3://safe", |it| add_backup(it).fault = SECRET.into(), |it| add_backup(it).fault.clear()),

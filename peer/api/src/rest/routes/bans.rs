@@ -16,8 +16,9 @@ const BAN_TARGET: Parameter = Parameter::query("who", TEXT)
     .required();
 const REASON: Parameter = Parameter::query("reason", text(REASON_CHARS_MAX, Some("")))
     .description("Free text; the banned peer sees it");
-const DURATION: Parameter =
-    Parameter::query("duration", millis(u64::MAX, 0)).description("Length of the ban; 0: until it is lifted");
+const DURATION: Parameter = Parameter::query("duration", millis(u64::MAX, 0))
+    .bare_multiple_of(60_000)
+    .description("Length of the ban; 0: until it is lifted");
 const UNBAN_TARGET: Parameter =
     Parameter::query("who", TEXT).description("The banned peer or network, as for the ban").required();
 
@@ -36,7 +37,7 @@ pub(super) fn routes() -> Vec<Route> {
             .schema::<v1::Bans>()
             .parameters(&[BAN_TARGET, REASON, DURATION])
             .errors(&[429])
-            .example("curl --request POST 'http://HOST/v1/bans?who=peer-3&reason=floods&duration=3600000'"),
+            .example("curl --request POST 'http://HOST/v1/bans?who=peer-3&reason=floods&duration=1h'"),
         Route::delete("/v1/bans", "unban", Permission::Admin, unban)
             .on_dashboard()
             .summary("Lift a ban")

@@ -47,6 +47,7 @@ const MAX: Parameter = Parameter::query("max", number(0, BATCH_MAX as u64, Some(
 const WAIT: Parameter = Parameter::query("wait", millis(WAIT_MS_MAX, 0))
     .description("How long to wait for the first event; at least 50 ms");
 const LEASE: Parameter = Parameter::query("lease", millis(LEASE_MS_MAX, LEASE_MS_DEFAULT))
+    .bare_multiple_of(1000)
     .description("Time allowed to acknowledge the batch before it goes to another consumer");
 const DONE: Parameter = Parameter::query("done", text(BATCH_NAME_CHARS_MAX, Some("")))
     .description("The `batch` value of an earlier response, to acknowledge that batch");

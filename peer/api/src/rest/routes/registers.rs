@@ -175,7 +175,6 @@ async fn create_register(
     JsonBody(body): JsonBody<CreateBody>,
 ) -> JsonResult<v1::RegisterInfo> {
     let CreateBody { name, members, writers, owners, retention_age } = body;
-    let warning = retention_age.as_deref().and_then(retention_warning);
     let request = v1::CreateRegisterRequest {
         name,
         members,
@@ -184,9 +183,7 @@ async fn create_register(
         owners,
         retention_age_ms: retention_age.map_or(Ok(0), |age| parse_age("retentionAge", &age))?,
     };
-    let mut register = registers::create(&context, request).await?;
-    register.warnings.extend(warning);
-    Ok(Json(register))
+    Ok(Json(registers::create(&context, request).await?))
 }
 
 /// Peers to add.
@@ -239,7 +236,7 @@ async fn remove_members(
 struct RetentionBody {
     /// How long members keep transactions, such as `30d`. Use `none` to keep them indefinitely.
     age: String,
-    /// Apply it at once. Otherwise a retention that is probably a mistake, and would delete transactions, waits for an hour.
+    /// Apply it even if it is shortened to less than an hour, or to a time that is not whole minutes.
     #[serde(default)]
     confirmed: bool,
 }
@@ -250,9 +247,7 @@ async fn set_retention(
     JsonBody(RetentionBody { age, confirmed }): JsonBody<RetentionBody>,
 ) -> JsonResult<v1::RegisterInfo> {
     let request = v1::SetRegisterRetentionRequest { name, age_ms: parse_age("age", &age)?, confirmed };
-    let mut register = registers::set_retention(&context, request).await?;
-    register.warnings.extend(retention_warning(&age));
-    Ok(Json(register))
+    Ok(Json(registers::set_retention(&context, request).await?))
 }
 
 /// A claim to a register, or the consent to one.
@@ -356,6 +351,9 @@ async fn list_erasures(
 fn parse_age(field: &'static str, text: &str) -> Result<u64, ApiError> {
     if text.trim().eq_ignore_ascii_case("none") {
         return Ok(0);
+    }
+    if let Some(doubt) = retention_warning(text) {
+        return Err(ApiError::invalid(field, format!("{field}: {doubt}")));
     }
     let age = parse_duration(text).map_err(|error| ApiError::invalid(field, format!("{field}: {error}")))?;
     // A time of zero is too short, and must not mean for ever.

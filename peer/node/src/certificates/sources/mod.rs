@@ -30,7 +30,6 @@ pub use self::interface::CertificateSourceError;
 use self::interface::{CertificateSource, ReportFault};
 use self::roster::RosterSource;
 use super::kept_roots::keep_before_enrolment;
-use crate::bans;
 use crate::members::{MemberFiles, SharedRoster};
 
 /// The sources that the configuration and the state directory of a peer select.
@@ -60,6 +59,11 @@ impl CertificateSources {
         self.roster.clone()
     }
 
+    /// Whether the peer gets its certificates by itself, and so starts without a valid one.
+    pub fn obtains_certificates(&self) -> bool {
+        self.sources.iter().any(|source| source.obtains_certificates())
+    }
+
     /// Ends once the peer has a usable certificate. `None` if no source has to request one.
     pub fn request_first_certificate(&self, config: &Config) -> Option<impl Future<Output = ()>> {
         let request = self.sources.iter().find_map(|source| source.request_first_certificate())?;
@@ -79,10 +83,9 @@ impl CertificateSources {
         let tls = TlsState::load_to_start(
             &config.tls.directory,
             denied_file,
-            bans::load_denied(&config.state.directory, &self.own).as_ref(),
             self.own.clone(),
             Timestamp::now(),
-            self.sources.iter().any(|source| source.obtains_certificates()),
+            self.obtains_certificates(),
         );
         let tls = tls.map_err(|error| CertificateSourceError(error.to_string()))?;
         tls.current().log_denied_error();
