@@ -23,8 +23,8 @@ use crate::names;
 use crate::wording::{first_and_count, without_full_stop};
 
 /// Reasons of a false condition that need no help, and cause no Event.
-pub(super) const PASSING: [&str; 5] =
-    ["NoReport", "FirstBackup", "AwaitsEncryption", "AwaitsRestore", "Restoring"];
+pub(super) const PASSING: [&str; 6] =
+    ["NoReport", "FirstBackup", "RegistersAwaited", "AwaitsEncryption", "AwaitsRestore", "Restoring"];
 /// The kind of problem that a writer reports if another network writes to its location.
 const FOREIGN_WRITER: &str = "foreign-writer";
 
@@ -88,7 +88,7 @@ fn backed_up(state: &BackupState<'_>, last: Option<&Condition>) -> Verdict {
             let message = gaps.iter().fold(message, |message, gap| format!("{message} {}", gap.message()));
             let message = with_remarks(state, message);
             match gaps.into_iter().next() {
-                Some(gap) => yes(gap.reason.as_str(), message).with_finding(gap),
+                Some(gap) => no(gap.reason.as_str(), message).with_finding(gap),
                 None => yes("Current", message),
             }
         }

@@ -41,7 +41,7 @@ pub fn events(before: Option<&SorchaPeerNetworkStatus>, after: &SorchaPeerNetwor
 fn is_warning(condition: &Condition, old: Option<&Condition>) -> Option<bool> {
     let was = |status: &str| old.is_some_and(|old| old.status == status);
     match (condition.type_.as_str(), condition.status.as_str()) {
-        ("Ready" | "Progressing" | "Exposed", "True") => Some(false),
+        ("Ready" | "Progressing" | "Exposed" | "BackedUp" | "Restored", "True") => Some(false),
         ("Progressing", "False") => (condition.reason == "Paused").then_some(false),
         ("Degraded" | "Warnings", "True") | ("Exposed", "False") => Some(true),
         ("Degraded", "False") => was("True").then_some(false),
@@ -49,10 +49,6 @@ fn is_warning(condition: &Condition, old: Option<&Condition>) -> Option<bool> {
         ("Linked" | "PartnersLinked", "False") => was("True").then_some(true),
         ("Linked" | "PartnersLinked", "True") => was("False").then_some(false),
         ("BackedUp" | "Restored", "False") => (!PASSING.contains(&condition.reason.as_str())).then_some(true),
-        ("BackedUp" | "Restored", "True") if condition.reason == "RegistersAwaited" => None,
-        ("BackedUp" | "Restored", "True") => {
-            Some(["RegistersMissing", "ObjectsLocked"].contains(&condition.reason.as_str()))
-        }
         ("RegistersDeclared", _) => {
             (condition.reason != "DeclarationPending").then_some(condition.reason != "AllDeclared")
         }

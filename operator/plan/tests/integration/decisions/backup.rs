@@ -266,7 +266,7 @@ fn missing_registers_and_locked_objects_are_named() {
     for words in
         ["not a member: other.example/d, sorcha.local/b.", "yet: sorcha.local/c.", "packs/1 and 1 more"]
     {
-        expect(&mut cluster, "BackedUp", "True RegistersMissing", words);
+        expect(&mut cluster, "BackedUp", "False RegistersMissing", words);
     }
 }
 
