@@ -23,6 +23,8 @@ metadata:
   name: bridge
 spec:
   replicas: 1
+  networkPolicy:
+    openContainerPorts: false    # the policy below decides
   podTemplate:
     metadata:
       labels:
@@ -56,3 +58,15 @@ spec:
           readOnlyRootFilesystem: true
           capabilities:
             drop: [ALL]
+---
+# Only the pods of this namespace reach the bridge.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: peer-service
+spec:
+  podSelector:
+    matchLabels: {example.org/bridge: sorcha}
+  ingress:
+  - from: [{podSelector: {}}]
+    ports: [{port: 5000}, {port: 8080}]

@@ -155,6 +155,7 @@ spec:
         example.org/contact: ledger@example.org
   partners:
   - trustDomain: us.acme.example
+    shareOpenRegisters: true
     addresses: ["peer-0.us.acme.example:443"]
     roots:
     - |
@@ -204,6 +205,8 @@ spec:
     # In place of the two fields above:
     # claimName: backups
     keySecret: backup-key
+    # In place of the field above:
+    # unencrypted: true
     every: 5m
     retention: 90d
     erasureDelay: 3d
@@ -306,4 +309,5 @@ spec:
       podLabels:
         app.kubernetes.io/name: prometheus
     openPorts: [15008]
+    openContainerPorts: true
   paused: false             # the rest would have no effect otherwise

@@ -13,3 +13,4 @@ spec:
       sourceRanges: [10.244.0.0/16]
   backup:
     claimName: backups
+    unencrypted: true

@@ -14,8 +14,8 @@ use crate::pool::Resources;
 #[x_kube(validation = Rule::new("has(self.to) ? !has(self.claimName) : (has(self.claimName) || (has(self.restore) && has(self.restore.from)))")
     .message("give either spec.backup.to, for a bucket, or spec.backup.claimName, for a volume. To restore without backing up, give only spec.backup.restore.from."))]
 pub struct Backup {
-    /// The S3 bucket to back up to, as `s3://BUCKET/PREFIX`. Without `keySecret`, anyone who can read the bucket can read the transactions
-    /// in the backup. Set either `to` or `claimName`. To restore without backing up, omit both and set `restore.from`. Default: none.
+    /// The S3 bucket to back up to, as `s3://BUCKET/PREFIX`. Set either `to` or `claimName`. To restore without backing up, omit both and
+    /// set `restore.from`. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 500))]
     pub to: Option<String>,
@@ -32,10 +32,14 @@ pub struct Backup {
     pub claim_name: Option<String>,
     /// The name of a Secret with the key that encrypts the backup, in the network's namespace. Its entry `backup.key` must contain the
     /// output of `sorcha-peer backup key`. Keep a copy outside the cluster, because you cannot restore the backup without the key. The
-    /// peers must run version 0.3.0 or later. Default: the backup is not encrypted.
+    /// peers must run version 0.3.0 or later. A backup needs this field or `unencrypted`. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub key_secret: Option<String>,
+    /// If true, the backup may be written without `keySecret`. Anyone who can read such a backup can read all transactions, including
+    /// those of private registers. Default: false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unencrypted: bool,
     /// The interval between backup runs. Each run copies only what has changed. Limits: 1s to 24h. Default: 1m.
     pub every: DurationText,
     /// How long the backup keeps a transaction after the peer has deleted it. Limits: 1m to 87600h. Default: forever.
@@ -71,6 +75,7 @@ impl Default for Backup {
             credentials_secret: None,
             claim_name: None,
             key_secret: None,
+            unencrypted: false,
             every: DurationText::new("1m"),
             retention: None,
             erasure_delay: DurationText::new("7d"),

@@ -24,19 +24,19 @@ const CHARACTERS_MAX: u32 = 40;
 #[derive(Debug, Clone)]
 pub struct DurationText {
     text: String,
-    /// Set if it was written without a unit. Neither serialised nor compared.
-    missing_unit_warning: Option<String>,
+    /// The text as it was written, if it has no unit or an ambiguous one. Neither serialised nor compared.
+    ambiguous: Option<String>,
 }
 
 impl DurationText {
     /// Converts a text to that form.
     pub fn new(text: impl Into<String>) -> Self {
         let text = text.into();
-        let missing_unit_warning = bare_number_warning(&text);
+        let ambiguous = retention_warning(&text).map(|_| text.clone());
         let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
         let is_kept = unit.len() < text.len() && ["ms", "s", "m", "h"].contains(&unit);
         let text = if is_kept { text } else { parse_duration(&text).map_or(text, format_duration) };
-        Self { text, missing_unit_warning }
+        Self { text, ambiguous }
     }
 
     /// The text.
@@ -49,14 +49,20 @@ impl DurationText {
         u64::try_from(parse_duration(&self.text).ok()?.as_millis()).ok()
     }
 
-    /// Says that it counts seconds, if it was written as a number alone.
-    pub(crate) fn missing_unit_warning(&self) -> Option<String> {
-        self.missing_unit_warning.clone()
+    /// The text for a peer's retention. Peers refuse `6m` there, so minutes become seconds.
+    pub fn to_retention_text(&self) -> String {
+        let ambiguous_ms = self.milliseconds().filter(|_| retention_warning(&self.text).is_some());
+        ambiguous_ms.map_or_else(|| self.text.clone(), |ms| format!("{}s", ms / 1000))
     }
 
-    /// As [`Self::missing_unit_warning`], for how long data is kept: also warns of less than an hour.
-    pub(crate) fn retention_warning(&self) -> Option<String> {
-        self.missing_unit_warning().or_else(|| retention_warning(&self.text))
+    /// What to write instead, if it was written as a number alone.
+    pub(crate) fn missing_unit_refusal(&self) -> Option<String> {
+        bare_number_warning(self.ambiguous.as_ref()?)
+    }
+
+    /// As [`Self::missing_unit_refusal`], for how long data is kept: also refuses `6m`.
+    pub(crate) fn retention_refusal(&self) -> Option<String> {
+        retention_warning(self.ambiguous.as_ref()?)
     }
 }
 

@@ -7,6 +7,7 @@
 //! - [`load`], [`load_file`]: read a manifest from YAML text, with errors that name line and field and say
 //!   what to do;
 //! - [`bounds::violations`]: the schema's ranges, lengths and patterns, applied without an API server;
+//! - [`refused_values`]: values that the schema accepts, but that could lose or expose data;
 //! - [`doubtful_values`]: valid values that deserve a warning.
 
 #![allow(
@@ -28,6 +29,7 @@ mod pool;
 mod problem;
 mod quantity;
 mod ranges;
+mod refusals;
 mod register;
 mod rule;
 mod spec;
@@ -48,6 +50,7 @@ pub use pool::{
 };
 pub use problem::Problem;
 pub use quantity::Size;
+pub use refusals::refused_values;
 pub use register::{Register, RegisterRetention, RegisterStatus};
 pub use spec::{
     Bootstrap, Discovery, Limits, Links, Log, Monitoring, NAME_CHARACTERS_MAX, Nat, Proxy, RevokedPeer,

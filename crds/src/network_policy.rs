@@ -23,17 +23,21 @@ pub struct NetworkPolicyRules {
     #[schemars(length(max = 16))]
     pub metrics_from: Vec<PodChoice>,
     /// Additional TCP ports that the NetworkPolicy opens to every address. For example, Istio's ambient mode
-    /// needs port 15008. You do not need to list the ports of the containers in `podTemplate`. Limits: at
-    /// most 16 entries. Default: none.
+    /// needs port 15008. Limits: at most 16 entries. Default: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(range(min = 1, max = 65535)))]
     #[x_kube(merge_strategy = ListMerge::Set)]
     pub open_ports: Vec<i32>,
+    /// If true, the NetworkPolicy opens the `ports` of the containers in `podTemplate` to every address, even
+    /// in a namespace that denies all traffic. If false, your own NetworkPolicies decide which callers reach
+    /// these ports. Default: as if false, with a warning for each such port that is not in `openPorts`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_container_ports: Option<bool>,
 }
 
 impl Default for NetworkPolicyRules {
     fn default() -> Self {
-        Self { enabled: true, metrics_from: Vec::new(), open_ports: Vec::new() }
+        Self { enabled: true, metrics_from: Vec::new(), open_ports: Vec::new(), open_container_ports: None }
     }
 }
 

@@ -18,6 +18,10 @@ pub struct Partner {
         regex(pattern = r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?(\.[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$")
     )]
     pub trust_domain: String,
+    /// Confirms that the partner's peers may read and write all open registers, including their history. Peers cannot keep an open
+    /// register from a partner, so an entry with `roots` needs `true`. Default: false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub share_open_registers: bool,
     /// The addresses of some of the partner's peers, in the same format as `spec.bootstrap.addresses`. If the list is empty, the partner's
     /// peers must connect to yours. Limits: at most 8 entries. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -47,6 +51,12 @@ impl Partner {
     pub fn is_retired(&self) -> bool {
         self.roots.is_empty()
     }
+
+    /// Whether its peers would link to those of `own_trust_domain`, although the entry does not share the
+    /// open registers with them.
+    pub fn lacks_consent(&self, own_trust_domain: &str) -> bool {
+        !self.share_open_registers && !self.is_retired() && self.trust_domain != own_trust_domain
+    }
 }
 
 /// What an installation gives to its partners, as `kubectl sorcha partner show` prints it. Both fields are those of a manifest's spec.
@@ -66,8 +76,10 @@ impl PartnerFile {
         let mut lines: Vec<String> =
             self.network_id.iter().map(|id| format!("networkId: {}", quoted(id))).collect();
         lines.push("partners:".to_owned());
-        for Partner { trust_domain, addresses, roots, retired_roots } in &self.partners {
+        for Partner { trust_domain, share_open_registers, addresses, roots, retired_roots } in &self.partners
+        {
             lines.push(format!("- trustDomain: {}", quoted(trust_domain)));
+            lines.extend(share_open_registers.then(|| "  shareOpenRegisters: true".to_owned()));
             lines.push(format!(
                 "  addresses: [{}]",
                 addresses.iter().map(quoted).collect::<Vec<_>>().join(", ")
@@ -112,8 +124,13 @@ pub struct PartnerStatus {
 }
 
 impl PartnerStatus {
+    /// Whether the peers trust none of its roots for links.
+    pub fn is_retired(&self) -> bool {
+        self.state == "Retired"
+    }
+
     /// Whether it is linked; `None` if it is retired or no peer reports on it.
     pub fn known_link(&self) -> Option<bool> {
-        (!matches!(self.state.as_str(), "Retired" | "Unknown")).then_some(self.linked)
+        (!self.is_retired() && self.state != "Unknown").then_some(self.linked)
     }
 }

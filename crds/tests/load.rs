@@ -27,8 +27,9 @@ fn the_full_example_sets_every_field_to_something_else_than_its_default() {
     /// Their other value would leave other fields without effect.
     const SWITCHES: [&str; 3] = ["spec.monitoring.podMonitor", "spec.networkPolicy.enabled", "spec.paused"];
     /// They exclude a field that the example has there, such as its `expose.type`.
-    const EXCLUDED: [&str; 6] = [
+    const EXCLUDED: [&str; 7] = [
         "spec.backup.claimName",
+        "spec.backup.unencrypted",
         "spec.expose.gateway",
         "spec.pools.expose.gateway",
         "spec.pools.expose.loadBalancerClass",

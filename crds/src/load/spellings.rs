@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use sorcha_text::environment::{clean_value, split_list};
 use sorcha_text::size::parse_thousandths;
 use sorcha_text::{
-    YamlNode, YamlValue, bare_number_warning, format_size, parse_boolean, parse_log_filter, plain_letters,
+    YamlNode, YamlValue, format_size, parse_boolean, parse_log_filter, plain_letters, retention_warning,
 };
 
 use super::shape::type_of;
@@ -66,11 +66,15 @@ fn accepted_form(text: &str, schema: &Json) -> Option<YamlValue> {
     match type_of(schema) {
         "boolean" => parse_boolean(text).ok().map(YamlValue::Bool),
         "integer" => text.trim().parse().ok().map(YamlValue::Integer),
-        // A number alone stays one, so that the field knows that its unit is missing.
-        "duration" if bare_number_warning(text).is_some() => {
+        // The field must see whether the unit is missing or ambiguous.
+        "duration" if retention_warning(text).is_some() => {
             Some(YamlValue::Text(plain_letters(text).trim().to_owned()))
         }
-        "duration" => Some(YamlValue::Text(DurationText::new(text).to_string())),
+        "duration" => {
+            let usual = DurationText::new(text).to_string();
+            let is_ambiguous = usual.ends_with('m') && retention_warning(&usual).is_some();
+            Some(YamlValue::Text(if is_ambiguous { usual.replace('m', "min") } else { usual }))
+        }
         "size" if !matches_pattern(quantity::PATTERN, text) => {
             let thousandths = parse_thousandths(text).ok()?;
             let whole = u64::try_from(thousandths / 1000).ok().filter(|_| thousandths.is_multiple_of(1000));

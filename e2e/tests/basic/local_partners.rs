@@ -28,7 +28,8 @@ fn start(site: &str) -> anyhow::Result<Network> {
 
 fn entry(network: &Network) -> anyhow::Result<String> {
     let file = std::fs::read_to_string(network.path().join("state/solo/partner.yaml"))?;
-    Ok(file.split_once("partners:\n").context("it has a list")?.1.to_owned())
+    let list = file.split_once("partners:\n").context("it has a list")?.1;
+    Ok(format!("{list}  shareOpenRegisters: true\n"))
 }
 
 fn await_state(network: &Network, state: &str) -> anyhow::Result<Value> {
@@ -97,8 +98,7 @@ fn a_released_peer_is_a_partner() -> anyhow::Result<()> {
             root.clone() + &std::fs::read_to_string(site.path().join("state/solo/ca/ca.crt"))?,
         )?;
         let _running = old.start()?;
-        let entry =
-            json!({ "trustDomain": "old.example", "addresses": [old.peer_address()], "roots": [root] });
+        let entry = json!({ "trustDomain": "old.example", "shareOpenRegisters": true, "addresses": [old.peer_address()], "roots": [root] });
         std::fs::write(site.manifest_file(), manifest("us", &format!("- {entry}")))?;
         await_state(&site, "Linked")?;
         let id = old.submit("from a release")?.ok()?.json()?["id"]
@@ -157,5 +157,18 @@ fn new_peers_at_both_sites_get_the_history_of_a_site_that_was_rebuilt() -> anyho
     std::fs::write(rebuilt.manifest_file(), manifest("us", &format!("{}- {own}", entry(&uk)?)))?;
     rebuilt.await_held("peers-1", &ids, SOON)?;
     ensure!(!entry(&rebuilt)?.contains("retiredRoots: []"), "later partners need the former root too");
+    Ok(())
+}
+
+#[test]
+fn an_entry_that_does_not_share_the_open_registers_makes_no_partner() -> anyhow::Result<()> {
+    let us = start("us")?;
+    let uk = start("uk")?;
+    let as_printed = entry(&uk)?.replace("  shareOpenRegisters: true\n", "");
+    std::fs::write(us.manifest_file(), manifest("us", &as_printed))?;
+    let refusal = wait::until("the manifest is refused", SOON, || us.events("manifest-rejected").pop())?;
+    ensure!(refusal.to_string().contains("spec.partners[0].shareOpenRegisters"), "{refusal}");
+    let roots = std::fs::read_to_string(us.path().join("state/solo/solo-peers-0/tls/ca.crt"))?;
+    ensure!(roots.matches("-----BEGIN").count() == 1, "the partner's root is trusted");
     Ok(())
 }

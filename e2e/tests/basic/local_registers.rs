@@ -68,6 +68,21 @@ fn only_the_members_of_the_manifest_get_a_register() -> anyhow::Result<()> {
 }
 
 #[test]
+fn one_edit_that_replaces_all_members_hands_the_history_over() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    std::fs::write(directory.path().join("network.yaml"), manifest("trade-peers-0"))?;
+    let network = Network::start_in(directory)?;
+    let first =
+        wait::until("the only member takes an order", SOON, || order(&network, "peers-0", "first").ok())?;
+    std::fs::write(network.manifest_file(), manifest("trade-office-0, trade-office-1"))?;
+    await_members(&network, 2)?;
+    await_stored(&network, "office-0", &first)?;
+    await_stored(&network, "office-1", &first)?;
+    assert!(order(&network, "peers-0", "after its removal").is_err());
+    Ok(())
+}
+
+#[test]
 fn the_advice_after_the_loss_of_the_authority_works_without_kubectl() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     std::fs::write(directory.path().join("network.yaml"), manifest("trade-office-*"))?;

@@ -182,12 +182,12 @@ fn restore(network: &ClusterNetwork, server: &S3Server, lost: &Lost) -> anyhow::
     network.await_ready()
 }
 
-/// That of the guide, with a shorter interval.
+/// That of the guide, with a shorter interval and without a key.
 pub(crate) fn spec() -> Value {
     json!({
         "replicas": 3,
         "registers": [{"name": "customers", "members": ["archive-peers-*"]}],
-        "backup": {"to": "s3://backups/archive", "credentialsSecret": "bucket", "every": "2s"},
+        "backup": {"to": "s3://backups/archive", "credentialsSecret": "bucket", "unencrypted": true, "every": "2s"},
     })
 }
 

@@ -59,7 +59,7 @@ fn common_labels_reach_every_object_and_are_removed_again() -> anyhow::Result<()
     };
     for (key, other) in [("team", "owner"), ("owner", "team")] {
         network.apply(
-            &json!({"replicas": 1, "backup": {"claimName": "copies"}, "commonLabels": {key: "finance"}}),
+            &json!({"replicas": 1, "backup": {"claimName": "copies", "unencrypted": true}, "commonLabels": {key: "finance"}}),
         )?;
         network.await_ready()?;
         let wrong = || Ok(list(&format!("!{key}"))? + &list(other)?);

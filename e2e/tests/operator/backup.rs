@@ -76,7 +76,7 @@ fn the_writer_comes_and_goes_without_a_restart_of_a_peer_or_needless_writes() ->
         space.await_ready("a")?;
         let pods = pod_uids(space)?;
         let resources = json!({ "requests": { "cpu": "0.25", "memory": "1024Mi" } });
-        let backup = json!({ "to": "s3://bucket/a", "credentialsSecret": "keys", "resources": resources });
+        let backup = json!({ "to": "s3://bucket/a", "credentialsSecret": "keys", "unencrypted": true, "resources": resources });
         space.change("a", &json!({ "backup": backup }))?;
         space.await_condition("a", "BackedUp", "False", Some("NoReport"))?;
         for (resource, name) in [("deployments", "a-backup"), ("secrets", "a-backup-identity")] {
@@ -138,7 +138,10 @@ fn an_operator_without_rights_for_deployments_runs_the_network_and_says_what_it_
             }
         })?;
         let _operator = space.operator()?;
-        space.network("a", &json!({ "replicas": 1, "backup": { "claimName": "backups" } }))?;
+        space.network(
+            "a",
+            &json!({ "replicas": 1, "backup": { "claimName": "backups", "unencrypted": true } }),
+        )?;
         let message = space.await_condition("a", "BackedUp", "False", Some("WriterRefused"))?;
         ensure!(message.contains("deployments") && message.contains("as the chart"), "{message}");
         space.await_ready("a")?;
@@ -193,7 +196,7 @@ fn a_network_under_a_new_authority_restores_once_its_old_root_is_confirmed() -> 
         server.create_bucket("backups")?;
         let mut spec = json!({
             "registers": [{ "name": "orders", "members": ["a-*"] }],
-            "backup": { "to": "s3://backups/a", "credentialsSecret": "keys", "every": "1s" },
+            "backup": { "to": "s3://backups/a", "credentialsSecret": "keys", "unencrypted": true, "every": "1s" },
         });
         let ids = back_up(old, &spec, &server)?;
 

@@ -27,7 +27,17 @@ fn introduce(from: &Space<'_>, to: &Space<'_>) -> anyhow::Result<ProgramOutput> 
     let shown = plugin(from, &["partner", "show", "a", "--address", &first_address(from)])?.ok()?.text();
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, shown)?;
-    plugin(to, &["partner", "add", "a", "-f", file.path().to_str().context("a UTF-8 path")?])
+    plugin(
+        to,
+        &[
+            "partner",
+            "add",
+            "a",
+            "--share-open-registers",
+            "-f",
+            file.path().to_str().context("a UTF-8 path")?,
+        ],
+    )
 }
 
 fn own_entry(space: &Space<'_>) -> anyhow::Result<Value> {

@@ -226,7 +226,7 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
         })?;
     }
     team.await_ready("a")?;
-    team.change("a", &json!({ "backup": { "claimName": "backups" } }))?;
+    team.change("a", &json!({ "backup": { "claimName": "backups", "unencrypted": true } }))?;
     team.await_held("the backup's writer comes", "deployments", "a-backup", |held| held.is_some())?;
     // It deletes objects that the manifest no longer asks for.
     team.change(

@@ -15,7 +15,7 @@ fn apply(space: &Space<'_>, name: &str, mode: &str) -> anyhow::Result<()> {
     let network = json!({
         "apiVersion": "sorcha.org/v1alpha1", "kind": "SorchaPeerNetwork", "metadata": { "name": name, "namespace": space.name },
         "spec": {
-            "replicas": 0, "backup": { "claimName": "backups" },
+            "replicas": 0, "backup": { "claimName": "backups", "unencrypted": true },
             "applications": [{ "name": "shop", "serviceAccount": { "name": "web" } }],
         },
     });

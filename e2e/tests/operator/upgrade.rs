@@ -16,6 +16,36 @@ fn pods_and_templates(space: &Space<'_>) -> anyhow::Result<Vec<Value>> {
 }
 
 #[test]
+fn ports_that_a_released_operator_has_opened_stay_open_until_the_manifest_decides() -> anyhow::Result<()> {
+    let test = "ports_that_a_released_operator_has_opened_stay_open_until_the_manifest_decides";
+    let releases = all_released_programs!(test);
+    let released = releases.last().context("there are releases")?;
+    on_newest_server("held_after_an_upgrade", |space| {
+        let has_port = |policy: &Value| policy["spec"].to_string().contains("8080");
+        let old = Operator::start_command(programs::command_of(&released.operator), &space.setup())?;
+        let container = json!({ "name": "app", "image": "app:1", "ports": [{ "containerPort": 8080 }] });
+        space.network(
+            "a",
+            &json!({ "replicas": 0, "podTemplate": { "spec": { "containers": [container] } } }),
+        )?;
+        space.await_ready("a")?;
+        old.stop()?;
+
+        let _new = space.operator()?;
+        let message = space.await_condition("a", "Degraded", "True", Some("InvalidManifest"))?;
+        ensure!(message.contains("spec.networkPolicy.openContainerPorts"), "{message}");
+        space.change("a", &json!({ "bans": ["laptop"] }))?;
+        space.await_held("configmaps", "a-peers", |held| held["data"]["denied"].is_string())?;
+        ensure!(has_port(&space.held("networkpolicies", "a")?), "the application is cut off");
+
+        space.change("a", &json!({ "networkPolicy": { "openContainerPorts": false } }))?;
+        space.await_held("networkpolicies", "a", |held| !has_port(held))?;
+        space.await_ready("a")?;
+        Ok(())
+    })
+}
+
+#[test]
 fn a_new_operator_replaces_no_pod_of_a_released_one() -> anyhow::Result<()> {
     let specs = [
         ("plain", json!({ "replicas": 2 })),

@@ -8,7 +8,7 @@ use kube::core::DynamicObject;
 use serde_json::Value;
 use sorcha_crds::{Problem, SorchaPeerNetwork, SorchaPeerNetworkSpec, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::{Invalid, Validated};
-use sorcha_operator_services::manifest::{validate, validate_for_enrolment};
+use sorcha_operator_services::manifest::{validate_for_enrolment, validate_stored};
 
 use crate::lost_fields::find_lost_fields;
 
@@ -43,11 +43,11 @@ impl StoredManifest {
         Self { object, lost_fields, unreadable }
     }
 
-    /// Validates the manifest. The error lists all problems.
+    /// Validates the manifest. The error lists all problems. The result may have refusals.
     pub fn validate(&self) -> Result<Validated, Invalid> {
         match &self.unreadable {
             Some(unreadable) => Err(unreadable.clone()),
-            None => validate(&self.object),
+            None => validate_stored(&self.object),
         }
     }
 

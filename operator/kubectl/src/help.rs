@@ -58,7 +58,7 @@ pub(super) const HELP: Help = Help {
         ("See why a peer lacks a link", "peers --peer 2"),
         ("See what each application may read and write", "application list"),
         ("Print what a partner needs to know of this network", "partner show"),
-        ("Add the partner that has sent you this file", "partner add -f partner.yaml"),
+        ("Add the partner that has sent you this file", "partner add -f partner.yaml --share-open-registers"),
         ("Let a machine outside the cluster join", "join-token laptop --valid-for 15m"),
         ("See what a network needs after the loss of its CA or its claims", "recover --dry-run"),
         ("Bring back a deleted network with its exported CA", "recover -f ledger.yaml -f ledger-ca.json"),

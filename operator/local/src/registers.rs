@@ -52,7 +52,7 @@ pub(super) async fn keep_declared(
             };
             // The members report on a removed writer just after the declaration has reached them.
             wait = if state.is_pending() || !changes.is_empty() { RETRY_AFTER } else { REFRESH_AFTER };
-            let is_pending = state.problem() == Some(RegisterProblem::Pending);
+            let is_pending = state.problem().is_some_and(RegisterProblem::is_passing);
             pending_since = is_pending.then(|| pending_since.unwrap_or_else(Instant::now));
             let mut news: Vec<Event> =
                 changes.into_iter().map(|message| Event::Declared { message }).collect();

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     /// Fields that apply in local mode although they are not peer settings.
-    const APPLIED: [&str; 26] = [
+    const APPLIED: [&str; 27] = [
         "spec.bans",
         "spec.bootstrap.addresses",
         "spec.hold",
@@ -122,6 +122,7 @@ mod tests {
         "spec.partners[].addresses",
         "spec.partners[].retiredRoots",
         "spec.partners[].roots",
+        "spec.partners[].shareOpenRegisters",
         "spec.partners[].trustDomain",
         "spec.pools[].hold",
         "spec.pools[].name",

@@ -12,6 +12,7 @@ pub mod check;
 pub mod coverage;
 mod decisions;
 pub mod denied;
+pub mod hold;
 pub mod kubernetes;
 mod model;
 pub mod names;
@@ -21,6 +22,7 @@ mod plan;
 pub mod problems;
 pub mod processes;
 pub mod reconcile;
+mod register_handover;
 pub mod registers;
 pub mod render;
 pub mod rotation;
@@ -42,7 +44,7 @@ pub use model::{delivery, exposure, observed, step};
 pub use plan::{NetworkPlan, plan};
 pub use processes::{ObservedMachine, ProcessPlan, plan_processes};
 pub use sorcha_peer_core::types::bounds::GRID_PEERS_MIN;
-pub use validate::validate;
+pub use validate::{validate, validate_stored};
 
 /// SHA-256 in hex, as peers report it.
 fn sha256(text: impl AsRef<[u8]>) -> String {

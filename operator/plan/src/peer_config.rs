@@ -46,6 +46,16 @@ pub(crate) fn shared(network: &Validated) -> ConfigFile {
             file = file.with(setting.key, if is_size { without_decimals(value) } else { value.clone() });
         }
     }
+    let retention = &network.spec.retention;
+    for (key, age) in [
+        ("retention.age", &retention.age),
+        ("retention.privateAge", &retention.private_age),
+        ("retention.idempotencyKeys", &retention.idempotency_keys),
+    ] {
+        if let Some(age) = age {
+            file = file.with(key, age.to_retention_text());
+        }
+    }
     if !network.spec.open_registers.is_empty() {
         file = file.with("registers.open", network.spec.open_registers.clone());
     }
@@ -63,7 +73,7 @@ pub(crate) fn with_registers(mut file: ConfigFile, pool: Option<&Pool>, is_decla
         file = file.with("registers.hold", labels.chain([TEST_REGISTER]).collect::<Vec<_>>());
     }
     if let Some(age) = pool.and_then(Pool::private_age) {
-        file = file.with("retention.privateAge", age.as_str());
+        file = file.with("retention.privateAge", age.to_retention_text());
     }
     if is_declaring { file.with(DECLARED_BY, "operator") } else { file }
 }

@@ -95,12 +95,19 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
         return Ok(with_backup(plan, network, observed, &members));
     }
     let (rotation_step, rotation_finding) = rotation::decide(network, observed, &members);
+    plan.authority.rotation = rotation_step;
+    plan.findings.extend(rotation_finding);
+    if network.is_held() {
+        plan.objects = Objects::build_held(network, observed);
+        // A peer that a rollout has drained would refuse submissions for as long as the hold lasts.
+        plan.steps.extend(refresh::resume(&members, &[]));
+        return Ok(with_backup(plan, network, observed, &members));
+    }
     let (replicas, scale) = scale::decide(network, observed, &members);
     let (stopped, handover) = handover::decide(network, observed, &members, &replicas);
     let (held_back, room_finding) = import_room::decide(network, observed, &members);
     let rollout = rollout::decide(&members, &held_back, observed.now_unix_ms, network.drain_deadline_ms);
     let volumes = volumes::decide(network, observed, &members);
-    plan.authority.rotation = rotation_step;
     plan.objects = Objects::build(network, observed, &Sizes { replicas, stopped });
     let resume = refresh::resume(&members, &rollout.steps);
     let prune = prune::decide(network, observed, &plan.objects);
@@ -119,7 +126,6 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
         volumes.steps,
     ]
     .concat();
-    plan.findings.extend(rotation_finding);
     plan.findings.extend(rollout.findings);
     plan.findings.extend(room_finding);
     plan.findings.extend([scale.findings, handover.findings, volumes.findings].concat());

@@ -9,27 +9,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use sorcha_crds::RegisterStatus;
-use sorcha_problems::wording::count;
 use sorcha_registers::{
     Declaration, Edit, PeerPattern, PendingRemovals, Role, Roles, SignedDeclaration, trust_domain_of,
 };
-use sorcha_text::{
-    DOUBTFUL_RETENTION_DELAY, format_duration, format_time, is_doubtful_shortening, peer_name,
-};
+use sorcha_text::peer_name;
 
 use crate::model::backup_state::BackupState;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 pub use crate::model::registers::{
-    DelayedRetention, DelayedRetentions, HeldRegister, PeerRegisters, RegisterProblem, RegistersAnswer,
-    RegistersState, VerifiedDeclaration,
+    HeldRegister, PeerRegisters, RegisterProblem, RegistersAnswer, RegistersState, VerifiedDeclaration,
 };
 use crate::model::step::PeerAddress;
 use crate::model::wanted_register::{WantedRegister, wanted};
+use crate::register_handover::Handover;
 use crate::wording::first_and_count;
 use crate::{denied, names};
 
@@ -88,8 +84,6 @@ pub struct RegistersPlan {
     pub to_send: Vec<(String, Arc<SignedDeclaration>)>,
     /// What the operator reports.
     pub state: RegistersState,
-    /// For the next plan.
-    pub delayed: DelayedRetentions,
 }
 
 /// A declaration that is to be signed.
@@ -130,16 +124,10 @@ pub fn plan_registers(
     network: &Validated,
     answers: &[(&PoolPeer, RegistersAnswer)],
     restore_stage: RestoreStage,
-    delayed: &DelayedRetentions,
     now_unix_ms: u64,
 ) -> RegistersPlan {
     let mut planner = Planner::new(network, answers, now_unix_ms);
     let wanted = wanted(network);
-    for register in &wanted {
-        let earlier =
-            delayed.get(&register.name).filter(|earlier| register.retention_age_ms == Some(earlier.age_ms));
-        planner.plan.delayed.extend(earlier.map(|earlier| (register.name.clone(), *earlier)));
-    }
     let held = planner.reports.iter().flat_map(|(_, report)| report.held.keys());
     let dropped: BTreeSet<String> =
         held.filter(|name| wanted.iter().all(|it| it.name != **name)).cloned().collect();
@@ -217,7 +205,6 @@ impl<'a> Planner<'a> {
             self.keep_absent_writers(register, &merged, &mut edit);
         }
         self.spare_namesakes(&merged, &mut edit);
-        self.delay_retention(&merged, &holders, &mut edit);
         self.report_obstacles(name, &edit, &holders);
 
         let revoked_before = denied::revoked_before(network, "operator").unwrap_or(i64::MIN);
@@ -274,10 +261,14 @@ impl<'a> Planner<'a> {
                 format!("Register {name} has only one member, and would be lost with that member's disk.");
             self.report(RegisterProblem::SingleHolder, message);
         }
+        if network.is_held() {
+            self.hold_grants(merged, &mut edit);
+        }
         if register.members.is_empty() {
             // Dropped from the manifest: the former members keep what they have, under the same retention.
             edit.retention_age_ms = merged.retention.age_ms;
         } else {
+            self.keep_until_handed_over(merged, holders, &mut edit);
             let draining = self.answers.iter().filter(|(peer, _)| peer.stage == PeerStage::Draining);
             for uri in draining.map(|(peer, _)| &peer.uri) {
                 if merged.has(uri, Role::Member) && !self.denied.contains(uri) {
@@ -294,6 +285,41 @@ impl<'a> Planner<'a> {
             *last = (*last).max(*number);
         }
         edit
+    }
+
+    /// Leaves only the removals of an edit, for a [held](crate::hold) network.
+    fn hold_grants(&mut self, merged: &Declaration, edit: &mut Edit) {
+        let wanted = edit.clone();
+        edit.retention_age_ms = merged.retention.age_ms;
+        edit.members.retain(|uri, roles| {
+            roles.is_writer &= merged.has(uri, Role::Writer);
+            merged.has(uri, Role::Member)
+        });
+        if *edit != wanted && !wanted.members.is_empty() {
+            let name = &merged.name;
+            let message = format!("Register {name} gets no new member, writer or retention.");
+            self.report(RegisterProblem::Held, message);
+        }
+    }
+
+    /// Keeps the pools' peers that the manifest has taken out of a register, until a member that stays has
+    /// their transactions.
+    fn keep_until_handed_over(&mut self, merged: &Declaration, holders: &Holders<'_>, edit: &mut Edit) {
+        let handover = Handover { merged, wanted: edit, holders };
+        let planned =
+            self.answers.iter().filter(|(peer, _)| peer.stage == PeerStage::Planned && !peer.is_new);
+        let leaving = planned.map(|(peer, _)| &peer.uri).filter(|uri| {
+            merged.has(uri, Role::Member) && !edit.members.contains_key(*uri) && !self.denied.contains(*uri)
+        });
+        let kept: Vec<(String, Roles)> =
+            leaving.filter_map(|uri| Some((uri.clone(), handover.roles_to_keep(uri)?))).collect();
+        if let Some(peers) = named(kept.iter().map(|(uri, _)| uri.as_str())) {
+            let name = &merged.name;
+            let message =
+                format!("Register {name} keeps {peers} until a member that stays has all transactions.");
+            self.report(RegisterProblem::HandingOver, message);
+        }
+        edit.members.extend(kept);
     }
 
     /// Keeps the writers that would be removed only because this network has fewer peers than the one in the
@@ -354,46 +380,6 @@ impl<'a> Planner<'a> {
             short_name(founder)
         );
         self.report(RegisterProblem::Conflict, message);
-    }
-
-    /// Keeps the present retention for a while if the new one is probably a mistake and would delete
-    /// transactions. Members apply a signed retention at once.
-    fn delay_retention(&mut self, merged: &Declaration, holders: &Holders<'_>, edit: &mut Edit) {
-        let name = &merged.name;
-        let present_ms = merged.retention.age_ms;
-        let has_transactions = holders.iter().any(|(_, held)| {
-            held.transactions.map_or(!held.last_numbers.is_empty(), |transactions| transactions > 0)
-        });
-        let is_member_silent = self
-            .answers
-            .iter()
-            .any(|(peer, answer)| *answer == RegistersAnswer::Silent && merged.has(&peer.uri, Role::Member));
-        let doubtful = edit.retention_age_ms.filter(|age_ms| is_doubtful_shortening(present_ms, *age_ms));
-        let Some(age_ms) = doubtful.filter(|_| has_transactions || is_member_silent) else { return };
-        let new = DelayedRetention {
-            age_ms,
-            due_unix_ms: (self.now_unix_ms / 1000 + DOUBTFUL_RETENTION_DELAY.as_secs()) * 1000,
-            transactions: holders
-                .iter()
-                .filter_map(|(_, held)| held.transactions)
-                .max()
-                .filter(|most| *most > 0),
-        };
-        let delayed = *self.plan.delayed.entry(name.clone()).or_insert(new);
-        if delayed.due_unix_ms <= self.now_unix_ms {
-            return;
-        }
-        edit.retention_age_ms = present_ms;
-        let amount =
-            delayed.transactions.map(|transactions| format!("up to {}", count(transactions, "transaction")));
-        let message = format!(
-            "Register {name}: at {}, a retention of {} will delete {} at {}.",
-            format_time(delayed.due_unix_ms as i64),
-            format_duration(Duration::from_millis(age_ms)),
-            amount.as_deref().unwrap_or("the older transactions"),
-            count(merged.with_role(Role::Member).count() as u64, "member")
-        );
-        self.report(RegisterProblem::RetentionWaits, message);
     }
 
     /// Reports problems that a new declaration cannot fix: members with too old a version, and declarations

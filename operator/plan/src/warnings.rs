@@ -1,6 +1,5 @@
-//! Finds values of a valid manifest that probably do not do what their author meant. They keep their effect,
-//! because a released operator accepted them. `render` prints the warnings, and the operator reports them in
-//! the condition `Warnings` and as an Event.
+//! Finds values of a valid manifest that probably do not do what their author meant. `render` prints the
+//! warnings, and the operator reports them in the condition `Warnings` and as an Event.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +8,7 @@ use sorcha_crds::{Pool, Problem, ServiceType};
 use sorcha_text::{IpNetwork, private_name_warning};
 
 use crate::applications::pool_of;
+use crate::kubernetes::network_policy::{describe_ports, list_undecided_ports};
 use crate::model::backup::WantedBackup;
 use crate::model::exposure::gateway_networks;
 use crate::model::network::{Validated, pool_path};
@@ -38,6 +38,7 @@ pub fn find(network: &Validated) -> Vec<Problem> {
         let earlier = network.pools[..index].iter();
         warnings.extend(earlier.filter_map(|other| shared_node_port(&path, pool, other)));
     }
+    warnings.extend(closed_container_ports(network));
     warnings.extend(retired_but_federated(network));
     warnings.extend(backup_to_restored_location(network));
     let private = wanted_register::wanted(network);
@@ -54,6 +55,16 @@ pub fn find(network: &Validated) -> Vec<Problem> {
         }
     }
     warnings
+}
+
+/// The policy of a held network is not applied, so its ports may still be open.
+fn closed_container_ports(network: &Validated) -> Option<Problem> {
+    let ports = describe_ports(&list_undecided_ports(network)).filter(|_| !network.is_held())?;
+    let message = format!(
+        "is not set, so only your own NetworkPolicies can admit callers to {ports} of your containers: set it to false to confirm that, or \
+         to true to admit every address."
+    );
+    Some(Problem::new("spec.networkPolicy.openContainerPorts", message))
 }
 
 /// `restore.from` suggests that a location is only read, which is wrong if `to` names the same one.

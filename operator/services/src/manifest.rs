@@ -9,12 +9,17 @@ use sorcha_pki::{TrustBundle, certificates_from_pem};
 
 /// Validates a manifest. The error lists all problems.
 pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
+    validate_stored(manifest)?.without_refusals()
+}
+
+/// Validates the manifest of a network that may run already. [Refusals](sorcha_operator_plan::hold) alone do
+/// not make it fail.
+pub fn validate_stored(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     let mut unreadable = federated_problems(&manifest.spec.tls.federated);
-    let mut partners = manifest.spec.partners.clone();
-    unreadable.extend(clean_partner_roots(&mut partners));
-    match sorcha_operator_plan::validate(manifest) {
+    unreadable.extend(clean_partner_roots(&mut manifest.spec.partners.clone()));
+    match sorcha_operator_plan::validate_stored(manifest) {
         Ok(mut network) if unreadable.is_empty() => {
-            network.spec.partners = partners;
+            clean_partner_roots(&mut network.spec.partners);
             Ok(network)
         }
         Ok(_) => Err(Invalid { problems: unreadable }),
@@ -28,7 +33,7 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
 /// Validates a manifest, but leaves out invalid roots of other trust domains, so that peers still get
 /// certificates. None if anything else is wrong.
 pub fn validate_for_enrolment(manifest: &SorchaPeerNetwork) -> Option<Validated> {
-    let mut network = sorcha_operator_plan::validate(manifest).ok()?;
+    let mut network = sorcha_operator_plan::validate_stored(manifest).ok()?;
     network.spec.tls.federated.retain(|pem| TrustBundle::from_pem(pem.as_bytes()).is_ok());
     clean_partner_roots(&mut network.spec.partners);
     Some(network)
@@ -91,20 +96,53 @@ fn federated_problems(roots: &[String]) -> Vec<Problem> {
 #[cfg(test)]
 mod tests {
     use jiff::Timestamp;
-    use sorcha_crds::{QUICKSTART, load};
+    use sorcha_crds::{Partner, PartnerStatus, QUICKSTART, load};
     use sorcha_pki::Authority;
     use sorcha_pki::authority::ROOT_VALIDITY;
 
-    use super::{validate, validate_for_enrolment};
+    use super::{validate, validate_for_enrolment, validate_stored};
+
+    fn partner(roots: Vec<String>) -> Partner {
+        Partner {
+            trust_domain: "b.example".to_owned(),
+            share_open_registers: true,
+            roots,
+            ..Partner::default()
+        }
+    }
+
+    #[test]
+    fn a_partner_without_consent_is_trusted_only_if_it_was_before() {
+        let authority = Authority::generate("b.example", Timestamp::now(), ROOT_VALIDITY).expect("a root");
+        let root = authority.certificate_pem().to_owned();
+        let mut manifest = load(QUICKSTART).expect("the example is right");
+        manifest.spec.partners = vec![Partner { share_open_registers: false, ..partner(vec![root.clone()]) }];
+        for (domain, state, trusted) in [
+            ("c.example", "Linked", ""),
+            ("b.example", "Retired", ""),
+            ("b.example", "NotLinked", root.as_str()),
+        ] {
+            let known = PartnerStatus {
+                trust_domain: domain.into(),
+                state: state.into(),
+                ..PartnerStatus::default()
+            };
+            manifest.status.get_or_insert_default().partners = vec![known];
+            assert!(validate(&manifest).is_err());
+            for network in [validate_stored(&manifest).ok(), validate_for_enrolment(&manifest)] {
+                let network = network.expect("a network that runs gets certificates");
+                assert!(network.is_held());
+                assert_eq!(network.federated_roots(), trusted, "{domain} {state}");
+            }
+        }
+    }
 
     #[test]
     fn a_root_of_another_trust_domain_than_its_partner_is_refused_and_never_reaches_a_peer() {
         let authority = Authority::generate("c.example", Timestamp::now(), ROOT_VALIDITY).expect("a root");
         let mut manifest = load(QUICKSTART).expect("the example is right");
         let roots = vec![authority.certificate_pem().to_owned()];
-        let partner =
-            sorcha_crds::Partner { trust_domain: "b.example".to_owned(), roots, ..Default::default() };
-        manifest.spec.partners = vec![partner];
+        manifest.spec.partners = vec![partner(roots)];
         let error = validate(&manifest).expect_err("the root is of c.example").to_string();
         assert!(error.starts_with("spec.partners[0].roots[0]: is a root of c.example"), "{error}");
         assert_eq!(validate_for_enrolment(&manifest).expect("the rest is right").federated_roots(), "");
@@ -121,8 +159,7 @@ mod tests {
         // The second item makes the reader of a file take the characters `\n` in the first for a line end.
         let roots = vec![format!("{own}x\\n{}\n", hidden.replace('\n', " ")), format!("{own}# -----\\n\n")];
         let mut manifest = load(QUICKSTART).expect("the example is right");
-        manifest.spec.partners =
-            vec![sorcha_crds::Partner { trust_domain: "b.example".to_owned(), roots, ..Default::default() }];
+        manifest.spec.partners = vec![partner(roots)];
         for network in [validate(&manifest).ok(), validate_for_enrolment(&manifest)] {
             assert_eq!(network.expect("both items are roots of b.example").federated_roots(), own.repeat(2));
         }

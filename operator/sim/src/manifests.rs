@@ -85,14 +85,14 @@ pub(crate) fn choose_applications(spec: &mut SorchaPeerNetworkSpec, random: &mut
 }
 
 pub(crate) fn choose_backup(spec: &mut SorchaPeerNetworkSpec, random: &mut RandomSource) {
-    let backup = json!({"to": BACKUP_LOCATION, "credentialsSecret": "keys"});
+    let backup = json!({"to": BACKUP_LOCATION, "credentialsSecret": "keys", "unencrypted": true});
     spec.backup = random.happens(0.5).then(|| from_value(backup).expect("it is a backup"));
 }
 
 pub(crate) fn choose_partners(spec: &mut SorchaPeerNetworkSpec, random: &mut RandomSource) {
     let root = random.pick(&["AA", "BB"]).repeat(32);
     let root = format!("-----BEGIN CERTIFICATE-----\n{root}\n-----END CERTIFICATE-----\n");
-    let partner = json!({"trustDomain": "uk.example", "addresses": ["peer.uk.example:443"], "roots": [root]});
+    let partner = json!({"trustDomain": "uk.example", "shareOpenRegisters": true, "addresses": ["peer.uk.example:443"], "roots": [root]});
     spec.partners =
         Vec::from_iter(random.happens(0.6).then(|| from_value(partner).expect("it is a partner")));
 }

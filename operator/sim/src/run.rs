@@ -195,7 +195,8 @@ mod tests {
 
     #[test]
     fn the_backup_leaves_a_lost_peer_once_although_the_operator_restarts() {
-        let spec = json!({"backup": {"to": BACKUP_LOCATION, "credentialsSecret": "keys"}});
+        let spec =
+            json!({"backup": {"to": BACKUP_LOCATION, "credentialsSecret": "keys", "unencrypted": true}});
         let mut manifest = SorchaPeerNetwork::new(NETWORK, from_value(spec).expect("it is a spec"));
         manifest.metadata.namespace = Some("default".to_owned());
         let mut cluster = Cluster::new(BEGIN_MS, 3, false);

@@ -75,8 +75,10 @@ fn introduce(sites: &[Site; 3], from: usize) -> anyhow::Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, sites[from].plugin(&["partner", "show"])?)?;
     let mut others = sites.iter().filter(|site| site.number != from);
-    others
-        .try_for_each(|site| site.plugin(&["partner", "add", "-f", &file.path().to_string_lossy()]).map(drop))
+    others.try_for_each(|site| {
+        site.plugin(&["partner", "add", "--share-open-registers", "-f", &file.path().to_string_lossy()])
+            .map(drop)
+    })
 }
 
 fn run_under_load(sites: &[Site; 3], lines: &Lines) -> anyhow::Result<()> {

@@ -57,7 +57,8 @@ fn the_guide_and_the_kubernetes_example_set_the_variables_of_the_compose_file() 
 
 #[test]
 fn the_kubernetes_example_keeps_the_state_of_the_bridge_on_the_volume_of_its_peer() -> anyhow::Result<()> {
-    let manifest: serde_json::Value = serde_saphyr::from_str(KUBERNETES)?;
+    let manifest: serde_json::Value =
+        serde_saphyr::from_str(KUBERNETES.split("\n---\n").next().unwrap_or_default())?;
     let bridge = &manifest["spec"]["podTemplate"]["spec"]["containers"][0];
     let mount = &bridge["volumeMounts"][0];
     ensure!(mount["name"] == "state" && mount["subPath"] == "bridge", "{mount}");

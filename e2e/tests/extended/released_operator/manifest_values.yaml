@@ -102,7 +102,8 @@
 - fields: [registers]
   values:
   - [{name: orders, members: ["net-peers-*"]}]
-  - [{name: orders, members: ["net-peers-*", "spiffe://b.example/net/*"], writers: [net-peers-0], retention: {age: "90"}}]
+  - [{name: orders, members: ["net-peers-*", "spiffe://b.example/net/*"], writers: [net-peers-0], retention: {age: 90d}}]
+  - [{name: orders, members: ["net-peers-*"], retention: {age: "90"}}]
 - fields: [onlyListedRegisters]
   values: [true]
 - fields: [applications]
@@ -111,8 +112,8 @@
   - [{name: till, tokenSecret: till-token, read: [prices]}]
 - fields: [backup]
   values:
-  - {to: "s3://backups/ledger", credentialsSecret: bucket, every: 5m}
-  - {claimName: backups, retention: 90d, erasureDelay: 3d}
-  - {claimName: backups, keySecret: backup-key}
-  - {claimName: backups, restore: {from: "s3://backups/old", credentialsSecret: old-bucket, keySecret: old-key}}
-  - {claimName: backups, restore: {skipSeries: [1796083200000-0-9f86d081884c7d65-net-peers-0], includeCopies: true}}
+  - {to: "s3://backups/ledger", credentialsSecret: bucket, keySecret: backup-key, every: 5m}
+  - {claimName: backups, keySecret: backup-key, retention: 90d, erasureDelay: 3d}
+  - {claimName: backups}
+  - {claimName: backups, keySecret: backup-key, restore: {from: "s3://backups/old", credentialsSecret: old-bucket, keySecret: old-key}}
+  - {claimName: backups, keySecret: backup-key, restore: {skipSeries: [1796083200000-0-9f86d081884c7d65-net-peers-0], includeCopies: true}}

@@ -1,5 +1,6 @@
-//! The same manifests go to `render` of each released operator and of today's. What a release accepted is
-//! accepted and gives the same objects, and today's operator keeps the pods that a release made.
+//! The same manifests go to `render` of each released operator and of today's. What a release accepted gives
+//! the same objects, unless it has a value that the manual lists as refused. Today's operator keeps the pods
+//! that a release made.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,6 +21,31 @@ const COMBINED: usize = 6;
 /// `null`, and kept the fraction of `1.0`. The second release already reads them as an API server does.
 const READ_OTHERWISE_BY_FIRST: [&str; 2] = [r#""fsGroup":null"#, r#""cpu":1.0"#];
 
+/// The values of `manifest_values.yaml` that a release accepted and that are refused now, as JSON, each with
+/// the fields in which it is. docs/reference/manifest.md lists their kinds.
+const REFUSED: [(&[&str], &[&str]); 7] = [
+    (
+        &["discovery.refreshInterval", "shutdown.drainDeadline", "tls.rotateAuthorityAfter"],
+        &[r#""90""#, "600"],
+    ),
+    (&["retention.age", "retention.idempotencyKeys"], &[r#""90""#, "600", r#""1m""#, r#""15m""#]),
+    (
+        &["bans"],
+        &[
+            r#"["198.51.100"]"#,
+            r#"["192.0.2.300"]"#,
+            r#"["10.0.0.x"]"#,
+            r#"["1.2"]"#,
+            r#"["192.0.2.01"]"#,
+            r#"["a","198.51.100.0/24","198.51.100"]"#,
+        ],
+    ),
+    (&["revoked"], &[r#"[{"peer":"198.51.100"}]"#, r#"[{"peer":"192.0.2.1"}]"#]),
+    (&["hold"], &[r#"["all"]"#]),
+    (&["registers"], &[r#"[{"members":["net-peers-*"],"name":"orders","retention":{"age":"90"}}]"#]),
+    (&["backup"], &[r#"{"claimName":"backups"}"#]),
+];
+
 /// Objects by kind and name.
 type Objects = BTreeMap<String, Value>;
 
@@ -36,6 +62,13 @@ fn settings() -> anyhow::Result<Vec<Setting>> {
         }
     }
     Ok(settings)
+}
+
+fn is_refused((field, value): &Setting) -> bool {
+    let value = value.to_string();
+    REFUSED
+        .iter()
+        .any(|(fields, values)| fields.contains(&field.as_str()) && values.contains(&value.as_str()))
 }
 
 fn manifest<'a>(settings: impl IntoIterator<Item = &'a Setting>) -> Value {
@@ -100,6 +133,13 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
     if object["kind"] == "PodDisruptionBudget" && containers.any(|container| container["name"] != "peer") {
         object["spec"]["unhealthyPodEvictionPolicy"] = "IfHealthyBudget".into();
     }
+    // The ports of an application are open only if the manifest says so.
+    if let Some(rules) = object.pointer_mut("/spec/ingress").and_then(Value::as_array_mut) {
+        for ports in rules.iter_mut().filter_map(|rule| rule["ports"].as_array_mut()) {
+            ports.retain(|port| port["port"] != 8080);
+        }
+        rules.retain(|rule| rule["ports"] != json!([]));
+    }
     // Istio's ambient mode sends probes from an IPv6 address too.
     if release == Release::Second
         && let Some(sources) = object.pointer_mut("/spec/ingress/1/from").and_then(Value::as_array_mut)
@@ -109,8 +149,8 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
     }
 }
 
-/// Removes the line with the seeds of the network's other pools from a ConfigMap. Releases before 0.4.0 did not
-/// write it, so their pools could stay apart. Peers read the file while they run.
+/// Removes the line with the seeds of the network's other pools from a ConfigMap. Releases before 0.4.0 did
+/// not write it, so their pools could stay apart. Peers read the file while they run.
 fn remove_own_seeds(object: &mut Value, manifest: &Value) {
     let Some(text) = object["data"]["partners"].as_str() else { return };
     let domain = manifest["spec"]["tls"]["trustDomain"].as_str().unwrap_or("sorcha.local");
@@ -124,7 +164,8 @@ fn remove_own_seeds(object: &mut Value, manifest: &Value) {
     }
 }
 
-/// Removes the file that tells a lone peer to expect no other. Releases before 0.4.0 neither write nor read it.
+/// Removes the file that tells a lone peer to expect no other. Releases before 0.4.0 neither write nor read
+/// it.
 fn remove_vacant_seeds(object: &mut Value) {
     if let Some(files) = object.get_mut("data").and_then(Value::as_object_mut) {
         files.remove("vacant");
@@ -190,7 +231,11 @@ fn a_manifest_that_a_release_rendered_gives_the_same_objects_and_keeps_the_pods(
     };
     let mut accepted = Vec::new();
     for setting in settings()? {
-        if check(&manifest([&setting]))? {
+        if is_refused(&setting) {
+            let refusal = render(&directory().join("sorcha-operator"), &manifest([&setting]))?;
+            let is_named = refusal.err.contains(&format!("spec.{}", setting.0));
+            ensure!(refusal.code == Some(2) && is_named, "{setting:?} is not refused: {}", refusal.err);
+        } else if check(&manifest([&setting]))? {
             accepted.push(setting);
         }
     }
@@ -214,13 +259,9 @@ fn a_manifest_that_a_release_rendered_gives_the_same_objects_and_keeps_the_pods(
 fn render_warns_of_doubtful_values_on_standard_error() -> anyhow::Result<()> {
     let quoted_port =
         json!({ "spec": { "containers": [{ "name": "a", "ports": [{ "containerPort": "80" }] }] } });
-    for (field, value) in
-        [("bans", json!(["198.51.100"])), ("retention.age", json!(90)), ("podTemplate", quoted_port)]
-    {
-        let rendered =
-            render(&directory().join("sorcha-operator"), &manifest([&(field.to_owned(), value)]))?.ok()?;
-        ensure!(rendered.err.starts_with(&format!("warning: spec.{field}")), "{}", rendered.err);
-        ensure!(!objects(&rendered)?.is_empty());
-    }
+    let setting = ("podTemplate".to_owned(), quoted_port);
+    let rendered = render(&directory().join("sorcha-operator"), &manifest([&setting]))?.ok()?;
+    ensure!(rendered.err.starts_with("warning: spec.podTemplate"), "{}", rendered.err);
+    ensure!(!objects(&rendered)?.is_empty());
     Ok(())
 }

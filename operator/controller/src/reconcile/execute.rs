@@ -16,7 +16,7 @@ use sorcha_operator_plan::reconcile::{
     self, ApplyReply, Cluster, Comparison, Failure, Memory, Operator, SecretGroup, SecretsReply, StepReply,
 };
 use sorcha_operator_plan::step::Step;
-use sorcha_operator_plan::{NetworkPlan, Validated, names};
+use sorcha_operator_plan::{NetworkPlan, Validated, hold, names};
 use sorcha_operator_services::error_chain;
 use tracing::{info, warn};
 
@@ -37,16 +37,20 @@ pub(super) async fn run(
     memory: &mut Memory,
     cached: &Network,
 ) -> Result<Option<Duration>, ReconcileError> {
-    let validated = &match reconcile.manifest.validate() {
+    let stored = match reconcile.manifest.validate() {
+        Ok(stored) => stored,
+        Err(invalid) => return reconcile.report_invalid(&invalid).await,
+    };
+    let scope = &CaScope::of(&reconcile.key.namespace, &stored);
+    let mut observed = reconcile.observe(memory, cached, &stored, scope).await?;
+    let validated = &match hold::review(stored, &observed) {
         Ok(validated) => validated,
         Err(invalid) => return reconcile.report_invalid(&invalid).await,
     };
-    let scope = &CaScope::of(&reconcile.key.namespace, validated);
-    let mut observed = reconcile.observe(memory, cached, validated, scope).await?;
     observed.registers =
         declare_registers(reconcile.context, &reconcile.events(), validated, scope, &observed).await;
     let mut cluster = LiveCluster { reconcile, cached, validated, scope };
-    if !validated.spec.paused {
+    if validated.applies_changes() {
         cluster.update_common_metadata().await;
         cluster.protect_claims().await;
     }

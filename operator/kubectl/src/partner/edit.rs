@@ -9,7 +9,7 @@ use serde_json::json;
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_crds::{Partner, PartnerFile, SorchaPeerNetwork};
-use sorcha_operator_services::manifest::{clean_partner_roots, validate};
+use sorcha_operator_services::manifest::{clean_partner_roots, validate_stored};
 
 use super::former_roots;
 use super::show::{network_id, read_own_roots};
@@ -18,7 +18,7 @@ use crate::{MANAGER, PROGRAM};
 
 /// A change of the list. Partners are named by their trust domain.
 pub(super) enum Change<'a> {
-    Add { file: PartnerFile, drops_old_roots: bool },
+    Add { file: PartnerFile, shares_open_registers: bool, drops_old_roots: bool },
     AddOwnRoots(PartnerFile),
     Retire(&'a str),
     Remove(&'a str),
@@ -60,11 +60,12 @@ pub(super) async fn apply(
     let before = network.spec.partners.clone();
     let mut notes = Vec::new();
     let outcomes = match change {
-        Change::Add { mut file, drops_old_roots } => {
+        Change::Add { mut file, shares_open_registers, drops_old_roots } => {
             check_network_id(&network, &file)?;
             let own = read_own_roots(cluster, &network).await?;
             for new in file.partners.iter_mut().filter(|new| new.trust_domain != own.trust_domain) {
                 let known = network.spec.partners.iter().find(|known| known.trust_domain == new.trust_domain);
+                set_consent(new, known, shares_open_registers)?;
                 notes.extend(known.and_then(|known| former_roots::carry_over(known, new, drops_old_roots)));
             }
             add(&mut network, &own, file)?
@@ -87,6 +88,7 @@ pub(super) async fn apply(
             let partner = &mut network.spec.partners[index];
             partner.retired_roots.splice(..0, std::mem::take(&mut partner.roots));
             partner.addresses.clear();
+            partner.share_open_registers = false;
             vec![format!(
                 "{domain} is retired from {name}: its transactions stay valid, and its peers cannot link"
             )]
@@ -132,6 +134,20 @@ pub(super) async fn apply(
         writeln!(console.err, "{PROGRAM}: warning: {warning}")?;
     }
     Ok(())
+}
+
+/// Takes `shareOpenRegisters` from the flag or from the `known` entry, never from the file, which the partner
+/// has written.
+fn set_consent(new: &mut Partner, known: Option<&Partner>, has_flag: bool) -> Result<(), Failure> {
+    let active = known.filter(|known| !known.is_retired());
+    new.share_open_registers = has_flag || active.is_some_and(|known| known.share_open_registers);
+    if has_flag || active.is_some() || new.is_retired() {
+        return Ok(());
+    }
+    Err(Failure::Refused(format!(
+        "as a partner, {} could read and write all open registers, including their history: add --share-open-registers to allow that",
+        new.trust_domain
+    )))
 }
 
 /// The effect of replacing the partners of the network `name`.
@@ -228,7 +244,7 @@ fn check_network_id(network: &SorchaPeerNetwork, file: &PartnerFile) -> Result<(
 }
 
 fn check_partners(network: &SorchaPeerNetwork) -> Result<(), Failure> {
-    let problems = validate(network).err().map(|invalid| invalid.problems).unwrap_or_default();
+    let problems = validate_stored(network).err().map(|invalid| invalid.problems).unwrap_or_default();
     match problems.iter().find(|problem| problem.path.starts_with("spec.partners")) {
         Some(problem) => Err(Failure::Usage(problem.to_string())),
         None => Ok(()),
@@ -274,6 +290,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_file_of_a_partner_cannot_give_consent() {
+        let shared =
+            Partner { share_open_registers: true, roots: vec!["root".to_owned()], ..Partner::default() };
+        let silent = Partner { share_open_registers: false, ..shared.clone() };
+        let retired = Partner { roots: Vec::new(), ..shared.clone() };
+        for (known, has_flag, expected) in [
+            (None, false, None),
+            (Some(&retired), false, None),
+            (None, true, Some(true)),
+            (Some(&shared), false, Some(true)),
+            (Some(&silent), false, Some(false)),
+        ] {
+            let mut new = shared.clone();
+            let outcome = set_consent(&mut new, known, has_flag).ok().map(|()| new.share_open_registers);
+            assert_eq!(outcome, expected, "{known:?} {has_flag}");
+        }
+    }
+
+    #[test]
     fn a_preview_says_who_gets_access_and_warns_before_history_is_refused() {
         let preview = |before: &[Partner], after: &[Partner]| {
             let mut out = Vec::new();
@@ -285,9 +320,8 @@ mod tests {
         };
         let partners = [Partner {
             trust_domain: "us.example".to_owned(),
-            addresses: Vec::new(),
             roots: vec!["root".to_owned()],
-            retired_roots: Vec::new(),
+            ..Partner::default()
         }];
         assert!(
             preview(&[], &partners)

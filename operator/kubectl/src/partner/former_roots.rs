@@ -62,7 +62,8 @@ pub(super) fn adopt_own(
     entry.retired_roots.extend(former);
     if let Some(known) = partners.iter_mut().find(|known| known.trust_domain == *domain) {
         entry.retired_roots.extend(find_unlisted(all_roots(known), &entry));
-        *known = Partner { addresses: known.addresses.clone(), ..entry };
+        known.roots = entry.roots;
+        known.retired_roots = entry.retired_roots;
     } else if count > 0 {
         partners.push(entry);
     }
@@ -77,9 +78,9 @@ mod tests {
         let list = |roots: &[&str]| roots.iter().map(ToString::to_string).collect();
         Partner {
             trust_domain: "us.example".to_owned(),
-            addresses: Vec::new(),
             roots: list(roots),
             retired_roots: list(retired),
+            ..Partner::default()
         }
     }
 

@@ -41,6 +41,10 @@ pub(super) enum PartnerVerb {
         /// File with the output of `partner show`, or - for standard input
         #[arg(short, long = "file", value_name = "FILE")]
         file: PathBuf,
+        /// Confirm that the partner may read and write all open registers, including their history. A new
+        /// partner needs this flag
+        #[arg(long)]
+        share_open_registers: bool,
         /// Accept a file that lists several partners. Use this only if you trust the sender to supply the
         /// root certificates of all of them
         #[arg(long)]
@@ -51,7 +55,7 @@ pub(super) enum PartnerVerb {
         drop_old_roots: bool,
         /// Recover your own former root certificates after rebuilding your cluster. Ask a partner to run
         /// `partner show --of YOUR_TRUST_DOMAIN`, and pass the output to --file
-        #[arg(long, conflicts_with_all = ["all", "drop_old_roots"])]
+        #[arg(long, conflicts_with_all = ["all", "drop_old_roots", "share_open_registers"])]
         own_old_roots: bool,
         #[command(flatten)]
         options: EditOptions,
@@ -111,7 +115,8 @@ pub(super) async fn run(
         PartnerVerb::List { .. } => return list(cluster, &network, console),
         PartnerVerb::Show { of: Some(domain), .. } => {
             let network = decode(&network)?;
-            let entry = network.spec.partners[edit::find(&network, domain)?].clone();
+            let mut entry = network.spec.partners[edit::find(&network, domain)?].clone();
+            entry.share_open_registers = false;
             return show::print(cluster, &network, vec![entry], console);
         }
         PartnerVerb::Show { addresses, .. } => {
@@ -120,8 +125,12 @@ pub(super) async fn run(
         PartnerVerb::Add { file, own_old_roots: true, options, .. } => {
             (edit::Change::AddOwnRoots(edit::read_file(file, true)?), options)
         }
-        PartnerVerb::Add { file, all, drop_old_roots, options, .. } => (
-            edit::Change::Add { file: edit::read_file(file, *all)?, drops_old_roots: *drop_old_roots },
+        PartnerVerb::Add { file, share_open_registers, all, drop_old_roots, options, .. } => (
+            edit::Change::Add {
+                file: edit::read_file(file, *all)?,
+                shares_open_registers: *share_open_registers,
+                drops_old_roots: *drop_old_roots,
+            },
             options,
         ),
         PartnerVerb::Retire { partner, options } => (edit::Change::Retire(partner), options),

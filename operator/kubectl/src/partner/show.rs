@@ -81,7 +81,7 @@ pub(super) async fn read_own_roots(
     };
     let roots = own_roots(TRUST_FILE)?;
     let retired_roots = own_roots(RETIRED_FILE)?;
-    let mut own = Partner { trust_domain, addresses: Vec::new(), roots, retired_roots };
+    let mut own = Partner { trust_domain, roots, retired_roots, ..Partner::default() };
     if let Some(entry) = network.spec.partners.iter().find(|entry| entry.trust_domain == own.trust_domain) {
         own.retired_roots.extend(find_unlisted(&entry.retired_roots, &own));
     }

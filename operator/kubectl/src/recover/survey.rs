@@ -112,6 +112,7 @@ pub(super) fn validate_manifest(manifest: &Value) -> Result<Validated, Failure> 
     let stored = StoredManifest::read(serde_json::from_value(manifest).map_err(Failure::usage)?);
     stored
         .validate()
+        .and_then(Validated::without_refusals)
         .map_err(|error| Failure::Usage(format!("correct the manifest of {name} first: {error}")))
 }
 

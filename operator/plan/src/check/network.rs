@@ -31,6 +31,13 @@ pub fn check_network(plan: &NetworkPlan, network: &Validated) -> Vec<Inconsisten
         }
         return check.found;
     }
+    if network.is_held() {
+        for object in &objects {
+            check
+                .require(object, [(object["kind"] == "ConfigMap", "is planned though the network is held.")]);
+        }
+        return check.found;
+    }
     check.all_objects(plan, network);
     for set in check.of_kind("StatefulSet") {
         check.set(set, plan, network);

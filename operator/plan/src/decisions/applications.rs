@@ -45,9 +45,9 @@ pub(crate) fn decide(
     let mut plan = ApplicationsPlan::default();
     let mut decision = Decision::default();
     let mut pools = applications::serving_pools(network, observed);
-    // A paused network still gets new certificates, and a right can be withdrawn, but no pool begins to
-    // serve.
-    pools.retain(|pool| !network.spec.paused || observed.applications.directories.contains_key(*pool));
+    // A paused or held network still gets new certificates, and a right can be withdrawn, but no pool begins
+    // to serve.
+    pools.retain(|pool| network.applies_changes() || observed.applications.directories.contains_key(*pool));
     if pools.is_empty() {
         return (plan, decision);
     }

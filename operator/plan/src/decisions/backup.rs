@@ -33,7 +33,7 @@ pub struct BackupPlan {
     pub refresh_pods: Option<(Vec<String>, String)>,
     /// Write the writer's Secret with a new certificate.
     pub issue: Option<CertificateOrder>,
-    /// The writer's Deployment; none while the network is paused.
+    /// The writer's Deployment; none while the network is paused or held.
     pub deployment: Option<Value>,
     /// Delete the Deployment and then the Secret, because the manifest has no backup any more.
     pub remove: bool,
@@ -49,7 +49,7 @@ pub struct CertificateOrder {
     pub valid_from: Option<i64>,
 }
 
-/// Plans the backup. `objects` has the pools' templates, and is empty while the network is paused.
+/// Plans the backup. `objects` has the pools' templates, except while the network is paused or held.
 pub(crate) fn decide(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -58,9 +58,9 @@ pub(crate) fn decide(
 ) -> (BackupPlan, Option<Duration>) {
     let secret = names::backup_secret(&network.name);
     let has_secret = observed.owned.iter().any(|object| object.kind == "Secret" && object.name == secret);
-    let is_paused = network.spec.paused;
+    let may_change = network.applies_changes();
     let Some(state) = BackupState::of(network, observed) else {
-        return (BackupPlan { remove: has_secret && !is_paused, ..BackupPlan::default() }, None);
+        return (BackupPlan { remove: has_secret && may_change, ..BackupPlan::default() }, None);
     };
     let (source, record) = backup_source::decide(&state, members);
     let pool = objects.pools.iter().find(|pool| pool.pool == source.pool.name);
@@ -68,13 +68,13 @@ pub(crate) fn decide(
     let deployment = template.map(|it| kubernetes::backup::deployment(&state, &source, record.as_ref(), it));
     let mut plan = BackupPlan { deployment, ..BackupPlan::default() };
     if let Some(root) = observed.authority.root.usable() {
-        plan.issue = order_certificate(network, observed, root).filter(|_| has_secret || !is_paused);
+        plan.issue = order_certificate(network, observed, root).filter(|_| has_secret || may_change);
         let (adopted, new): (Vec<&BackupRoot>, Vec<&BackupRoot>) =
             state.confirmed_roots().into_iter().partition(|it| root.restored.contains(&it.pem));
-        if !is_paused && state.has_room_for_roots() {
+        if may_change && state.has_room_for_roots() {
             plan.adopt_roots = new.iter().map(|it| it.pem.clone()).collect();
         }
-        if !is_paused && new.is_empty() && !adopted.is_empty() {
+        if may_change && new.is_empty() && !adopted.is_empty() {
             let pods = members.all.iter().filter(|it| it.pod.is_some()).map(|it| it.name.clone());
             plan.refresh_pods = Some((pods.collect(), sha256(&root.restored)));
         }
@@ -109,7 +109,7 @@ fn requeue_after(state: &BackupState<'_>) -> Duration {
     let is_restoring = state.is_restoring() && (!has_fault || !state.confirmed_roots().is_empty());
     let is_overdue = !state.wanted.is_restore_only() && !state.is_fresh();
     let is_starting = is_overdue && !has_fault && state.completed_unix_ms().is_none();
-    if !state.peer.is_wanted() || state.network.spec.paused {
+    if !state.peer.is_wanted() || !state.network.applies_changes() {
         REQUEUE_WORKING
     } else if !has_trouble && (is_restoring || is_starting) {
         REQUEUE_STARTING

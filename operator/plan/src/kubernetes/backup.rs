@@ -182,7 +182,9 @@ fn arguments(state: &BackupState<'_>, source: &SourcePeer<'_>) -> Vec<String> {
     let mut args =
         Vec::from(["backup", "write", backup.location.address.as_str(), "--follow"].map(str::to_owned));
     args.extend([format!("--every={}", spec.every), format!("--erasure-delay={}", spec.erasure_delay)]);
-    args.extend(spec.retention.as_ref().map(|retention| format!("--retention={retention}")));
+    args.extend(
+        spec.retention.as_ref().map(|retention| format!("--retention={}", retention.to_retention_text())),
+    );
     args.extend(secret_options("", &backup.location));
     args.extend([format!("--certificates={TLS_DIRECTORY}"), peer_port(source.0, source.1)]);
     let Some(restore) = &spec.restore else { return args };

@@ -7,7 +7,7 @@ pub(crate) mod backup;
 pub(crate) mod config_map;
 mod endpoints;
 pub(crate) mod merge;
-mod network_policy;
+pub(crate) mod network_policy;
 pub(crate) mod pod_template;
 pub(crate) mod rendered;
 mod route;
@@ -28,7 +28,7 @@ use crate::names;
 /// The objects of a network that are applied; none while it is paused.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Objects {
-    /// Objects of the network as a whole.
+    /// Objects of the network as a whole. A held network has only these, with the ConfigMaps of its pools.
     pub shared: Vec<Value>,
     /// Objects of each pool.
     pub pools: Vec<PoolObjects>,
@@ -84,6 +84,23 @@ impl Objects {
         Self {
             shared: shared.into_iter().flatten().map(|object| common.add_to(object)).collect(),
             pools: network.pools.iter().map(of_pool).collect(),
+            skipped: observed.foreign.iter().map(|foreign| foreign.object.clone()).collect(),
+        }
+    }
+
+    /// The ConfigMaps of a [held](crate::hold) network, from which running peers read roots, bans and
+    /// revocations. Each pool keeps its configuration file.
+    pub(crate) fn build_held(network: &Validated, observed: &ObservedNetwork) -> Self {
+        let common = CommonMetadata::of(network);
+        let of_pool = |pool: &Pool| {
+            let rendered = observed.pools.get(&pool.name)?.rendered.as_ref()?;
+            Some(config_map::build(network, observed, pool, rendered))
+        };
+        let roots = [trust_bundle::build(network, observed), applications::trust(network, observed)];
+        let all = roots.into_iter().chain(network.pools.iter().map(of_pool)).flatten();
+        Self {
+            shared: all.map(|object| common.add_to(object)).collect(),
+            pools: Vec::new(),
             skipped: observed.foreign.iter().map(|foreign| foreign.object.clone()).collect(),
         }
     }

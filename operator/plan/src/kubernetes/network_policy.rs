@@ -1,7 +1,7 @@
 //! Builds the NetworkPolicy for a network's pods. The TLS port is open to all, because it requires a
 //! certificate. The admin port (metrics and probes) is open to the pods that the manifest names, by default
-//! to all pods of the cluster. Ports of other containers in the pod, and those that the manifest names, are
-//! open. Outgoing connections are not restricted.
+//! to all pods of the cluster. Other ports are open only if the manifest says so, because policies add up: no
+//! policy of the user could close them again. Outgoing connections are not restricted.
 
 use std::collections::BTreeSet;
 
@@ -39,8 +39,7 @@ pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<V
         json!({"ports": peer_ports}),
         json!({"ports": [port(PORT_ADMIN.into(), "TCP")], "from": scrapers}),
     ];
-    let templates = network.pools.iter().filter_map(|pool| pool.pod_template.as_ref());
-    let of_containers = templates.flat_map(|template| merge::container_ports(&template.0));
+    let of_containers = container_ports(network).filter(|_| rules.open_container_ports == Some(true));
     let open = rules.open_ports.iter().map(|port| (*port, "TCP"));
     let others: BTreeSet<(i32, &str)> = of_containers.chain(open).collect();
     if !others.is_empty() {
@@ -57,6 +56,28 @@ pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<V
             "ingress": ingress,
         },
     }))
+}
+
+/// Port and protocol of each port of the containers beside the peers, in all pools.
+fn container_ports(network: &Validated) -> impl Iterator<Item = (i32, &str)> {
+    let templates = network.pools.iter().filter_map(|pool| pool.pod_template.as_ref());
+    templates.flat_map(|template| merge::container_ports(&template.0))
+}
+
+/// The ports of containers that the policy closes, although the manifest does not say that it should.
+pub(crate) fn list_undecided_ports(network: &Validated) -> BTreeSet<(i32, &str)> {
+    let rules = &network.spec.network_policy;
+    if !rules.enabled || rules.open_container_ports.is_some() {
+        return BTreeSet::new();
+    }
+    let is_open = |(number, protocol): &(i32, &str)| *protocol == "TCP" && rules.open_ports.contains(number);
+    container_ports(network).filter(|port| !is_open(port)).collect()
+}
+
+/// Such as `8080/TCP, 53/UDP`; `None` if there is no port.
+pub(crate) fn describe_ports(ports: &BTreeSet<(i32, &str)>) -> Option<String> {
+    let names: Vec<String> = ports.iter().map(|(number, protocol)| format!("{number}/{protocol}")).collect();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Converts an entry of `metricsFrom` to selectors. Without namespace labels they select pods of the

@@ -8,7 +8,7 @@
 use serde_json::{Value, json};
 use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
 
-use super::{config_map, pod_template};
+use super::{config_map, merge, pod_template};
 use crate::model::delivery;
 use crate::model::exposure::gateway_networks;
 use crate::model::network::{Validated, pools};
@@ -59,8 +59,10 @@ pub(super) fn reuse_or_render(network: &Validated, observed: &ObservedNetwork, p
             && !is_refused(observed, pool, before)
             && delivery == delivery::of(network, observed)
     };
+    let closes_container_ports =
+        pool.pod_template.iter().any(|template| merge::container_ports(&template.0).next().is_some());
     if let Some(current) = before.filter(is_current) {
-        return current.clone();
+        return RenderedPool { closes_container_ports, ..current.clone() };
     }
     let default = default_image(observed, &pool.name);
     let image = network.spec.image.as_ref().unwrap_or(&default);
@@ -69,7 +71,7 @@ pub(super) fn reuse_or_render(network: &Validated, observed: &ObservedNetwork, p
     let hash = &sha256(&config)[..HASH_CHARACTERS];
     let template = pod_template::build(network, observed, pool, image, hash);
     let image_default = network.spec.image.is_none().then_some(default);
-    RenderedPool { inputs, image_default, template, config }
+    RenderedPool { inputs, image_default, template, config, closes_container_ports }
 }
 
 /// The image of a pool whose manifest names none.

@@ -17,7 +17,7 @@ pub(crate) fn grace_seconds(spec: &SorchaPeerNetworkSpec) -> u64 {
     spec.shutdown.deadline.milliseconds().unwrap_or_default().div_ceil(1000) + GRACE_SECONDS
 }
 
-/// A manifest whose values have been checked. Only [`crate::validate()`] makes one.
+/// A manifest whose values have been checked. Only validation makes one.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Validated {
     /// `metadata.name`.
@@ -42,6 +42,8 @@ pub struct Validated {
     pub drain_deadline_ms: u64,
     /// The whole spec, for all other fields.
     pub spec: SorchaPeerNetworkSpec,
+    /// Why the network is [held](crate::hold). Always empty after [`crate::validate()`].
+    pub refusals: Vec<Problem>,
 }
 
 /// The default pool, then those of `spec.pools` in their order. A pool that holds all open registers has no
@@ -72,6 +74,21 @@ fn join_pem<'a>(roots: impl Iterator<Item = &'a String>) -> String {
 }
 
 impl Validated {
+    /// Whether the manifest has a [refusal](crate::hold).
+    pub fn is_held(&self) -> bool {
+        !self.refusals.is_empty()
+    }
+
+    /// Whether pods, Services and the backup follow the manifest: the network is neither paused nor held.
+    pub fn applies_changes(&self) -> bool {
+        !self.spec.paused && !self.is_held()
+    }
+
+    /// Fails with the refusals, if there are any.
+    pub fn without_refusals(self) -> Result<Self, Invalid> {
+        if self.is_held() { Err(Invalid { problems: self.refusals }) } else { Ok(self) }
+    }
+
     /// The pool of this name.
     pub fn pool(&self, name: &str) -> Option<&Pool> {
         self.pools.iter().find(|pool| pool.name == name)

@@ -181,6 +181,10 @@ pub struct RenderedPool {
     pub template: Value,
     /// `peer.yaml`.
     pub config: String,
+    /// The NetworkPolicy opens the ports of the template's other containers only if the manifest says so.
+    /// False for a template without such ports, and for one that an operator before 0.5.0 has applied.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closes_container_ports: bool,
 }
 
 /// One peer's pod.

@@ -42,7 +42,6 @@ reasons! {
     TransactionsQuarantined: [TransactionsQuarantined, PartnerQuarantined],
     CertificateEnds: [NotRenewed],
     AuthorityEnds: [AuthorityEnds, ApplicationRootExpires],
-    ChangeStuck: [RetentionWaits],
     RegisterSingleHolder: [SingleHolder],
     RegisterConflict: [RegisterConflict],
     ConfigFaulty: [PatternWithoutMatch, PeersShareNode, VolumesDiffer],

@@ -66,19 +66,6 @@ pub struct HeldRegister {
     pub transactions: Option<u64>,
 }
 
-/// A shorter retention in the manifest that the operator does not sign yet, because it is probably a mistake.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DelayedRetention {
-    pub age_ms: u64,
-    pub due_unix_ms: u64,
-    /// The most transactions that a member held when the wait began; `None` if no member reports that.
-    pub transactions: Option<u64>,
-}
-
-/// By the register's full name. The caller keeps them from one plan to the next; if it loses them, the waits
-/// begin again.
-pub type DelayedRetentions = BTreeMap<String, DelayedRetention>;
-
 /// A declaration that the operator has signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedDeclaration {
@@ -115,10 +102,12 @@ pub enum RegisterProblem {
     UnknownAuthority,
     /// A member's version has no private registers.
     PeersTooOld,
+    /// The network is [held](crate::hold), and the manifest asks for more than removals.
+    Held,
+    /// A peer that the manifest has taken out stays a member, until another member has its transactions.
+    HandingOver,
     /// A declaration has not reached the members yet.
     Pending,
-    /// A shorter retention waits before it is signed. Only a warning.
-    RetentionWaits,
     /// An entry of `members` names no peer. Only a warning.
     PatternWithoutMatch,
     /// The register has one member. Only a warning.
@@ -128,13 +117,17 @@ pub enum RegisterProblem {
 }
 
 impl RegisterProblem {
+    /// Whether it usually ends by itself within moments.
+    pub fn is_passing(self) -> bool {
+        matches!(self, Self::HandingOver | Self::Pending)
+    }
+
     fn reason(self) -> &'static Reason {
         match self {
             Self::Refused => &Reason::DeclarationRefused,
             Self::Conflict | Self::UnknownAuthority => &Reason::RegisterConflict,
             Self::PeersTooOld => &Reason::PeersTooOld,
-            Self::Pending => &Reason::DeclarationPending,
-            Self::RetentionWaits => &Reason::RetentionWaits,
+            Self::Held | Self::HandingOver | Self::Pending => &Reason::DeclarationPending,
             Self::PatternWithoutMatch => &Reason::PatternWithoutMatch,
             Self::SingleHolder => &Reason::SingleHolder,
             Self::RemovalWaiting => &Reason::RemovalWaiting,
@@ -167,8 +160,12 @@ impl RegisterProblem {
                     .with_last_resort("Otherwise declare a register of another name.")
             }
             Self::PeersTooOld => advise("Set a newer spec.image."),
+            Self::Held => advise("Correct the manifest first; see Degraded."),
+            Self::HandingOver => advise("If this lasts, check that the old and the new members run.")
+                .with_last_resort(
+                    "To remove a peer at once and give up what only it holds, list it in spec.bans.",
+                ),
             Self::Pending => advise("If this lasts, check that the members run."),
-            Self::RetentionWaits => advise("If that is a mistake, correct its retention.age before then."),
             Self::PatternWithoutMatch => advise("Correct that entry of members, or start that peer."),
             Self::SingleHolder => advise("Add a member."),
             Self::RemovalWaiting => advise("Run each such member with version 0.3.0 or later.")
@@ -190,7 +187,7 @@ impl RegistersState {
 
     /// Whether a declaration waits for peers, so that the next reconcile should follow soon.
     pub fn is_pending(&self) -> bool {
-        self.problems.iter().any(|(problem, _)| *problem == RegisterProblem::Pending)
+        self.problems.iter().any(|(problem, _)| problem.is_passing())
     }
 
     /// Whether all registers are declared, with or without warnings.

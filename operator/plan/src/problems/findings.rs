@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use sorcha_problems::{Code, Problem};
 
-use crate::model::registers::{RegisterProblem, RegistersState};
+use crate::model::registers::RegistersState;
 
 /// A change that usually finishes by itself becomes a problem after this time (a guess: a load balancer takes
 /// a few minutes).
@@ -14,7 +14,7 @@ pub const SLOW_CHANGE: Duration = Duration::from_secs(15 * 60);
 pub fn describe_registers(state: &RegistersState) -> Option<(Problem, Duration)> {
     let (gravest, facts) = state.problems.iter().min()?;
     let problem = gravest.to_finding(facts, state.is_local).to_problem()?;
-    Some((problem, if *gravest == RegisterProblem::Pending { SLOW_CHANGE } else { Duration::ZERO }))
+    Some((problem, if gravest.is_passing() { SLOW_CHANGE } else { Duration::ZERO }))
 }
 
 /// Whether a problem of the operator only repeats one that a peer has reported. The peer knows its subject

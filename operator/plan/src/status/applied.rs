@@ -1,5 +1,5 @@
 //! Tracks whether the manifest as its author wrote it is in effect. A change waits while the network is
-//! paused or a request fails, and an older CustomResourceDefinition drops fields.
+//! paused or held, or a request fails, and an older CustomResourceDefinition drops fields.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ impl AppliedSpec {
         before: Option<&SorchaPeerNetworkStatus>,
     ) -> Self {
         let wanted = digest_spec(&network.spec);
-        let is_held_back = network.spec.paused || observed.is_interrupted;
+        let is_held_back = !network.applies_changes() || observed.is_interrupted;
         match before.and_then(|status| status.applied_digest.clone()).filter(|_| is_held_back) {
             Some(digest) => Self { is_outdated: digest != wanted, digest },
             None => Self { digest: wanted, is_outdated: false },

@@ -15,7 +15,7 @@ mod problem_list;
 mod problems;
 mod stalled;
 
-use sorcha_crds::{Delivery, Pool, PoolStatus, SorchaPeerNetworkStatus};
+use sorcha_crds::{Delivery, Pool, PoolStatus, Problem, SorchaPeerNetworkStatus};
 use sorcha_problems::wording::sentence;
 
 use self::applied::AppliedSpec;
@@ -46,16 +46,22 @@ pub fn status(
     before: Option<&SorchaPeerNetworkStatus>,
 ) -> SorchaPeerNetworkStatus {
     let members = Members::new(network, observed);
-    let mut findings = plan.findings.clone();
+    let hold = describe_hold(network);
+    let mut findings: Vec<Finding> = hold.iter().chain(&plan.findings).cloned().collect();
     findings.extend(problems::find(network, observed, &members, &plan.findings));
     let (exposed, exposure_fault) = exposure::assess(network, observed);
     findings.extend(exposure_fault);
     findings.extend(applied::report_lost_fields(observed));
     let applied = AppliedSpec::new(network, observed, before);
     let report = Report { network, observed, members: &members, findings: &findings };
-    let ready = report.ready(&applied);
-    let stalled =
-        stalled::assess(network, observed, &members, &findings, &applied).filter(|_| !ready.is_true());
+    let (ready, stalled) = if let Some(hold) = &hold {
+        (no(hold.reason.as_str(), hold.message()), Some(yes(hold.reason.as_str(), hold.message())))
+    } else {
+        let ready = report.ready(&applied);
+        let stalled = stalled::assess(network, observed, &members, &findings, &applied);
+        let stalled = stalled.filter(|_| !ready.is_true());
+        (ready, stalled)
+    };
     let mut verdicts = vec![
         ("Ready", ready),
         ("Progressing", report.progressing()),
@@ -123,6 +129,13 @@ pub fn status(
     let list = sources.list_problems();
     list.store(&mut status, before.map_or(&[], |before| &before.problems), observed.now_unix_ms);
     status
+}
+
+/// Why the network is [held](crate::hold); `None` if it is not.
+fn describe_hold(network: &Validated) -> Option<Finding> {
+    let facts = "The operator holds changes of the manifest. It still renews certificates, and applies bans, revocations and removals.";
+    let step = format!("Correct the manifest: {}", sentence(&Problem::list(&network.refusals)));
+    network.is_held().then(|| Finding::degraded(Reason::InvalidManifest, facts, step))
 }
 
 /// The status of an invalid manifest: the numbers of `before` stay, and the conditions name the problems.
@@ -310,6 +323,8 @@ impl Report<'_> {
             let message =
                 "The network is paused: nothing is applied, replaced or drained until spec.paused is false.";
             no("Paused", message)
+        } else if self.network.is_held() {
+            no(Reason::InvalidManifest.as_str(), "Correct the manifest first.")
         } else if let Some((reason, messages)) = self.findings_of(&[FindingKind::Progressing]) {
             yes(reason, messages)
         } else if unready > 0 && self.findings_of(&[FindingKind::Degraded]).is_none() {

@@ -12,7 +12,7 @@ mod pod_template;
 mod rules;
 
 use sorcha_crds::bounds::violations;
-use sorcha_crds::{NAME_CHARACTERS_MAX, Problem, SorchaPeerNetwork};
+use sorcha_crds::{NAME_CHARACTERS_MAX, Problem, SorchaPeerNetwork, refused_values};
 use sorcha_settings::setting;
 use sorcha_text::address::{is_dns_label, is_lower_case_name};
 
@@ -23,6 +23,11 @@ use crate::{names, peer_config};
 
 /// Checks a manifest.
 pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
+    validate_stored(manifest)?.without_refusals()
+}
+
+/// Checks the manifest of a network that may run already. [Refusals](crate::hold) alone do not make it fail.
+pub fn validate_stored(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     let spec = &manifest.spec;
     let name = manifest.metadata.name.clone().unwrap_or_default();
     let mut problems: Vec<Problem> = name_problem(&name).into_iter().collect();
@@ -42,7 +47,7 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
         text.map(|text| text.trim().to_owned()).unwrap_or_default()
     };
     let without = annotation(names::ANNOTATION_ROTATE_WITHOUT);
-    let network = Validated {
+    let mut network = Validated {
         rotate_authority: annotation(names::ANNOTATION_ROTATE),
         rotate_without: without.split(',').map(|peer| peer.trim().to_owned()).collect(),
         namespace: manifest.metadata.namespace.clone(),
@@ -53,6 +58,7 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
         shutdown_deadline_ms: spec.shutdown.deadline.milliseconds().expect("checked above"),
         drain_deadline_ms: spec.shutdown.drain_deadline.milliseconds().expect("checked above"),
         spec: spec.clone(),
+        refusals: refused_values(spec),
         name,
     };
     let mut problems = peer_problems(&network);
@@ -61,7 +67,11 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
         problems.extend(wanted_register::problems(&network));
         problems.extend(backup::problems(&network));
     }
-    if problems.is_empty() { Ok(network) } else { Err(Invalid { problems }) }
+    if !problems.is_empty() {
+        return Err(Invalid { problems });
+    }
+    partners::withhold_trust(&mut network.spec, manifest.status.as_ref());
+    Ok(network)
 }
 
 /// Problems that peers would find in their configuration, such as an unreadable log filter, with the fields

@@ -1,6 +1,6 @@
 //! Validation rules for `spec.partners` that need no parser of certificates.
 
-use sorcha_crds::{Problem, SorchaPeerNetworkSpec};
+use sorcha_crds::{Problem, SorchaPeerNetworkSpec, SorchaPeerNetworkStatus};
 
 /// Peers accept 64 roots, current and retired ones together. The network's own take up to 18: two during a
 /// rotation, and 16 retired ones.
@@ -32,4 +32,17 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
         problems.push(Problem::new("spec.partners", message));
     }
     problems
+}
+
+/// Drops the roots of each partner that lacks consent, so that its peers cannot link. A partner that the
+/// status shows as trusted keeps them: it was added before entries had `shareOpenRegisters`.
+pub(super) fn withhold_trust(spec: &mut SorchaPeerNetworkSpec, status: Option<&SorchaPeerNetworkStatus>) {
+    let known = status.map_or(&[][..], |status| &status.partners);
+    for partner in &mut spec.partners {
+        let is_trusted =
+            known.iter().any(|known| known.trust_domain == partner.trust_domain && !known.is_retired());
+        if partner.lacks_consent(&spec.tls.trust_domain) && !is_trusted {
+            partner.roots.clear();
+        }
+    }
 }

@@ -121,8 +121,11 @@ fn the_digest_covers_exactly_the_fields_that_reach_template_and_file() {
     let mut paths = Vec::new();
     fields("", &spec_schema(), &mut paths);
     assert!(paths.len() > 50, "{} fields were found", paths.len());
-    // The example has no gateway, and its backup goes to a bucket.
-    paths.retain(|path| !path.starts_with("expose.gateway.") && path != "backup.claimName");
+    // The example has no gateway, and its backup goes to a bucket with a key.
+    paths.retain(|path| {
+        !path.starts_with("expose.gateway.")
+            && !["backup.claimName", "backup.unencrypted"].contains(&path.as_str())
+    });
     for path in paths {
         let pointer = format!("/{}", path.replace('.', "/"));
         let value = whole.pointer(&pointer).expect("the example sets every field").clone();

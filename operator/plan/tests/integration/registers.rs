@@ -2,18 +2,23 @@
 
 use std::sync::Arc;
 
+use sorcha_crds::SorchaPeerNetwork;
 use sorcha_operator_plan::registers::{
-    DelayedRetentions, HeldRegister, PeerRegisters, PeerStage, PoolPeer, RegisterProblem, RegistersAnswer,
-    RegistersPlan, RegistersState, RestoreStage, VerifiedDeclaration, plan_registers,
+    HeldRegister, PeerRegisters, PeerStage, PoolPeer, RegisterProblem, RegistersAnswer, RegistersPlan,
+    RegistersState, RestoreStage, VerifiedDeclaration, plan_registers,
 };
-use sorcha_operator_plan::{Invalid, Validated, validate};
+use sorcha_operator_plan::{Invalid, Validated, validate, validate_stored};
 use sorcha_registers::{Declaration, PendingRemovals, Role, SignedDeclaration, TransactionNumber};
 
 const ORDERS: &str = "registers: [{name: orders, members: [net-*]}]";
 
-fn network(spec: &str) -> Result<Validated, Invalid> {
+fn manifest(spec: &str) -> SorchaPeerNetwork {
     let head = "apiVersion: sorcha.org/v1alpha1\nkind: SorchaPeerNetwork\nmetadata: {name: net}";
-    validate(&sorcha_crds::load(&format!("{head}\nspec: {{{spec}}}\n")).expect("it can be read"))
+    sorcha_crds::load(&format!("{head}\nspec: {{{spec}}}\n")).expect("it can be read")
+}
+
+fn network(spec: &str) -> Result<Validated, Invalid> {
+    validate(&manifest(spec))
 }
 
 fn uri(ordinal: usize) -> String {
@@ -31,12 +36,11 @@ fn plan_with(
     last: PeerStage,
     answers: [RegistersAnswer; 3],
 ) -> RegistersPlan {
-    plan_at(1, &DelayedRetentions::new(), restore_stage, spec, last, answers)
+    plan_at(1, restore_stage, spec, last, answers)
 }
 
 fn plan_at(
     now_unix_ms: u64,
-    delayed: &DelayedRetentions,
     restore_stage: RestoreStage,
     spec: &str,
     last: PeerStage,
@@ -45,7 +49,12 @@ fn plan_at(
     let peer = |(ordinal, stage)| PoolPeer { uri: uri(ordinal), stage, is_new: false, address: None };
     let peers = [(0, PeerStage::Planned), (1, PeerStage::Planned), (2, last)].map(peer);
     let answers: Vec<_> = peers.iter().zip(answers).collect();
-    plan_registers(&network(spec).expect("it is valid"), &answers, restore_stage, delayed, now_unix_ms)
+    plan_registers(
+        &validate_stored(&manifest(spec)).expect("it is valid"),
+        &answers,
+        restore_stage,
+        now_unix_ms,
+    )
 }
 
 fn empty() -> RegistersAnswer {
@@ -300,22 +309,103 @@ fn a_register_that_was_created_with_a_command_is_left_alone() {
     assert!(planned.state.message().contains("leaves that register as it is"), "{}", planned.state.message());
 }
 
-#[test]
-fn a_doubtful_retention_that_deletes_transactions_is_signed_after_an_hour() {
-    const HOUR_MS: u64 = 3_600_000;
-    let slip = "registers: [{name: orders, members: [net-*], retention: {age: 60}}]";
-    let plan_holding = |transactions, spec, delayed: &DelayedRetentions, now_unix_ms| {
-        let answers = holding_with(|held| held.transactions = Some(transactions));
-        plan_at(now_unix_ms, delayed, RestoreStage::Settled, spec, PeerStage::Planned, answers)
+/// The answer of a member that has caught up with the other members that it reaches, and holds this many
+/// transactions of the first peer.
+fn member_of(declaration: &Declaration, transactions: u64) -> RegistersAnswer {
+    let [answer, ..] = holding_with(|held| {
+        let signed = Arc::make_mut(&mut held.declarations[0].signed);
+        signed.declaration = Arc::new(declaration.clone());
+        let last = TransactionNumber { incarnation: 1, sequence: transactions };
+        held.last_numbers = (transactions > 0).then(|| (uri(0), last)).into_iter().collect();
+        held.transactions = Some(transactions);
+    });
+    answer
+}
+
+fn changed(mut answer: RegistersAnswer, change: impl FnOnce(&mut HeldRegister)) -> RegistersAnswer {
+    let RegistersAnswer::Report(report) = &mut answer else { unreachable!() };
+    change(report.held.values_mut().next().expect("it holds the register"));
+    answer
+}
+
+/// The declaration that follows these answers of the first two peers.
+fn sign(spec: &str, first: RegistersAnswer, second: RegistersAnswer) -> Option<Declaration> {
+    plan(spec, PeerStage::Planned, [first, second, empty()]).to_sign.pop().map(|next| next.declaration)
+}
+
+/// A letter for each of the three peers: `w` for a writer, `r` for another member.
+fn roles(declaration: &Declaration) -> String {
+    let letter = |peer: String| match [Role::Writer, Role::Member].map(|role| declaration.has(&peer, role)) {
+        [true, _] => 'w',
+        [false, true] => 'r',
+        [false, false] => '-',
     };
-    let first = plan_holding(10, slip, &DelayedRetentions::new(), 0);
-    assert!(first.to_sign.is_empty() && first.state.is_declared());
-    assert!(first.state.message().contains("10 transactions at 3 members"), "{}", first.state.message());
-    assert_eq!(plan_holding(11, slip, &first.delayed, HOUR_MS - 1), first);
-    let due = plan_holding(10, slip, &first.delayed, HOUR_MS);
-    assert_eq!(due.to_sign[0].declaration.retention.age_ms, Some(60_000));
-    assert!(plan_holding(10, ORDERS, &first.delayed, 1).delayed.is_empty(), "a correction calls it off");
-    assert_eq!(plan_holding(0, slip, &DelayedRetentions::new(), 0).to_sign.len(), 1, "nothing is deleted");
+    (0..3).map(uri).map(letter).collect()
+}
+
+const AT_FIRST: &str = "registers: [{name: orders, members: [net-peers-0]}]";
+const AT_SECOND: &str = "registers: [{name: orders, members: [net-peers-1]}]";
+
+#[test]
+fn a_replaced_member_stays_until_the_new_one_has_its_transactions() {
+    let first = sign(AT_FIRST, empty(), empty()).expect("the register is founded");
+    let both = sign(AT_SECOND, member_of(&first, 5), empty()).expect("the new member is added");
+    assert_eq!(roles(&both), "ww-");
+    let starting = changed(member_of(&both, 0), |held| held.is_caught_up = false);
+    let waiting = plan(AT_SECOND, PeerStage::Planned, [member_of(&both, 5), starting, empty()]);
+    assert!(waiting.to_sign.is_empty() && waiting.state.is_pending() && !waiting.state.is_declared());
+    assert!(waiting.state.message().contains("keeps net-peers-0 until"), "{}", waiting.state.message());
+
+    let with_gaps = changed(member_of(&both, 5), |held| held.transactions = Some(1));
+    for (old, new, expected) in [
+        (member_of(&both, 5), member_of(&both, 4), "rw-"),
+        (member_of(&both, 5), with_gaps, "rw-"),
+        (RegistersAnswer::Silent, member_of(&both, 4), "rw-"),
+        (member_of(&both, 5), member_of(&both, 5), "-w-"),
+    ] {
+        assert_eq!(roles(&sign(AT_SECOND, old, new).expect(expected)), expected);
+    }
+}
+
+#[test]
+fn a_ban_or_a_revocation_does_not_wait_for_the_hand_over() {
+    let first = sign(AT_FIRST, empty(), empty()).expect("the register is founded");
+    for denial in ["bans: [net-peers-0]", "revoked: [{peer: net-peers-0}]"] {
+        let next = sign(&format!("{denial}, {AT_SECOND}"), member_of(&first, 5), empty()).expect(denial);
+        assert_eq!(roles(&next), "-w-");
+    }
+}
+
+#[test]
+fn a_member_that_is_away_is_removed_if_an_equally_old_one_stays() {
+    let both = "registers: [{name: orders, members: [net-peers-0, net-peers-1]}]";
+    let both = sign(both, empty(), empty()).expect("the register is founded");
+    for is_caught_up in [true, false] {
+        let staying = changed(member_of(&both, 5), |held| held.is_caught_up = is_caught_up);
+        assert_eq!(roles(&sign(AT_SECOND, RegistersAnswer::Silent, staying).expect("a removal")), "-w-");
+    }
+}
+
+#[test]
+fn expired_transactions_do_not_delay_the_hand_over() {
+    let [at_first, at_second] =
+        [AT_FIRST, AT_SECOND].map(|spec| spec.replace("]}]", "], retention: {age: 1d}}]"));
+    let first = sign(&at_first, empty(), empty()).expect("the register is founded");
+    let both = sign(&at_second, member_of(&first, 5), empty()).expect("the new member is added");
+    let emptied = changed(member_of(&both, 5), |held| held.transactions = Some(0));
+    assert_eq!(roles(&sign(&at_second, emptied, member_of(&both, 0)).expect("a removal")), "-w-");
+}
+
+#[test]
+fn a_held_network_removes_members_and_grants_nothing() {
+    let both = "registers: [{name: orders, members: [net-peers-0, net-peers-1]}]";
+    let both = sign(both, empty(), empty()).expect("the register is founded");
+    let spec = "registers: [{name: orders, members: [net-peers-1, net-peers-2], retention: {age: '60'}}, \
+                {name: new, members: [net-*]}]";
+    let planned = plan(spec, PeerStage::Planned, [member_of(&both, 5), member_of(&both, 5), empty()]);
+    let [next] = planned.to_sign.as_slice() else { panic!("{:?}", planned.to_sign) };
+    assert_eq!((roles(&next.declaration).as_str(), next.declaration.retention.age_ms), ("-w-", None));
+    assert!(planned.state.message().contains("Correct the manifest first"), "{}", planned.state.message());
 }
 
 #[test]
@@ -333,8 +423,7 @@ fn a_clock_that_is_ahead_expires_nothing_early_when_a_retention_is_lengthened() 
             report.earliest_unix_ms = day.map(|day| day * DAY_MS);
         }
         let now_ms = operator_day * DAY_MS;
-        let delayed = DelayedRetentions::new();
-        let planned = plan_at(now_ms, &delayed, RestoreStage::Settled, ORDERS, PeerStage::Planned, answers);
+        let planned = plan_at(now_ms, RestoreStage::Settled, ORDERS, PeerStage::Planned, answers);
         planned.to_sign[0].declaration.expired_before_unix_ms / DAY_MS
     };
     assert_eq!(expired_on_day(100, [Some(100); 3]), 70);

@@ -17,13 +17,13 @@ fn durations_are_read_as_everywhere_and_written_for_every_peer() {
         ("1h30m", "1h30m"),
         ("720h0m0s", "30d"),
         ("2160h", "2160h"),
-        ("600", "10m"),
         ("10 days", "10d"),
         ("P30D", "30d"),
     ] {
         let network = validated(&format!("retention: {{age: {written}}}"));
         assert_eq!(network.spec.retention.age.as_ref().map(DurationText::as_str), Some(read), "{written}");
     }
+    assert_eq!(validated("shutdown: {deadline: 60}").spec.shutdown.deadline.as_str(), "1m");
     let network = validated("shutdown: {deadline: 10sec, drainDeadline: 1 hour}");
     assert_eq!((network.shutdown_deadline_ms, network.drain_deadline_ms), (10_000, 3_600_000));
 }

@@ -452,7 +452,7 @@ fn the_nearest_right_value_is_accepted() {
         ("hold: [a], bootstrap: {addresses: [@]}", "'a:1'", ""),
         ("bans: ['spiffe://a.example/@/b']", "net", "n.t"),
         ("bans: ['spiffe://@/net/b']", "a.example", ""),
-        ("backup: {to: 's3://a/@', serviceAccountName: a}", "b", ".."),
+        ("backup: {to: 's3://a/@', serviceAccountName: a, keySecret: a}", "b", ".."),
         ("exposeApplications: {hosts: ['@.example']}", "*", "a.*"),
         (
             "applications: [{name: a, tokenSecret: a}], podTemplate: {spec: {volumes: [{name: @}]}}",

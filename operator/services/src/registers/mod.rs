@@ -18,8 +18,8 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use sorcha_operator_plan::Validated;
 use sorcha_operator_plan::registers::{
-    DelayedRetentions, HeldRegister, PeerRegisters, PoolPeer, RegisterProblem, RegistersAnswer,
-    RegistersPlan, RegistersState, RestoreStage, VerifiedDeclaration, plan_registers,
+    HeldRegister, PeerRegisters, PoolPeer, RegisterProblem, RegistersAnswer, RegistersPlan, RegistersState,
+    RestoreStage, VerifiedDeclaration, plan_registers,
 };
 use sorcha_proto::v1::operate_client::OperateClient;
 use sorcha_proto::{declaration, v1};
@@ -53,18 +53,11 @@ pub struct RegistersOutcome {
 pub struct Declarer {
     connections: Connections,
     calls: Semaphore,
-    /// By the namespace and name of each network that has any. An entry is dropped when its manifest changes
-    /// that retention.
-    delayed: Mutex<BTreeMap<(Option<String>, String), DelayedRetentions>>,
 }
 
 impl Default for Declarer {
     fn default() -> Self {
-        Self {
-            connections: Connections::default(),
-            calls: Semaphore::new(CALLS_MAX),
-            delayed: Mutex::default(),
-        }
+        Self { connections: Connections::default(), calls: Semaphore::new(CALLS_MAX) }
     }
 }
 
@@ -148,13 +141,7 @@ impl Pass<'_> {
         let answers = join_all(reads).await;
         let answers: Vec<_> = peers.iter().zip(answers).collect();
         let now_unix_ms = Timestamp::now().as_millisecond().try_into().unwrap_or_default();
-        let key = (network.namespace.clone(), network.name.clone());
-        let delayed = self.declarer.delayed.lock().remove(&key).unwrap_or_default();
-        let plan = plan_registers(network, &answers, self.restore_stage, &delayed, now_unix_ms);
-        if !plan.delayed.is_empty() {
-            self.declarer.delayed.lock().insert(key, plan.delayed.clone());
-        }
-        plan
+        plan_registers(network, &answers, self.restore_stage, now_unix_ms)
     }
 
     async fn read(&self, peer: &PoolPeer) -> RegistersAnswer {

@@ -13,7 +13,7 @@ use sorcha_operator_plan::validate;
 use crate::decisions::cluster::Cluster;
 use crate::decisions::{change, manifest};
 
-const BUCKET: &str = "to: s3://bucket//ledger/, credentialsSecret: keys";
+const BUCKET: &str = "to: s3://bucket//ledger/, credentialsSecret: keys, unencrypted: true";
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
 /// A network at rest whose writer runs, with these further fields of `spec.backup` and lines of `spec`.
@@ -80,8 +80,11 @@ fn restore_stage(cluster: &Cluster) -> RestoreStage {
 fn adding_changing_and_removing_a_backup_changes_no_other_object() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     let objects = cluster.plan().objects;
-    for spec in [&format!("backup: {{{BUCKET}}}"), "backup: {claimName: backups, restore: {}}", "replicas: 3"]
-    {
+    for spec in [
+        &format!("backup: {{{BUCKET}}}"),
+        "backup: {claimName: backups, unencrypted: true, restore: {}}",
+        "replicas: 3",
+    ] {
         change(&mut cluster, spec);
         cluster.run(3);
         assert_eq!((&cluster.plan().objects, cluster.replaced.len()), (&objects, 0), "{spec}");
@@ -133,7 +136,7 @@ fn a_restore_from_another_location_uses_its_own_secrets_or_those_of_the_backup()
             "keys key reader key",
         ),
         (
-            "claimName: a, credentialsSecret: keys, restore: {from: s3://old}",
+            "claimName: a, unencrypted: true, credentialsSecret: keys, restore: {from: s3://old}",
             "backup write /var/lib/sorcha-backup/net --follow",
             "--restore --restore-from=s3://old --restore-credentials=/run/sorcha/restore-credentials",
             "keys",
@@ -229,7 +232,7 @@ fn a_peer_that_has_restarted_does_not_interrupt_the_condition() {
     expect(&mut cluster, "BackedUp", "True Current", "");
     report(&mut cluster).fault = Some("peer net-peers-0 does not answer".to_owned());
     expect(&mut cluster, "BackedUp", "True Current", "");
-    change(&mut cluster, "backup: {to: s3://other, credentialsSecret: keys}");
+    change(&mut cluster, "backup: {to: s3://other, credentialsSecret: keys, unencrypted: true}");
     expect(&mut cluster, "BackedUp", "False NoReport", "");
 }
 
@@ -368,6 +371,7 @@ fn a_wrong_backup_is_refused_with_the_reason() {
         ("restore: {from: s3://a}", "restore.credentialsSecret: is missing"),
         ("restore: {from: 's3://key:secret@a', credentialsSecret: b}", "restore.from: is not a valid bucket"),
         ("claimName: a, restore: {keySecret: b}", "applies only to restore.from"),
+        ("claimName: a", "spec.backup.keySecret: is not set"),
         ("claimName: a, every: 25h", "spec.backup.every"),
         ("claimName: a, resources: {requests: {cpu: 2}, limits: {cpu: 1}}", "is above"),
         ("claimName: a, restore: {trustRoots: [abc]}", "'abc' is not a fingerprint"),

@@ -22,6 +22,7 @@ fn entry(trust_domain: &str) -> Partner {
     let addresses = vec![format!("peer.{trust_domain}:443")];
     Partner {
         trust_domain: trust_domain.to_owned(),
+        share_open_registers: true,
         addresses,
         roots: vec![root("AA")],
         retired_roots: Vec::new(),

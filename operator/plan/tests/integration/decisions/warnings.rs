@@ -25,9 +25,6 @@ fn a_doubtful_value_is_applied_and_named_in_one_event() {
         (peer_with("{prefix: SORCHA_LISTEN_, secretRef: {name: a}}"), "can set SORCHA_*"),
         (peer_with("{prefix: SOR, secretRef: {name: a}}"), "can set SORCHA_*"),
         (node_ports("3045", "3045"), "pools peers and edge both claim node port 30450"),
-        ("bans: ['198.51.100', laptop]".to_owned(), "spec.bans[0]"),
-        ("retention: {age: 90}".to_owned(), "spec.retention.age"),
-        ("hold: [all]\npools: [{name: full}]".to_owned(), "spec.hold"),
     ] {
         let mut cluster = Cluster::empty(manifest(&spec));
         cluster.run(6);

@@ -17,7 +17,7 @@ pub(super) fn backed_up(fields: &str) -> State {
         ..WriterReport::default()
     };
     three_peers()
-        .spec(&format!("backup: {{to: s3://bucket, credentialsSecret: keys, {fields}}}"))
+        .spec(&format!("backup: {{unencrypted: true, to: s3://bucket, credentialsSecret: keys, {fields}}}"))
         .with(|it| it.backup.is_rolled_out = true)
         .peer(0, |it| it.backup = Some(Box::new(report)))
 }
@@ -86,8 +86,8 @@ fn a_recent_backup_counts_only_if_the_writer_finds_it_whole() {
 
 #[test]
 fn a_mistyped_peer_does_not_leave_the_condition_true() {
-    let invalid =
-        validate(&manifest("backup: {claimName: a, peer: net-peer-0}")).expect_err("no pool has it");
+    let invalid = validate(&manifest("backup: {unencrypted: true, claimName: a, peer: net-peer-0}"))
+        .expect_err("no pool has it");
     let after = status_invalid(&invalid, Some(2), NOW_MS, Some(&backed_up("").status()));
     let condition = after.condition("BackedUp").expect("it is reported");
     assert_eq!((condition.status.as_str(), condition.reason.as_str()), ("Unknown", "InvalidManifest"));
@@ -189,11 +189,13 @@ fn a_paused_network_renews_the_certificate_of_its_writer_but_issues_no_first_one
     assert_eq!([1_999, 2_000].map(|ms| issues(&state.after(ms))), [false, true]);
 
     let revoked = "revoked: [{peer: backup.operator, issuedBefore: '1972-09-27T00:02:00Z'}]";
-    assert!(!issues(&state.spec(&format!("backup: {{claimName: a}}\n{revoked}"))));
+    assert!(!issues(&state.spec(&format!("backup: {{unencrypted: true, claimName: a}}\n{revoked}"))));
 }
 
 #[test]
 fn the_source_is_the_first_peer_of_the_first_pool_that_has_peers() {
-    let state = State::at_rest("replicas: 0\npools: [{name: more, replicas: 1}]\nbackup: {claimName: a}");
+    let state = State::at_rest(
+        "replicas: 0\npools: [{name: more, replicas: 1}]\nbackup: {unencrypted: true, claimName: a}",
+    );
     state.shows("BackedUp", "has not reported to net-more-0");
 }

@@ -4,7 +4,7 @@ use sorcha_operator_plan::backup::{SourceRecord, WriterReport};
 
 use super::{State, silent};
 
-const BACKUP: &str = "backup: {to: s3://bucket, credentialsSecret: keys}";
+const BACKUP: &str = "backup: {unencrypted: true, to: s3://bucket, credentialsSecret: keys}";
 const DELAY_MS: i64 = 300_000;
 
 /// A network with this spec whose writer was applied. All peers have the same foreign registers.
@@ -112,7 +112,10 @@ fn the_writer_returns_when_its_substitute_is_no_longer_one() {
     ] {
         assert_eq!(state.source(), "net-peers-0");
     }
-    assert_eq!(moved.spec("backup: {claimName: a, peer: net-peers-2}").source(), "net-peers-2");
+    assert_eq!(
+        moved.spec("backup: {unencrypted: true, claimName: a, peer: net-peers-2}").source(),
+        "net-peers-2"
+    );
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn a_failed_request_delays_only_a_change() {
 fn new_settings_of_a_backup_count_after_a_run_with_them() {
     let state = backed_up("").after(60_000);
     let mut history = History::default();
-    let changed = state.spec("backup: {to: s3://bucket, credentialsSecret: wrong}");
+    let changed = state.spec("backup: {unencrypted: true, to: s3://bucket, credentialsSecret: wrong}");
     let failing = changed.writer(|it| it.fault = Some("access is denied".into()));
     let restarting = |state: &State| state.with(|it| it.backup.is_rolled_out = false);
     for (state, generation, expected) in [

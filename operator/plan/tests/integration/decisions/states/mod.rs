@@ -7,6 +7,7 @@ mod certificates;
 mod exposure;
 mod generations;
 mod health;
+mod hold;
 mod objects;
 mod partners;
 mod problems;
@@ -65,6 +66,7 @@ impl State {
         let mut next = self.clone();
         next.network.spec.partners.push(Partner {
             trust_domain: "uk.example".into(),
+            share_open_registers: true,
             addresses: vec!["uk.example:443".into()],
             roots: vec!["uk".into()],
             retired_roots: Vec::new(),

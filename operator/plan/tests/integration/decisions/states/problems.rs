@@ -60,7 +60,7 @@ fn each_finding_is_one_problem_that_appears_in_time_and_clears() {
         ..WriterReport::default()
     };
     let backup = healthy
-        .spec("backup: {to: s3://bucket, credentialsSecret: keys}")
+        .spec("backup: {unencrypted: true, to: s3://bucket, credentialsSecret: keys}")
         .with(|it| it.backup.is_rolled_out = true);
     let partner = ObservedPartner { trust_domain: "uk.example".into(), ..ObservedPartner::default() };
     let mut with_site = healthy.clone();

@@ -49,15 +49,17 @@ fn the_backup_keeps_its_image_until_a_peer_runs_the_new_one() {
     };
     let state =
         three_peers().pool(|pool| pool.pods.values_mut().for_each(|pod| pod.image = Some("old".into())));
-    let state =
-        state.spec("image: new\nbackup: {claimName: copies}").pod(2, |pod| pod.image = Some("new".into()));
+    let state = state
+        .spec("image: new\nbackup: {unencrypted: true, claimName: copies}")
+        .pod(2, |pod| pod.image = Some("new".into()));
     assert_eq!(image(&state.pod(2, super::crashing)), "old");
     assert_eq!(image(&state), "new");
 }
 
 #[test]
 fn a_stopped_network_has_no_problem_with_its_backup() {
-    let state = State::at_rest("replicas: 0").spec("replicas: 0\nbackup: {claimName: copies}");
+    let state =
+        State::at_rest("replicas: 0").spec("replicas: 0\nbackup: {unencrypted: true, claimName: copies}");
     state.shows("BackedUp", "False PeerMissing");
     assert_eq!(state.status().problems, []);
 }
