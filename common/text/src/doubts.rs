@@ -10,9 +10,6 @@ use crate::{excerpt, format_duration, looks_like_address, parse_duration, parse_
 
 /// Guess: few users want a shorter retention.
 const USUAL_RETENTION_MIN: Duration = Duration::from_secs(3600);
-/// How long a doubtful retention waits before it deletes anything. Guess: long enough to notice the problem
-/// in the status.
-pub const DOUBTFUL_RETENTION_DELAY: Duration = Duration::from_secs(3600);
 /// What people write where `*` is needed.
 const WORDS_FOR_ALL: [&str; 6] = ["all", "any", "every", "everything", "true", "yes"];
 

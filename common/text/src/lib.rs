@@ -30,9 +30,8 @@ pub use address::{
 };
 pub use boolean::parse_boolean;
 pub use doubts::{
-    DOUBTFUL_RETENTION_DELAY, banned_name_warning, bare_number_warning, held_labels_warning,
-    is_doubtful_shortening, origin_warning, permitted_register_warning, private_name_warning,
-    retention_warning, revoked_name_warning,
+    banned_name_warning, bare_number_warning, held_labels_warning, is_doubtful_shortening, origin_warning,
+    permitted_register_warning, private_name_warning, retention_warning, revoked_name_warning,
 };
 pub use duration::{format_duration, parse_duration};
 pub use error_chain::error_chain;
