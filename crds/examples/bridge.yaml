@@ -1,6 +1,7 @@
 # A peer with a bridge to the Sorcha installation in the same namespace (docs/guides/sorcha.md). Sorcha's services find the
 # bridge as `peer-service`, the name of Sorcha's own Peer Service, which it replaces:
 #
+#   kubectl create secret generic sorcha-bridge --from-file=client-secret    # the secret of Sorcha's client `service-peer`
 #   kubectl apply -f bridge.yaml
 #   kubectl create service clusterip peer-service --tcp=5000:5000 --tcp=8080:8080
 #   kubectl set selector service peer-service example.org/bridge=sorcha

@@ -15,8 +15,8 @@ services:
       SORCHA_BRIDGE_SHARE_READERS:
       SORCHA_BRIDGE_SHARE_ADVERTISED:
       SORCHA_BRIDGE_SUBSCRIBE:
-      # The installer of later versions of Sorcha writes PEER_SERVICE_SECRET to .env.
-      SORCHA_BRIDGE_SERVICES_CLIENT_SECRET: ${SORCHA_BRIDGE_SERVICES_CLIENT_SECRET:-${PEER_SERVICE_SECRET:-peer-service-secret}}
+      # Required. The guide, or the installer of later versions of Sorcha, writes PEER_SERVICE_SECRET to .env.
+      SORCHA_BRIDGE_SERVICES_CLIENT_SECRET: ${SORCHA_BRIDGE_SERVICES_CLIENT_SECRET:-${PEER_SERVICE_SECRET:-}}
       SORCHA_BRIDGE_SERVICES_REDIS: ${SORCHA_BRIDGE_SERVICES_REDIS:-redis:6379}
     ports: !reset []
     volumes: !override ["sorcha-bridge:/var/lib/sorcha", "sorcha-peer-socket:/run/sorcha"]

@@ -10,6 +10,9 @@ pub(crate) use sorcha_settings::bridge::{Config, Services, Sharing};
 
 use crate::redis_address::RedisAddress;
 
+/// The client secret in Sorcha's development settings, which its repository publishes.
+const PUBLISHED_SECRET: &str = "peer-service-secret";
+
 /// A valid configuration.
 pub(crate) struct LoadedConfig {
     pub(crate) config: Config,
@@ -40,6 +43,21 @@ pub(crate) fn load(file: Option<&Path>, mode: Mode) -> Result<LoadedConfig, Fail
     let redis = redis.map_err(|problem| refusal(format!("services.redis: {problem}")))?;
     check_sharing(&config.sharing).map_err(refusal)?;
     Ok(LoadedConfig { config, redis, warnings })
+}
+
+/// As [`load`], for a bridge that is to run. The client secret makes a caller its administrator, so the bridge
+/// refuses the published one.
+pub(crate) fn load_for_start(file: Option<&Path>, mode: Mode) -> Result<LoadedConfig, Failure> {
+    let loaded = load(file, mode)?;
+    let Services { tenant, client_id, client_secret, .. } = &loaded.config.services;
+    if client_secret == PUBLISHED_SECRET {
+        return Err(Failure::Usage(format!(
+            "services.clientSecret: '{PUBLISHED_SECRET}' is publicly known: use the newClientSecret that this command prints \
+             (with Compose, the Tenant Service is at localhost:5450): \
+             curl --json '{{\"currentSecret\":\"{PUBLISHED_SECRET}\"}}' '{tenant}/api/service-auth/rotate-secret?clientId={client_id}'"
+        )));
+    }
+    Ok(loaded)
 }
 
 /// Checks the rules between the lists of registers.

@@ -9,7 +9,7 @@ use crate::bridge::REGISTER;
 use crate::bridge::installation::Installation;
 use crate::bridge::installation::grpc::{self, call};
 use crate::bridge::installation::redis::skip_without_redis;
-use crate::bridge::program::Bridge;
+use crate::bridge::program::{Bridge, ask_with_secret};
 
 const OK: &str = "0";
 const UNAVAILABLE: &str = "14";
@@ -115,7 +115,7 @@ fn play(bridge: &Bridge, installation: &Installation) -> anyhow::Result<()> {
 
     ensure!(plain::ask(&bridge.http, "/health") == Some((200, "Healthy".to_owned())));
     for (path, shape) in shapes() {
-        let (code, text) = plain::ask(&bridge.http, path).with_context(|| path.to_owned())?;
+        let (code, text) = ask_with_secret(&bridge.http, path).with_context(|| path.to_owned())?;
         ensure!(code == 200, "{path}: {code}");
         fit(&serde_json::from_str(&text)?, &shape, path)?;
     }

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::Value;
 use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::{plain, ports, store_files, wait};
+use sorcha_e2e::{ports, store_files, wait};
 
 use crate::bridge::installation::Installation;
 use crate::bridge::installation::blueprint::blueprint;
@@ -16,8 +16,9 @@ use crate::bridge::installation::compose::bridge_file;
 use crate::bridge::installation::docket::{items, text};
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission::valid;
+use crate::bridge::installation::tenant::CLIENT_SECRET;
 use crate::bridge::process::Service;
-use crate::bridge::program::Bridge;
+use crate::bridge::program::{Bridge, ask_with_secret};
 use crate::bridge::{REGISTER, SOON};
 
 const GUIDE: &str = include_str!("../../../../docs/guides/sorcha.md");
@@ -61,7 +62,13 @@ impl Machine {
             .retain(|name, _| !["HEARTBEAT", "SERVICES_SEALED_WITHIN"].contains(&name.as_str()));
         for (name, value) in machine.environment("peer-service")? {
             let name = name.strip_prefix("SORCHA_BRIDGE_").context("a variable of the bridge")?;
-            machine.bridge.set(name, if name == "SERVICES_REDIS" { &redis } else { &value });
+            let value = match name {
+                "SERVICES_REDIS" => redis.as_str(),
+                // The guide writes it to `.env`.
+                "SERVICES_CLIENT_SECRET" => CLIENT_SECRET,
+                _ => value.as_str(),
+            };
+            machine.bridge.set(name, value);
         }
         Ok(machine)
     }
@@ -179,7 +186,7 @@ impl Machine {
         let of_registers =
             ["available", "subscriptions", "cache"].map(|route| format!("/api/registers/{route}"));
         for path in routes.into_iter().chain(of_registers.iter().map(String::as_str)) {
-            let (_, answer) = plain::ask(&self.bridge.http, path)
+            let (_, answer) = ask_with_secret(&self.bridge.http, path)
                 .filter(|(code, _)| *code == 200)
                 .context(path.to_owned())?;
             places.push((path.to_owned(), answer.into()));
@@ -278,9 +285,9 @@ fn three_installations_work_in_a_private_register_and_an_outsider_learns_nothing
 }
 
 #[test]
-fn the_compose_file_uses_the_secret_that_sorchas_installer_generates() -> anyhow::Result<()> {
+fn the_compose_file_uses_the_secret_that_sorchas_installer_generates_and_has_no_default() -> anyhow::Result<()> {
     let secret = compose("/services/peer-service/environment/SORCHA_BRIDGE_SERVICES_CLIENT_SECRET")?;
-    ensure!(text(&secret).contains("${PEER_SERVICE_SECRET:-"), "{secret}");
+    ensure!(text(&secret).ends_with("${PEER_SERVICE_SECRET:-}}"), "{secret}");
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use sorcha_e2e::skip;
 
 use crate::bridge::installation::redis::skip_without_redis;
 use crate::bridge::installation::submission;
+use crate::bridge::installation::tenant::CLIENT_SECRET;
 use crate::bridge::{REGISTER, SOON, site};
 
 /// A name that would be markup, and would run, if it were taken for HTML.
@@ -31,6 +32,16 @@ fn the_page_shows_registers_and_submissions_and_texts_stay_texts() -> anyhow::Re
     let row = |table: &str, text: &str| {
         format!("document.getElementById('{table}').innerText.includes({})", json!(text))
     };
+    let sign_in = |secret: &str| {
+        browser.until("the form", SOON, "!document.getElementById('sign-in').hidden")?;
+        browser.run(&format!(
+            "document.getElementById('secret').value = {}; document.getElementById('sign-in').requestSubmit()",
+            json!(secret)
+        ))
+    };
+    sign_in("wrong")?;
+    browser.until("the refusal", SOON, &row("stale", "services.clientSecret"))?;
+    sign_in(CLIENT_SECRET)?;
     browser.until("the register", SOON, &row("registers-table", HOSTILE))?;
     browser.until("its state", SOON, &row("registers-table", "current"))?;
     browser.until("the submission", SOON, &row("submissions-table", HOSTILE))?;

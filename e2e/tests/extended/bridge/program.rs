@@ -6,8 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
-use sorcha_e2e::plain::{self, Answer};
+use sorcha_e2e::plain::{self, Answer, Connection};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::wait;
 
@@ -19,6 +20,14 @@ use crate::bridge::process::Service;
 
 /// 60 s by default.
 const SEALED_WITHIN: Duration = Duration::from_secs(3);
+
+/// As [`plain::ask`], with the bridge's client secret.
+pub(crate) fn ask_with_secret(address: &str, path: &str) -> Option<(u16, String)> {
+    let password = BASE64_STANDARD.encode(format!(":{CLIENT_SECRET}"));
+    let headers = format!("connection: close\r\nauthorization: Basic {password}\r\n");
+    let answer = Connection::open(address, SOON).ok()?.send("GET", path, &headers, &[]).ok()?;
+    Some((answer.code, answer.body))
+}
 
 /// A bridge with its settings; dropping it kills the process.
 pub(crate) struct Bridge {
@@ -44,6 +53,7 @@ impl Bridge {
             ("SERVICES_REGISTER", installation.registers.server.url()),
             ("SERVICES_TENANT", installation.tenant.server.url()),
             ("SERVICES_VALIDATOR", installation.validator.server.url()),
+            ("SERVICES_CLIENT_SECRET", CLIENT_SECRET.to_owned()),
             ("SERVICES_REDIS", installation.redis.client().address),
             ("SERVICES_SEALED_WITHIN", format!("{}ms", SEALED_WITHIN.as_millis())),
             ("HEARTBEAT", "1s".to_owned()),
@@ -112,7 +122,7 @@ impl Bridge {
 
     /// The JSON at a path; null unless the answer is 200.
     pub(crate) fn get(&self, path: &str) -> Value {
-        let answer = plain::ask(&self.http, path).filter(|(code, _)| *code == 200);
+        let answer = ask_with_secret(&self.http, path).filter(|(code, _)| *code == 200);
         answer.and_then(|(_, body)| serde_json::from_str(&body).ok()).unwrap_or_default()
     }
 

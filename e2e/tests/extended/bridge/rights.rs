@@ -119,6 +119,41 @@ fn a_remembered_token_is_refused_once_it_has_expired() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[test]
+fn the_lists_of_registers_and_peers_need_a_token() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let [home, copy] = &site::start_sharing(Sharing::Private, ["home", "copy"])?;
+    home.bridge.await_answer("/api/peers/copy", |_| true)?;
+    let foreign = copy.tokens().administrator();
+    let member = home.tokens().user(Some(ORGANISATION), &["Member"]);
+    let administrator = home.tokens().administrator();
+    let own = ["/bridge/registers", "/bridge/available", "/bridge/installation"];
+    let of_registers = ["/api/registers/available", "/api/registers/subscriptions", "/api/registers/cache"];
+    let of_peers = ["/api/peers", "/api/peers/copy", "/api/peers/quality"];
+    // Sorcha's gateway calls these without a token.
+    let open = ["/api/health", "/api/peers/health", "/api/peers/connected", "/api/peers/stats"];
+    for (paths, codes) in [
+        (&own[..], [401, 401, 403, 200]),
+        (&of_registers, [401, 401, 200, 200]),
+        (&of_peers, [401, 401, 200, 200]),
+        (&open, [200; 4]),
+    ] {
+        let tokens = [None, Some(foreign.as_str()), Some(member.as_str()), Some(administrator.as_str())];
+        for path in paths {
+            for (token, code) in tokens.into_iter().zip(codes) {
+                let answer = home.bridge.send("GET", path, token, &Value::Null)?;
+                ensure!(answer.code == code, "{path} should give {code}: {answer:?}");
+            }
+        }
+    }
+    for command in ["status", "available"] {
+        let refused = programs::run(&mut home.bridge.command(&[command]))?;
+        ensure!(refused.code == Some(4) && refused.err.contains("--token-file"), "{refused:?}");
+        ensure!(run_with_token(home, &administrator, &[command])? == Some(0), "{command}");
+    }
+    Ok(())
+}
+
 /// Runs a command with a token in a file, and returns its exit code.
 fn run_with_token(site: &Site, token: &str, args: &[&str]) -> anyhow::Result<Option<i32>> {
     let file = site.peer.solo.path().join("token");
@@ -147,8 +182,7 @@ fn commands_that_change_what_is_shared_need_an_administrator() -> anyhow::Result
             ensure!(run_with_token(site, &token, args)? == Some(4), "{args:?}");
         }
     }
-    // The development secret is the default of the setting, and must not count unless it is given.
-    for secret in [None, Some("wrong")] {
+    for secret in [None, Some("wrong"), Some("peer-service-secret")] {
         let mut command = home.bridge.command(share);
         command.env("SORCHA_BRIDGE_SERVICES_TENANT", &tenant);
         let output = programs::run(

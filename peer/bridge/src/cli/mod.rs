@@ -187,7 +187,7 @@ pub fn main() -> ExitCode {
 fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
     match cli.command {
         Command::Run { config } => {
-            let loaded = config::load(config.as_deref(), Mode::Strict)?;
+            let loaded = config::load_for_start(config.as_deref(), Mode::Strict)?;
             tokio::runtime::Runtime::new()?.block_on(run::run(loaded))
         }
         Command::Remote(command) => {
@@ -195,7 +195,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         }
         Command::Config(ConfigCommand::Check { file, config }) => {
             let config::LoadedConfig { config, warnings, .. } =
-                config::load(file.or(config).as_deref(), Mode::Strict)?;
+                config::load_for_start(file.or(config).as_deref(), Mode::Strict)?;
             for warning in warnings {
                 writeln!(console.err, "{warning}")?;
             }

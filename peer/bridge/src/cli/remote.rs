@@ -33,9 +33,13 @@ pub(super) struct BridgeAddress {
     /// (`services.clientSecret`)
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// File with the token of a Sorcha administrator [default: the bridge's client secret, from --config or
+    /// the environment]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
 }
 
-/// The register of a command that needs an administrator.
+/// The register that a command is for.
 #[derive(Debug, Args)]
 pub(super) struct Target {
     /// Id of the register, or a unique prefix of the id
@@ -43,10 +47,6 @@ pub(super) struct Target {
     id: String,
     #[command(flatten)]
     bridge: BridgeAddress,
-    /// File with the token of a Sorcha administrator [default: the bridge's client secret, from --config or
-    /// the environment]
-    #[arg(long, value_name = "FILE")]
-    token_file: Option<PathBuf>,
 }
 
 impl BridgeAddress {
@@ -90,18 +90,35 @@ impl BridgeAddress {
         })
     }
 
+    fn authorization(&self) -> Result<HeaderValue, Failure> {
+        let header = if let Some(file) = &self.token_file {
+            format!("Bearer {}", read_token(file).map_err(Failure::Usage)?)
+        } else if self.config.is_some()
+            || std::env::var_os(SECRET_VARIABLE).is_some_and(|it| !it.is_empty())
+        {
+            let secret = self.load_config()?.services.client_secret;
+            format!("Basic {}", STANDARD.encode(format!(":{secret}")))
+        } else {
+            let advice = format!(
+                "give --token-file, pass the bridge's configuration file with --config, or set {SECRET_VARIABLE}"
+            );
+            return Err(Failure::Refused(format!("this needs an administrator: {advice}")));
+        };
+        HeaderValue::try_from(header).map_err(|_| Failure::usage("the token must be one line of ASCII text"))
+    }
+
     async fn request<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
-        command: Option<(HeaderValue, bytes::Bytes)>,
+        body: Option<bytes::Bytes>,
     ) -> Result<T, Failure> {
         let address = self.resolve()?;
-        let (authorization, body) = command.unzip();
+        let authorization = self.authorization()?;
         let url = format!("http://{address}{path}");
         let body = body.map(|body| (JSON, body));
         let answer =
-            HttpClient::new().send(method, &url, authorization.as_ref(), body).await.map_err(|error| {
+            HttpClient::new().send(method, &url, Some(&authorization), body).await.map_err(|error| {
                 match error {
                     HttpError::NotSent(..) => {
                         Failure::Unreachable(format!("no bridge answers at {address}: {error}"))
@@ -181,25 +198,7 @@ impl Target {
             )));
         }
         let path = format!("{REGISTERS_PATH}/{id}/{command}");
-        self.bridge.request(Method::POST, &path, Some((self.authorization()?, to_json(request)))).await
-    }
-
-    /// The default secret is not tried by itself: reaching the port does not make an administrator.
-    fn authorization(&self) -> Result<HeaderValue, Failure> {
-        let header = if let Some(file) = &self.token_file {
-            format!("Bearer {}", read_token(file).map_err(Failure::Usage)?)
-        } else if self.bridge.config.is_some()
-            || std::env::var_os(SECRET_VARIABLE).is_some_and(|it| !it.is_empty())
-        {
-            let secret = self.bridge.load_config()?.services.client_secret;
-            format!("Basic {}", STANDARD.encode(format!(":{secret}")))
-        } else {
-            let advice = format!(
-                "give --token-file, pass the bridge's configuration file with --config, or set {SECRET_VARIABLE}"
-            );
-            return Err(Failure::Refused(format!("this needs an administrator: {advice}")));
-        };
-        HeaderValue::try_from(header).map_err(|_| Failure::usage("the token must be one line of ASCII text"))
+        self.bridge.request(Method::POST, &path, Some(to_json(request))).await
     }
 }
 
@@ -218,7 +217,7 @@ mod tests {
 
     #[test]
     fn only_commands_for_this_bridge_get_its_address() {
-        let bridge = BridgeAddress { address: "berlin:81".to_owned(), config: None };
+        let bridge = BridgeAddress { address: "berlin:81".to_owned(), config: None, token_file: None };
         assert_eq!(
             bridge.adapt_text("run `sorcha-bridge save 1 >> a`"),
             "run `sorcha-bridge save 1 --address berlin:81 >> a`"

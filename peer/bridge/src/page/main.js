@@ -2,10 +2,11 @@
 
 import { $, count, moment, say } from "./page.js";
 import { headline, problemList } from "./problems.js";
-import { json, watch } from "./source.js";
+import { request, watch } from "./source.js";
 import { Rows } from "./table.js";
 
 const READ_EVERY_MS = 2_000;
+const TIMEOUT_MS = 5_000;
 const TONES = { current: "good", behind: "warn", unheard: "warn", failed: "bad", refused: "bad", forked: "bad", ahead: "bad" };
 
 const registers = new Rows($("registers-table"), [
@@ -62,6 +63,7 @@ function show(list) {
   $("problems").hidden = report.problems.length === 0;
   showProblems(report);
   $("stale").hidden = true;
+  $("content").hidden = false;
   $("registers-none").hidden = list.length > 0;
   registers.show(list.map((register) => ({ ...register, key: register.id })));
   const reported = list.flatMap((register) =>
@@ -81,10 +83,35 @@ function showInstallation({ warnings }) {
   say($("installation"), warnings.map((warning) => `Warning: ${warning}.`).join(" "), "warn");
 }
 
-function failed(error) {
-  $("stale").hidden = false;
-  say($("stale"), `The bridge does not answer: ${error.message}`, "bad");
+// The page sends the secret itself. A browser would also add a password that it remembers to the requests of other sites.
+let authorization = "";
+
+function askForSecret() {
+  authorization = "";
+  $("content").hidden = true;
+  $("sign-in").hidden = false;
+  say($("state"), "signed out", "warn");
 }
 
-watch(() => json("registers"), READ_EVERY_MS, { got: show, failed });
-watch(() => json("installation"), READ_EVERY_MS, { got: showInstallation });
+$("sign-in").addEventListener("submit", (event) => {
+  event.preventDefault();
+  authorization = `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`:${$("secret").value.trim()}`)))}`;
+  $("sign-in").hidden = true;
+});
+
+async function read(path) {
+  return (await request(path, { headers: { authorization }, signal: AbortSignal.timeout(TIMEOUT_MS) })).json();
+}
+
+function failed(error) {
+  const isRefused = error.status === 401;
+  if (isRefused) askForSecret();
+  $("stale").hidden = false;
+  say($("stale"), isRefused ? "This is not the bridge's services.clientSecret." : `The bridge does not answer: ${error.message}`, "bad");
+}
+
+const wanted = () => authorization !== "";
+
+askForSecret();
+watch(() => read("registers"), READ_EVERY_MS, { got: show, failed, wanted });
+watch(() => read("installation"), READ_EVERY_MS, { got: showInstallation, wanted });

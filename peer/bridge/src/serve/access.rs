@@ -1,11 +1,15 @@
 //! Authorises HTTP requests to the bridge. Also parses requests and formats responses the way Sorcha's own
 //! services do.
 
+use std::sync::Arc;
+
 use axum::Json;
+use axum::extract::FromRequestParts;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
@@ -13,6 +17,7 @@ use sha2::{Digest as _, Sha256};
 use crate::bridge::Bridge;
 use crate::commands::refusal::Refusal;
 use crate::installation::callers::{Caller, Right};
+use crate::tasks::supervisor::Supervisor;
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
@@ -48,11 +53,42 @@ pub(super) async fn demand(bridge: &Bridge, headers: &HeaderMap, right: Right) -
     Err(Refusal::new(StatusCode::FORBIDDEN, format!("the token must belong to {needed}")))
 }
 
-/// An administrator has such a token, or knows the bridge's client secret, as the password of basic
+/// An argument of a route that only an administrator may call.
+pub(super) struct Administrator;
+
+impl FromRequestParts<Arc<Supervisor>> for Administrator {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, supervisor: &Arc<Supervisor>) -> Result<Self, Refusal> {
+        demand_secret_or(&supervisor.bridge, &parts.headers, Right::Administer).await.map(|()| Self)
+    }
+}
+
+/// An argument of a route that every user and service of the installation may call. Sorcha's gateway demands
+/// the same for these routes.
+pub(super) struct SignedIn;
+
+impl FromRequestParts<Arc<Bridge>> for SignedIn {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, bridge: &Arc<Bridge>) -> Result<Self, Refusal> {
+        demand_secret_or(bridge, &parts.headers, Right::SignedIn).await.map(|()| Self)
+    }
+}
+
+impl FromRequestParts<Arc<Supervisor>> for SignedIn {
+    type Rejection = Refusal;
+
+    async fn from_request_parts(parts: &mut Parts, supervisor: &Arc<Supervisor>) -> Result<Self, Refusal> {
+        Self::from_request_parts(parts, &supervisor.bridge).await
+    }
+}
+
+/// The caller has a token with this right, or knows the bridge's client secret, as the password of basic
 /// authentication (RFC 7617).
-pub(super) async fn demand_administrator(bridge: &Bridge, headers: &HeaderMap) -> Result<(), Refusal> {
+async fn demand_secret_or(bridge: &Bridge, headers: &HeaderMap, right: Right) -> Result<(), Refusal> {
     let Some(encoded) = credentials(headers, "Basic") else {
-        return demand(bridge, headers, Right::Administer).await.map(drop);
+        return demand(bridge, headers, right).await.map(drop);
     };
     let decoded = STANDARD.decode(encoded).unwrap_or_default();
     let password = decoded.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();

@@ -8,12 +8,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sorcha_web::{File, HTML, SCRIPT};
 
-use super::access::demand_administrator;
+use super::access::Administrator;
 use crate::commands::preview::{self, Preview};
 use crate::commands::refusal::Refusal;
 use crate::commands::target::resolve_register;
@@ -66,18 +66,18 @@ pub(super) fn routes() -> Router<Arc<Supervisor>> {
         .route("/metrics", get(async |State(it): Shared| it.bridge.metrics.encode(&it.bridge.statuses())))
 }
 
-async fn list_registers(State(supervisor): Shared) -> Json<Vec<RegisterStatus>> {
+async fn list_registers(State(supervisor): Shared, _: Administrator) -> Json<Vec<RegisterStatus>> {
     supervisor.bridge.await_plan().await;
     Json(supervisor.bridge.statuses())
 }
 
-async fn available(State(supervisor): Shared) -> Result<Json<Vec<Offer>>, Refusal> {
+async fn available(State(supervisor): Shared, _: Administrator) -> Result<Json<Vec<Offer>>, Refusal> {
     supervisor.bridge.refresh_view().await?;
     supervisor.bridge.await_plan().await;
     Ok(Json(supervisor.bridge.offers()))
 }
 
-async fn describe_installation(State(supervisor): Shared) -> Json<InstallationStatus> {
+async fn describe_installation(State(supervisor): Shared, _: Administrator) -> Json<InstallationStatus> {
     let mut warnings = supervisor.bridge.services.warnings();
     if !*supervisor.bridge.is_planned.borrow() {
         warnings.push(
@@ -90,11 +90,10 @@ async fn describe_installation(State(supervisor): Shared) -> Json<InstallationSt
 async fn run_command(
     State(supervisor): Shared,
     Path((id, command)): Path<(String, String)>,
-    headers: HeaderMap,
+    _: Administrator,
     body: Bytes,
 ) -> Result<Response, Refusal> {
     let bridge = &supervisor.bridge;
-    demand_administrator(bridge, &headers).await?;
     bridge.await_plan().await;
     let id = resolve_register(bridge, &id)?;
     let message = match command.as_str() {
@@ -113,11 +112,10 @@ async fn run_command(
 async fn preview_command(
     State(supervisor): Shared,
     Path((id, command)): Path<(String, String)>,
-    headers: HeaderMap,
+    _: Administrator,
     body: Bytes,
 ) -> Result<Json<Preview>, Refusal> {
     let bridge = &supervisor.bridge;
-    demand_administrator(bridge, &headers).await?;
     bridge.await_plan().await;
     let id = resolve_register(bridge, &id)?;
     Ok(Json(match command.as_str() {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sorcha_cli::text::{now_unix_ms, span, time};
 use sorcha_proto::v1::{BanRequest, PeerInfo, UnbanRequest};
 
-use super::access::{demand, fields_of};
+use super::access::{SignedIn, demand, fields_of};
 use crate::bridge::Bridge;
 use crate::commands::refusal::Refusal;
 use crate::installation::callers::Right;
@@ -96,12 +96,12 @@ fn describe_peer(bridge: &Bridge, offers: &[Offer], peer: &PeerInfo) -> Value {
     })
 }
 
-async fn list_peers(State(bridge): Shared) -> Json<Vec<Value>> {
+async fn list_peers(State(bridge): Shared, _: SignedIn) -> Json<Vec<Value>> {
     let offers = bridge.offers();
     Json(bridge.view().peers.iter().map(|peer| describe_peer(&bridge, &offers, peer)).collect())
 }
 
-async fn one_peer(State(bridge): Shared, Path(id): Path<String>) -> Result<Json<Value>, Refusal> {
+async fn one_peer(State(bridge): Shared, _: SignedIn, Path(id): Path<String>) -> Result<Json<Value>, Refusal> {
     Ok(Json(describe_peer(&bridge, &bridge.offers(), &find_peer(&bridge.view(), &id)?)))
 }
 
@@ -169,7 +169,7 @@ async fn peer_statistics(State(bridge): Shared) -> Json<Value> {
     }))
 }
 
-async fn peer_quality(State(bridge): Shared) -> Json<Vec<Value>> {
+async fn peer_quality(State(bridge): Shared, _: SignedIn) -> Json<Vec<Value>> {
     let entry = |peer: &PeerInfo| {
         let latency = milliseconds(peer);
         let (score, rating) = quality(peer);

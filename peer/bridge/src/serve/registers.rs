@@ -15,7 +15,7 @@ use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 use sorcha_cli::text::time;
 
-use super::access::{demand, fields_of};
+use super::access::{SignedIn, demand, fields_of};
 use crate::bridge::Bridge;
 use crate::commands::refusal::Refusal;
 use crate::commands::repair::{check_deletable, delete_copy};
@@ -77,7 +77,7 @@ async fn advertise(State(supervisor): Shared, Path(id): Path<String>, body: Byte
 }
 
 /// What other bridges offer, and then the other registers that this one shares or copies.
-async fn available_registers(State(supervisor): Shared) -> Json<Vec<Value>> {
+async fn available_registers(State(supervisor): Shared, _: SignedIn) -> Json<Vec<Value>> {
     supervisor.bridge.await_plan().await;
     let entry = |id: &str, name: &str, description: Option<&str>, dockets: u64, sharing, peers: usize| {
         json!({
@@ -138,7 +138,7 @@ fn describe_subscription(status: &RegisterStatus) -> Value {
     })
 }
 
-async fn subscriptions(State(supervisor): Shared) -> Json<Vec<Value>> {
+async fn subscriptions(State(supervisor): Shared, _: SignedIn) -> Json<Vec<Value>> {
     supervisor.bridge.await_plan().await;
     let statuses = supervisor.bridge.statuses();
     Json(
@@ -217,7 +217,7 @@ async fn check_purge(bridge: &Bridge, caller: &Caller, id: &str) -> Result<Regis
     Err(Refusal::new(StatusCode::FORBIDDEN, "the copy belongs to another organisation: ask an administrator"))
 }
 
-async fn list_copies(State(supervisor): Shared) -> Json<Vec<Value>> {
+async fn list_copies(State(supervisor): Shared, _: SignedIn) -> Json<Vec<Value>> {
     supervisor.bridge.await_plan().await;
     let entry = |status: RegisterStatus| {
         json!({

@@ -12,3 +12,16 @@ fn the_program_prints_its_version() {
         concat!("sorcha-bridge ", env!("CARGO_PKG_VERSION"))
     );
 }
+
+#[test]
+fn a_bridge_starts_neither_without_a_client_secret_nor_with_the_published_one() {
+    for (secret, advice) in [("", "services.clientSecret"), ("peer-service-secret", "/rotate-secret?")] {
+        for arguments in [&["config", "check"][..], &["run"]] {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_sorcha-bridge"));
+            let output =
+                command.args(arguments).env("SORCHA_BRIDGE_SERVICES_CLIENT_SECRET", secret).output().unwrap();
+            assert_eq!(output.status.code(), Some(2), "{output:?}");
+            assert!(String::from_utf8_lossy(&output.stderr).contains(advice), "{output:?}");
+        }
+    }
+}

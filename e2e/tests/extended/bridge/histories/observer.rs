@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
-use sorcha_e2e::plain;
 use sorcha_stopwatch::Stopwatch;
 
 use super::steps::{HOME, SITES};
 use crate::bridge::installation::Installation;
 use crate::bridge::installation::docket::items;
+use crate::bridge::program::ask_with_secret;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -31,7 +31,7 @@ pub(super) fn read_head(installation: &Installation, id: &str) -> Option<(u64, V
 }
 
 fn read_status(installation: &Installation, id: &str) -> Option<Value> {
-    let (_, body) = plain::ask(&installation.bridge_http, "/bridge/registers")?;
+    let (_, body) = ask_with_secret(&installation.bridge_http, "/bridge/registers")?;
     items(&serde_json::from_str(&body).ok()?).iter().find(|register| register["id"] == id).cloned()
 }
 

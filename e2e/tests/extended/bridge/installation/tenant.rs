@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 use super::docket::unique;
 use super::server::{Server, lock};
 
-/// The secret of the client `service-peer` in Sorcha's development settings.
-pub(crate) const CLIENT_SECRET: &str = "peer-service-secret";
+/// The secret of the client `service-peer`.
+pub(crate) const CLIENT_SECRET: &str = "rotated-4c1f9a7e";
 /// The organisation of the administrator, and of the registers that tests create.
 pub(crate) const ORGANISATION: &str = "00000000-0000-0000-0000-000000000001";
 const REQUESTS_PER_MINUTE_MAX: u32 = 100;
