@@ -110,8 +110,8 @@ type request struct {
 func newConnection(client *Client) *connection {
 	transport := &http.Transport{IdleConnTimeout: idleTimeout, DialTLSContext: client.dialTLS}
 	connection := &connection{client: client, http: &http.Client{Transport: transport}, index: int(client.preferred.Load())}
-	if client.tls != nil {
-		// A redirect could send the token without TLS.
+	if client.tls != nil || client.usesMachineToken() {
+		// A redirect could send the token without TLS, or to another port.
 		connection.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	}
 	connection.reset()

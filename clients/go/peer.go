@@ -18,6 +18,9 @@ import (
 
 const (
 	defaultAddress = "127.0.0.1:7451"
+	defaultURL     = "http://" + defaultAddress
+	// machineTokenFile is written by a peer on a machine, for root and the group sorcha.
+	machineTokenFile = "/var/lib/sorcha/admin.token"
 	// idleMax is how many connections are kept for later submissions. Guess: the goroutines of a busy publisher.
 	idleMax = 256
 	// warningPause is the time before a warning is logged again.
@@ -38,7 +41,7 @@ type Options struct {
 
 // Client talks to one peer at a time. Any number of goroutines may use it.
 type Client struct {
-	// Token is needed from another machine, and at a peer that restricts applications.
+	// Token is that of an application. Without it, a client of the peer on this machine uses that peer's own token, if it may read it.
 	Token string
 
 	// addresses are URLs without a path of the API.
@@ -87,6 +90,10 @@ func NewWithOptions(address string, options Options) (*Client, error) {
 	addresses, err := parseAddresses(address)
 	if err != nil {
 		return nil, err
+	}
+	if addresses[0] == "http://localhost:7451" && options.Token+options.TokenFile == "" && readMachineToken() != "" {
+		// The name may lead to ::1, where any user of the machine can listen.
+		addresses[0] = defaultURL
 	}
 	client := &Client{Token: options.Token, addresses: addresses, tokenFile: options.TokenFile}
 	if strings.HasPrefix(addresses[0], "https://") {
@@ -179,11 +186,23 @@ func (client *Client) readToken() (string, error) {
 		if token == "" {
 			return "", fmt.Errorf("the token file %s cannot be read: %w", client.tokenFile, cmp.Or(err, errors.New("it is empty")))
 		}
+	} else if client.usesMachineToken() {
+		token = readMachineToken()
 	}
 	if token = strings.TrimSpace(token); !isHeaderValue(token) {
 		return "", errors.New("the token has characters other than visible ASCII: check where it comes from")
 	}
 	return token, nil
+}
+
+func (client *Client) usesMachineToken() bool {
+	return client.Token == "" && client.tokenFile == "" && client.addresses[0] == defaultURL
+}
+
+// readMachineToken returns nothing if this user cannot read the file. The peer's refusal then says what to do.
+func readMachineToken() string {
+	text, _ := os.ReadFile(machineTokenFile)
+	return strings.TrimSpace(string(text))
 }
 
 func isHeaderValue(text string) bool {

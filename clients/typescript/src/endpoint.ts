@@ -13,6 +13,10 @@ import { Line } from "./progress.js";
 const WARNING_PAUSE_MS = 60_000;
 /** After this time a firewall may have forgotten an idle connection. Guess. */
 const IDLE_TIMEOUT_MS = 60_000;
+export const DEFAULT_ADDRESS = "127.0.0.1:7451";
+const DEFAULT_URL = `http://${DEFAULT_ADDRESS}`;
+/** A peer on a machine writes it, for root and the group `sorcha`. */
+const MACHINE_TOKEN_FILE = "/var/lib/sorcha/admin.token";
 
 export interface PeerOptions {
   /** That of an application. */
@@ -40,11 +44,18 @@ export class Endpoint {
   readonly #options: PeerOptions;
   readonly #warned = new Map<string, number>();
   readonly #lines = new Map<string, Line>();
+  readonly #usesMachineToken: boolean;
   #fileToken = "";
 
   constructor(address: string, options: PeerOptions) {
     this.#options = { ...options };
     this.addresses = parseAddresses(address);
+    const isAnonymous = !options.token && !options.tokenFile;
+    if (isAnonymous && this.addresses[0] === "http://localhost:7451" && readMachineToken()) {
+      // The name may lead to ::1, where any user of the machine can listen.
+      this.addresses = [DEFAULT_URL];
+    }
+    this.#usesMachineToken = isAnonymous && this.addresses[0] === DEFAULT_URL;
     if (this.addresses[0]?.startsWith("https:")) {
       this.tls = createContext(options);
     } else if (options.ca || options.caFile) {
@@ -82,7 +93,7 @@ export class Endpoint {
         throw new TypeError(`the token file ${tokenFile} cannot be read: ${problem}`);
       }
     }
-    const current = this.#fileToken || token?.trim() || "";
+    const current = this.#usesMachineToken ? readMachineToken() : this.#fileToken || token?.trim() || "";
     if (!isHeaderValue(current)) {
       throw new TypeError("the token has characters other than visible ASCII: check where it comes from");
     }
@@ -105,6 +116,15 @@ export class Endpoint {
 
 export function isHeaderValue(text: string): boolean {
   return /^[\t -~]*$/.test(text);
+}
+
+/** Empty if this user cannot read it. The peer's refusal then says what to do. */
+function readMachineToken(): string {
+  try {
+    return readFileSync(MACHINE_TOKEN_FILE, "utf8").trim();
+  } catch {
+    return "";
+  }
 }
 
 function parseAddresses(text: string): string[] {

@@ -6,7 +6,7 @@ import type { Content } from "./content.js";
 import { type CursorInfo, moveCursor, readCursor, readRecordTerms } from "./cursor.js";
 import { BATCH_SIZE, type SubscribeOptions } from "./cursor-client.js";
 import { Database, type DatabaseSource } from "./database.js";
-import { Endpoint, type PeerOptions } from "./endpoint.js";
+import { DEFAULT_ADDRESS, Endpoint, type PeerOptions } from "./endpoint.js";
 import { Unavailable } from "./errors.js";
 import { type FetchedBatch, type FetchOptions, fetchBatch } from "./fetch.js";
 import { type BatchesOptions, warnOfUnknownOptions } from "./options.js";
@@ -31,7 +31,7 @@ export class Peer {
   #stop = new LinkedController();
   #graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
 
-  constructor(address = "127.0.0.1:7451", options: PeerOptions = {}) {
+  constructor(address = DEFAULT_ADDRESS, options: PeerOptions = {}) {
     warnOfUnknownOptions("new Peer", options);
     this.#endpoint = new Endpoint(address, options);
     this.#pool = new Pool(this.#endpoint);

@@ -11,17 +11,30 @@ internal sealed class Endpoint
     /// <summary>How many connections are tried to reach another peer behind a single address, such as that of a Service. Guess.</summary>
     public const int ConnectionsPerService = 6;
 
+    private const string DefaultUrl = "http://127.0.0.1:7451";
+
+    /// <summary>A peer on a machine writes it, for root and the group <c>sorcha</c>.</summary>
+    private const string MachineTokenFile = "/var/lib/sorcha/admin.token";
+
     /// <summary>The time before a warning is given again.</summary>
     private static readonly TimeSpan WarningPause = TimeSpan.FromMinutes(1);
 
     private readonly PeerOptions options;
     private readonly Dictionary<string, long> warned = [];
+    private readonly bool usesMachineToken;
     private string fileToken = "";
 
     public Endpoint(string address, PeerOptions options)
     {
         this.options = options;
         Addresses = [.. address.Split(',').Select(ParseAddress)];
+        var isAnonymous = string.IsNullOrEmpty(options.Token + options.TokenFile);
+        if (isAnonymous && Addresses is ["http://localhost:7451"] && ReadMachineToken().Length > 0)
+        {
+            // The name may lead to ::1, where any user of the machine can listen.
+            Addresses = [DefaultUrl];
+        }
+        usesMachineToken = isAnonymous && Addresses is [DefaultUrl];
         IsSecure = Addresses.All(each => each.StartsWith("https:", StringComparison.Ordinal));
         if (Addresses.Length > 1 && !IsSecure)
         {
@@ -65,7 +78,9 @@ internal sealed class Endpoint
     /// <summary>Returns the last token while its file is being replaced.</summary>
     public string ReadToken()
     {
-        var token = string.IsNullOrEmpty(options.TokenFile) ? options.Token?.Trim() ?? "" : ReadTokenFile(options.TokenFile);
+        var token = usesMachineToken ? ReadMachineToken()
+            : string.IsNullOrEmpty(options.TokenFile) ? options.Token?.Trim() ?? ""
+            : ReadTokenFile(options.TokenFile);
         return IsHeaderValue(token)
             ? token
             : throw new ArgumentException("the token has characters other than visible ASCII: check where it comes from");
@@ -110,6 +125,20 @@ internal sealed class Endpoint
             throw new ArgumentException($"the root certificates cannot be read: {error.Message}", error);
         }
         return roots.Count > 0 ? roots : throw new ArgumentException("the root certificates are not in PEM: give text with BEGIN CERTIFICATE");
+    }
+
+    /// <summary>Empty if this user cannot read it. The peer's refusal then says what to do.</summary>
+    private static string ReadMachineToken()
+    {
+        try
+        {
+            // In a pod the file is missing, and an exception for each request would be slow.
+            return File.Exists(MachineTokenFile) ? File.ReadAllText(MachineTokenFile).Trim() : "";
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            return "";
+        }
     }
 
     private string ReadTokenFile(string path)

@@ -20,6 +20,8 @@ WARNING_PAUSE = 60
 # Seconds after which a peer that lacked a feature is asked again, because it may have been upgraded.
 FEATURE_RETRY = 60
 DEFAULT_ADDRESS = "127.0.0.1:7451"
+# A peer on a machine writes it, for root and the group `sorcha`.
+MACHINE_TOKEN_FILE = "/var/lib/sorcha/admin.token"
 _ADDRESS = re.compile(r"(?:(https?)://)?([\w.:%\[\]-]+(?:/[A-Za-z0-9._~%!$&'()*+;=:@-]+)*)/*")
 
 
@@ -48,6 +50,11 @@ class Endpoint:
             raise ValueError(
                 f"root certificates are given, but '{settings.address}' is without TLS: write https://HOST:PORT"
             )
+        is_anonymous = not (is_secure or settings.token or settings.token_file)
+        if is_anonymous and self.hosts == ["localhost:7451"] and _read_machine_token():
+            # The name may lead to ::1, where any user of the machine can listen.
+            self.hosts = [DEFAULT_ADDRESS]
+        self._uses_machine_token = is_anonymous and self.hosts == [DEFAULT_ADDRESS]
         #: `None` with plain HTTP, which has no failover.
         self.tls = _create_context(settings) if is_secure else None
         self._tls_class = ssl.SSLContext
@@ -62,7 +69,7 @@ class Endpoint:
 
     def read_token(self) -> str:
         """Returns the last token while its file is being replaced."""
-        token = self.settings.token or ""
+        token = _read_machine_token() if self._uses_machine_token else self.settings.token or ""
         if path := self.settings.token_file:
             try:
                 token = _read_text(path).strip() or self._file_token
@@ -103,6 +110,14 @@ class Endpoint:
 
 def is_header_value(text: str) -> bool:
     return text.isascii() and text.replace("\t", " ").isprintable()
+
+
+def _read_machine_token() -> str:
+    """Empty if this user cannot read it. The peer's refusal then says what to do."""
+    try:
+        return _read_text(MACHINE_TOKEN_FILE).strip()
+    except OSError:
+        return ""
 
 
 def _read_text(path: str | os.PathLike[str]) -> str:
