@@ -57,6 +57,9 @@ func (client *Client) Consume(ctx context.Context, cursor string, handler Handle
 	if options.Concurrency < 0 {
 		return fmt.Errorf("the concurrency is %d: give the number of handlers that may run at a time", options.Concurrency)
 	}
+	if err := checkSelection(options.Registers, options.RegisterPatterns); err != nil {
+		return err
+	}
 	ctx, end := client.calls.begin(ctx)
 	defer end()
 	consumer := newConsumer(newConnection(client), cursor, SubscribeOptions{

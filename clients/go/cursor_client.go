@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -45,12 +46,17 @@ type takeRequest struct {
 	others []*lease
 }
 
+// checkSelection refuses a list that happens to be empty, which would select every register.
+func checkSelection(registers, patterns []string) error {
+	if isGiven := registers != nil || patterns != nil; isGiven && len(registers)+len(patterns) == 0 {
+		return errors.New("the list of registers is empty: name a register, or give nil to read all")
+	}
+	return nil
+}
+
 func newCursorClient(connection *connection, cursor string, options SubscribeOptions, worker *worker) *cursorClient {
 	options.Lease, options.WorkMax = cmp.Or(options.Lease, time.Minute), cmp.Or(options.WorkMax, time.Hour)
 	options.Backoff = cmp.Or(options.Backoff, time.Second)
-	if isGiven := options.Registers != nil || options.RegisterPatterns != nil; isGiven && len(options.Registers)+len(options.RegisterPatterns) == 0 {
-		connection.client.warnRarely("cursor " + cursor + " reads all registers, because its list of registers is empty: name a register, or give nil")
-	}
 	query := url.Values{
 		"register": options.Registers, "registerPattern": options.RegisterPatterns,
 		"from": {cmp.Or(options.Start, "earliest")}, "lease": {milliseconds(options.Lease)},

@@ -62,6 +62,9 @@ func (fetched *FetchedBatch) Close() error {
 
 // Fetch takes one batch of a cursor. It returns as soon as there is a transaction, or with an empty batch after the timeout.
 func (client *Client) Fetch(ctx context.Context, cursor string, options FetchOptions) (fetched *FetchedBatch, err error) {
+	if err := checkSelection(options.Registers, options.RegisterPatterns); err != nil {
+		return nil, err
+	}
 	ctx, end := client.calls.begin(ctx)
 	defer end()
 	consumer := newConsumer(client.acquire(), cursor, SubscribeOptions{

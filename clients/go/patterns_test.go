@@ -62,3 +62,20 @@ func TestAConsumerGetsTheNamedRegistersAndThoseThatMatchAPattern(t *testing.T) {
 		t.Errorf("consumed %q: %v", consumed, err)
 	}
 }
+
+func TestOnlyAnEmptyListOfRegistersIsAnError(t *testing.T) {
+	client, none := startPeer(t), []string{}
+	fetchOrder(t, client, "all", FetchOptions{})
+	_, err := client.Fetch(t.Context(), "empty", FetchOptions{Registers: none})
+	handle := func(context.Context, *Transaction) error { return nil }
+	failures := []error{err, client.Consume(t.Context(), "empty", handle, ConsumeOptions{RegisterPatterns: none})}
+	for _, err := range client.Batches(t.Context(), "empty", SubscribeOptions{Registers: none}) {
+		failures = append(failures, err)
+		break
+	}
+	for _, err := range failures {
+		if err == nil || !strings.Contains(err.Error(), "the list of registers is empty") {
+			t.Error(err)
+		}
+	}
+}

@@ -57,6 +57,9 @@ func (client *Client) Batches(ctx context.Context, cursor string, options Subscr
 
 // iterate passes runs of at most runMax transactions to yield, until that returns false.
 func (client *Client) iterate(ctx context.Context, cursor string, options SubscribeOptions, runMax int, yield func(Batch) bool) error {
+	if err := checkSelection(options.Registers, options.RegisterPatterns); err != nil {
+		return err
+	}
 	ctx, end := client.calls.begin(ctx)
 	defer end()
 	consumer := newConsumer(newConnection(client), cursor, options, nil)

@@ -66,15 +66,6 @@ func TestAPausePastTheLeaseCausesAWarning(t *testing.T) {
 	lines.await(t, "cursor billing has expired, because the process was paused")
 }
 
-func TestOnlyAnEmptyListOfRegistersCausesAWarning(t *testing.T) {
-	lines, client := captureLog(t), startPeer(t)
-	fetchOrder(t, client, "all", FetchOptions{})
-	fetchOrder(t, client, "empty", FetchOptions{Registers: []string{}})
-	if line := lines.await(t, "reads all registers"); !strings.Contains(line, "cursor empty") {
-		t.Error(line)
-	}
-}
-
 type missingDatabase struct{ driver.Connector }
 
 func (missingDatabase) Connect(context.Context) (driver.Conn, error) {

@@ -22,13 +22,13 @@ public sealed class WarningsTest : IDisposable
     }
 
     [Fact]
-    public async Task OnlyAnEmptyListOfRegistersCausesAWarning()
+    public async Task OnlyAnEmptyListOfRegistersIsAnError()
     {
         using var peer = await ConnectAsync();
         await using var all = await peer.FetchAsync("all", new(), stop.Token);
-        await using var empty = await peer.FetchAsync("empty", new() { Registers = [] }, stop.Token);
-        var first = await warnings.Reader.ReadAsync(stop.Token);
-        Assert.True(first.StartsWith("cursor empty reads all registers"), first);
+        Task empty = peer.FetchAsync("empty", new() { Registers = [] }, stop.Token);
+        await empty.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Assert.True(empty.Exception?.InnerException is ArgumentException error && error.Message.Contains("the list of registers is empty"));
     }
 
     public void Dispose()

@@ -455,18 +455,16 @@ class BlockingTest(unittest.TestCase):
             with self.assertRaisesRegex(ValueError, f"{lease!r} is no duration"):
                 self.peer.fetch(self.name, self.name, lease=lease)
 
-    def test_only_an_empty_list_of_registers_causes_a_warning(self):
+    def test_only_an_empty_list_of_registers_is_an_error(self):
         def fetch(**selection):
             with self.peer.fetch(uuid.uuid4().hex, start="latest", timeout=0, **selection):
                 pass
 
         for selection in ({"register": []}, {"register": ()}, {"register_patterns": set()}):
-            with self.assertLogs("sorcha") as logs:
+            with self.assertRaisesRegex(ValueError, "the list of registers is empty"):
                 fetch(**selection)
-            self.assertIn("reads all registers", logs.output[0])
-        with self.assertNoLogs("sorcha"):
-            fetch()
-            fetch(register=[], register_patterns="sales.*")
+        fetch()
+        fetch(register=[], register_patterns="sales.*")
 
     def test_a_pause_of_the_process_past_a_lease_causes_a_warning(self):
         program = subprocess.run(

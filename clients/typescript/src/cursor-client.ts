@@ -7,7 +7,6 @@ import { Refused, refusesParameter } from "./errors.js";
 import type { EventCallbacks, EventFields } from "./events.js";
 import type { Request } from "./exchange.js";
 import { Lease } from "./lease.js";
-import { warnOfEmptySelection } from "./options.js";
 import type { Worker } from "./worker.js";
 
 /** The default lease of `consume` and `fetch`. */
@@ -99,7 +98,6 @@ export class CursorClient {
     /** Without it, the consumer is anonymous. */
     readonly worker?: Worker,
   ) {
-    warnOfEmptySelection(cursor, options);
     const { register = [], registerPatterns = [] } = options;
     const { start = "earliest", leaseMs, parkAfter, backoffMs = BACKOFF_MS } = options;
     this.#query.set("from", start);

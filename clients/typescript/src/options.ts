@@ -1,4 +1,4 @@
-/** Warns of mistakes in options, which no compiler shows to a program in plain JavaScript. */
+/** Refuses mistakes in options, which no compiler shows to a program in plain JavaScript. */
 
 import type { CallOptions } from "./connection.js";
 import type { ConsumeOptions } from "./consume.js";
@@ -8,8 +8,6 @@ import type { FetchOptions } from "./fetch.js";
 import type { AckOptions, SubmitOptions, TransactionOptions } from "./submission.js";
 import type { Submission } from "./submit-many.js";
 
-/** Bounds the memory and the log of a program that spreads its data into the options. */
-const WARNINGS_MAX = 200;
 /** The `measureLikeness` from which an option is suggested. Guess. */
 const LIKENESS_MIN = 1.15;
 
@@ -36,7 +34,7 @@ export interface BatchesOptions extends SubscribeOptions {
   size?: number;
 }
 
-/** By the name under which a warning mentions the call. */
+/** By the name under which an error mentions the call. */
 const VALID = {
   "new Peer": { token: 0, tokenFile: 0, ca: 0, caFile: 0 } satisfies Names<PeerOptions>,
   submit: { ...TRANSACTION, ...ACK } satisfies Names<SubmitOptions>,
@@ -53,36 +51,28 @@ const VALID = {
 
 type Call = keyof typeof VALID;
 
-const warned = new Set<string>();
-
-/** Warns once for each call and name. */
-export function warnOfUnknownOptions(call: Call, options: unknown): void {
+/** Throws for an unknown option, which may be a misspelt safeguard such as `private` or `register`. */
+export function checkOptions(call: Call, options: unknown): void {
   if (typeof options === "string" || Array.isArray(options)) {
-    warnOnce(`${call} ignores options that are a string or an array`, () => "give an object");
-    return;
+    throw new TypeError(`the options of ${call} are a string or an array: give an object`);
   }
   const valid = VALID[call];
   for (const name in options as object) {
     if (!Object.hasOwn(valid, name)) {
-      warnOnce(`${call} ignores the unknown option '${name}'`, () => advise(name, Object.keys(valid)));
+      throw new TypeError(`${call} has no option '${name}': ${advise(name, Object.keys(valid))}`);
     }
+  }
+  if ("registerPatterns" in valid) {
+    checkSelection(options as SubscribeOptions);
   }
 }
 
-/** A list that happens to be empty, or a variable that is not set, would silently select every register. */
-export function warnOfEmptySelection(cursor: string, options: SubscribeOptions): void {
+/** A list that happens to be empty, or a variable that is not set, would select every register. */
+function checkSelection(options: SubscribeOptions): void {
   const { register = [], registerPatterns = [] } = options;
   const given = ["register", "registerPatterns"].find((name) => name in options);
   if (given && [register, registerPatterns].flat().length === 0) {
-    const problem = `cursor ${cursor} reads all registers, because ${given} is undefined or empty`;
-    warnOnce(problem, () => "name a register, or leave the option out");
-  }
-}
-
-function warnOnce(problem: string, getAdvice: () => string): void {
-  if (warned.size < WARNINGS_MAX && !warned.has(problem)) {
-    warned.add(problem);
-    process.emitWarning(`${problem}: ${getAdvice()}`);
+    throw new TypeError(`${given} is undefined or empty: name a register, or leave the option out to read all`);
   }
 }
 

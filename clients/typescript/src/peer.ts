@@ -9,7 +9,7 @@ import { Database, type DatabaseSource } from "./database.js";
 import { DEFAULT_ADDRESS, Endpoint, type PeerOptions } from "./endpoint.js";
 import { Unavailable } from "./errors.js";
 import { type FetchedBatch, type FetchOptions, fetchBatch } from "./fetch.js";
-import { type BatchesOptions, warnOfUnknownOptions } from "./options.js";
+import { type BatchesOptions, checkOptions } from "./options.js";
 import { Pool } from "./pool.js";
 import { prune } from "./prune.js";
 import type { Receipt } from "./receipt.js";
@@ -32,7 +32,7 @@ export class Peer {
   #graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
 
   constructor(address = DEFAULT_ADDRESS, options: PeerOptions = {}) {
-    warnOfUnknownOptions("new Peer", options);
+    checkOptions("new Peer", options);
     this.#endpoint = new Endpoint(address, options);
     this.#pool = new Pool(this.#endpoint);
     this.#cursorPool = new Pool(this.#endpoint);
@@ -77,8 +77,8 @@ export class Peer {
   }
 
   /** Like `submit`, and also says whether the transaction is private, a duplicate, and held by other peers. */
-  submitWithReceipt(body: Content, options: SubmitOptions = {}): Promise<Receipt> {
-    warnOfUnknownOptions("submit", options);
+  async submitWithReceipt(body: Content, options: SubmitOptions = {}): Promise<Receipt> {
+    checkOptions("submit", options);
     return this.#call(this.#pool, options, async (connection, linked) =>
       submit(connection, await toDraft(body, options), linked),
     );
@@ -88,8 +88,8 @@ export class Peer {
    * Publishes any number of transactions in order, many with each request. Check the `error` of each result: a refused
    * submission does not stop the others. After `Unavailable` or a cancellation, all later ones get the same error.
    */
-  submitMany(submissions: Iterable<Submission>, options: AckOptions = {}): Promise<SubmissionResult[]> {
-    warnOfUnknownOptions("submitMany", options);
+  async submitMany(submissions: Iterable<Submission>, options: AckOptions = {}): Promise<SubmissionResult[]> {
+    checkOptions("submitMany", options);
     return this.#call(this.#pool, options, (connection, linked) =>
       submitMany(connection, submissions, linked),
     );
@@ -103,29 +103,29 @@ export class Peer {
     cursor: string,
     options: ConsumeOptions<Source>,
   ): Promise<void> {
-    warnOfUnknownOptions("consume", options);
+    checkOptions("consume", options);
     await new Dispatcher(this.#endpoint, cursor, options, this.#stop.signal).run();
   }
 
   /** Takes one batch, which is empty if nothing comes in time. Call `ack` or `fail` on its transactions, and close it. */
-  fetch(cursor: string, options: FetchOptions = {}): Promise<FetchedBatch> {
-    warnOfUnknownOptions("fetch", options);
+  async fetch(cursor: string, options: FetchOptions = {}): Promise<FetchedBatch> {
+    checkOptions("fetch", options);
     return withEitherSignal(this.#stop.signal, options.signal, (signal) =>
       fetchBatch(this.#cursorPool, cursor, { ...options, signal }),
     );
   }
 
   /** The lag and the failures of a cursor. */
-  cursor(name: string, options: CallOptions = {}): Promise<CursorInfo> {
-    warnOfUnknownOptions("cursor", options);
+  async cursor(name: string, options: CallOptions = {}): Promise<CursorInfo> {
+    checkOptions("cursor", options);
     return this.#call(this.#cursorPool, options, (connection, linked) =>
       readCursor(connection, name, linked),
     );
   }
 
   /** Moves a cursor to `earliest`, `latest` or a time. What a database has recorded as processed is still skipped. */
-  moveCursor(name: string, to: string | Date, options: CallOptions = {}): Promise<CursorInfo> {
-    warnOfUnknownOptions("moveCursor", options);
+  async moveCursor(name: string, to: string | Date, options: CallOptions = {}): Promise<CursorInfo> {
+    checkOptions("moveCursor", options);
     return this.#call(this.#cursorPool, options, (connection, linked) =>
       moveCursor(connection, name, to, linked),
     );
@@ -136,13 +136,13 @@ export class Peer {
    * the first call that sees it. Choose more than the peers' `retention.age`, and call this daily, outside any database
    * transaction.
    */
-  prune(
+  async prune(
     database: DatabaseSource,
     cursor: string,
     olderThanMs: number,
     options: CallOptions = {},
   ): Promise<number> {
-    warnOfUnknownOptions("prune", options);
+    checkOptions("prune", options);
     return this.#call(this.#cursorPool, options, async (connection, linked) =>
       prune(
         new Database(database),
@@ -158,7 +158,7 @@ export class Peer {
    * processed when the next one is asked for, unless its `fail` was called.
    */
   subscribe(cursor: string, options: SubscribeOptions = {}): AsyncGenerator<Transaction, void, undefined> {
-    warnOfUnknownOptions("subscribe", options);
+    checkOptions("subscribe", options);
     const start = this.#prepareLoop(cursor, options, BATCH_SIZE, 1);
     return restartable(async function* () {
       for await (const run of start()) {
@@ -172,7 +172,7 @@ export class Peer {
    * to one of them, and to another one if that one fails.
    */
   batches(cursor: string, options: BatchesOptions = {}): AsyncGenerator<Batch, void, undefined> {
-    warnOfUnknownOptions("batches", options);
+    checkOptions("batches", options);
     const { size = 1000 } = options;
     return restartable(this.#prepareLoop(cursor, options, size, size));
   }

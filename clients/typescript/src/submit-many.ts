@@ -4,7 +4,7 @@ import { type Connection, PATIENCE_MS, type Problem } from "./connection.js";
 import type { Content } from "./content.js";
 import { Refused, Unavailable } from "./errors.js";
 import { askHolders, HOLDERS_ROUTE } from "./holders.js";
-import { warnOfUnknownOptions } from "./options.js";
+import { checkOptions } from "./options.js";
 import { Pending, type Receipt } from "./receipt.js";
 import { pause } from "./signals.js";
 import {
@@ -67,7 +67,7 @@ export async function submitMany(
     if (!("body" in Object(given))) {
       throw new TypeError(`submission ${index} has no body: give objects such as { body, register }`);
     }
-    warnOfUnknownOptions("a submission of submitMany", given);
+    checkOptions("a submission of submitMany", given);
     return { submission: { ...given, key: chooseKey(given.key) } };
   });
   const interruption = await new GroupSender(connection, options)

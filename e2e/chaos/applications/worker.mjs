@@ -70,7 +70,7 @@ async function consume(cursor, register) {
   for (;;) {
     try {
       await peer.consume(cursor, {
-        register,
+        ...(register.length > 0 && { register }),
         database,
         handler: (order) => handle(cursor, order),
         leaseMs: settings.lease_seconds * 1000,

@@ -67,11 +67,12 @@ def consume(cursor: str, registers: list[str]) -> None:
         length = None if gap.reason else max(gap.last - gap.first + 1, 0)
         report("gap", cursor=cursor, is_final=gap.final, length=length, details=str(gap))
 
+    selection: dict[str, Any] = {"register": registers} if registers else {}
     while True:
         try:
             peer.consume(
                 cursor,
-                registers,
+                **selection,
                 handler=handle,
                 database=open_database,
                 lease=settings["lease_seconds"],

@@ -21,7 +21,7 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
     /// <summary>The parameters that all these requests share.</summary>
     private readonly string query = $"from={HttpUtility.UrlEncode(options.Start)}"
         + $"&lease={(long)options.Lease.TotalMilliseconds}"
-        + Selection.Format(options, cursor, connection.Endpoint)
+        + Selection.Format(options)
         + (options.OnErasure is null ? "" : "&erasures=true")
         + (options.ParkAfter == 0 ? "" : $"&parkAfter={options.ParkAfter}&backoff={(long)options.Backoff.TotalMilliseconds}");
 

@@ -48,8 +48,8 @@ class Selection:
         self.registers = _list_values("the register", register)
         self.patterns = _list_values("register_patterns", register_patterns)
         is_given = register is not NOT_GIVEN or register_patterns is not NOT_GIVEN
-        #: The program has given a list, which happens to be empty.
-        self.is_given_empty = is_given and not self.registers and not self.patterns
+        if is_given and not self.registers and not self.patterns:
+            raise ValueError("the list of registers is empty: name a register, or leave the argument out to read all")
 
 
 class Options:
@@ -107,9 +107,6 @@ class Consumer:
         self.finished: list[Lease] = []
         #: Gets the ids of processed transactions that an older peer will deliver again.
         self.on_repeats: Callable[[list[str]], None] = lambda _: connection.endpoint.warn_rarely(_NO_RESULTS)
-        if options.selection.is_given_empty:
-            problem = f"cursor {options.cursor} reads all registers, because its list of registers is empty"
-            connection.endpoint.warn_rarely(problem, ": name a register, or leave the argument out")
         query: dict[str, Any] = {
             "register": options.selection.registers,
             "registerPattern": options.selection.patterns,
