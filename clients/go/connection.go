@@ -470,6 +470,7 @@ func (connection *connection) reset() {
 	}
 }
 
+// milliseconds formats the parameter of a request.
 func milliseconds(duration time.Duration) string {
-	return strconv.FormatInt(duration.Milliseconds(), 10)
+	return strconv.FormatInt(duration.Milliseconds(), 10) + "ms"
 }

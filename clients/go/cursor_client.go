@@ -191,9 +191,6 @@ func (client *cursorClient) formatExtension(batch string) string {
 
 // explainOldPeer asks for an upgrade if the peer is too old for an option. It returns any other error as it is.
 func explainOldPeer(err error) error {
-	if isUnknownParameter(err, "erasures") {
-		refusalOf(err).Reason = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
-	}
 	if isUnknownParameter(err, "registerPattern") {
 		refusalOf(err).Reason = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer"
 	}

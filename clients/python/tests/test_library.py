@@ -245,7 +245,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
         async def record(connection, target, *arguments):
             channels.add(channel := await send(connection, target, *arguments))
             if target.startswith("POST /v1/transactions") and "ack=1" in target:
-                waits.append(int(target.split("wait=")[1].split("&")[0]))
+                waits.append(int(target.split("wait=")[1].split("ms&")[0]))
             return channel
 
         with unittest.mock.patch.object(Connection, "send", record):
@@ -396,7 +396,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             async with AsyncPeer(f"http://{host}/shop/sorcha/") as peer:
                 with self.assertRaises(Refused):
                     await peer.consume("billing", handler=print)
-        self.assertRegex(requests[0], r"^POST /shop/sorcha/v1/cursors/billing/take\?.*&wait=10000&")
+        self.assertRegex(requests[0], r"^POST /shop/sorcha/v1/cursors/billing/take\?.*&wait=10000ms&")
         self.assertIn(f"Host: {host}\r\n", requests[0])
 
     async def test_concurrent_handlers_take_turns_at_sqlite(self):

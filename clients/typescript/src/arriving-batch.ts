@@ -45,7 +45,7 @@ export class ArrivingBatch {
     try {
       while (!signal.aborted) {
         for (const batch of [arriving, ...this.held]) {
-          const path = `${cursorPath(this.cursor)}/extend?batch=${batch}&lease=${this.leaseMs}`;
+          const path = `${cursorPath(this.cursor)}/extend?batch=${batch}&lease=${this.leaseMs}ms`;
           const attempt = () =>
             second.json<{ extended: boolean }>("extended", { method: "POST", path, signal });
           await second.retry({ patienceMs: this.leaseMs, signal, needsThisPeer: true }, attempt);

@@ -20,7 +20,6 @@ const SHARED_WAIT_MS = 200;
 /** The answers to a resumption that is too large, and those of a peer before 0.4.0. */
 const NO_RESUMPTION = new Set([400, 413, 404, 405]);
 const WORK_MAX_MS = 3_600_000;
-const NO_ERASURES = "this peer is older than 0.2.0 and reports no erasures: upgrade it";
 const NO_PATTERNS = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer";
 
 export interface SubscribeOptions extends EventCallbacks {
@@ -80,10 +79,7 @@ export function isFilterConflict(error: unknown): error is Refused {
 
 /** Asks for an upgrade if the peer is too old for an option. Returns any other error as it is. */
 export function explainOldPeer(error: unknown): unknown {
-  if (refusesParameter(error, "registerPattern")) {
-    return new Refused(400, NO_PATTERNS);
-  }
-  return refusesParameter(error, "erasures") ? new Refused(400, NO_ERASURES) : error;
+  return refusesParameter(error, "registerPattern") ? new Refused(400, NO_PATTERNS) : error;
 }
 
 /** Sends the takes and resumptions of one consumer. Each method makes one attempt. */
@@ -101,10 +97,10 @@ export class CursorClient {
     const { register = [], registerPatterns = [] } = options;
     const { start = "earliest", leaseMs, parkAfter, backoffMs = BACKOFF_MS } = options;
     this.#query.set("from", start);
-    this.#query.set("lease", `${leaseMs}`);
+    this.#query.set("lease", `${leaseMs}ms`);
     if (parkAfter) {
       this.#query.set("parkAfter", `${parkAfter}`);
-      this.#query.set("backoff", `${backoffMs}`);
+      this.#query.set("backoff", `${backoffMs}ms`);
     }
     for (const wanted of [register].flat()) {
       this.#query.append("register", wanted);
@@ -131,7 +127,7 @@ export class CursorClient {
       await done.extend(signal);
     }
     const waitMs = this.#chooseWaitMs(take, done, others.length);
-    const path = `${this.#formatPath("take", others.length, size > 0)}&wait=${waitMs}&max=${size}${done?.done() ?? ""}`;
+    const path = `${this.#formatPath("take", others.length, size > 0)}&wait=${waitMs}ms&max=${size}${done?.done() ?? ""}`;
     const held = others.map(({ terms }) => terms.batch);
     const batch = new ArrivingBatch(connection, cursor, this.options.leaseMs, held);
     const onPart = (part: Buffer) => batch.notePart(part);

@@ -69,7 +69,7 @@ export async function readRecordTerms(
   options: CallOptions,
 ): Promise<{ cursor: string; duplicateWindowMs: number }> {
   type Answer = { events: unknown; cursor?: string; duplicateWindowMs?: number };
-  const request: Request = { method: "POST", path: `${cursorPath(name)}/take?wait=0&max=0` };
+  const request: Request = { method: "POST", path: `${cursorPath(name)}/take?wait=0ms&max=0` };
   const { cursor = name, duplicateWindowMs = 0 } = await call<Answer>(connection, "events", request, options);
   return { cursor, duplicateWindowMs };
 }

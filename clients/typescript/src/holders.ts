@@ -49,7 +49,7 @@ async function countHolders(
       .catch((error: unknown) => (error instanceof Refused && error.status === 405) || Promise.reject(error));
   }
   try {
-    const path = `${HOLDERS_ROUTE}?wait=${waitMs}${ack === undefined ? "" : `&ack=${ack}`}`;
+    const path = `${HOLDERS_ROUTE}?wait=${waitMs}ms${ack === undefined ? "" : `&ack=${ack}`}`;
     const headers = { "Content-Type": "application/json" };
     const body = Buffer.from(JSON.stringify({ ids }));
     return (await connection.json<Counts>("results", { method: "POST", path, headers, body, waitMs, signal }))
@@ -60,7 +60,7 @@ async function countHolders(
       throw error;
     }
     // A peer before 0.4.0 counts the holders of one transaction, if the application may read it.
-    const path = `/v1/transactions/${ids[0]}/holders?wanted=${wanted}&wait=${waitMs}`;
+    const path = `/v1/transactions/${ids[0]}/holders?wanted=${wanted}&wait=${waitMs}ms`;
     const { holders } = await connection.json<HolderCount>("holders", {
       method: "GET",
       path,

@@ -183,7 +183,7 @@ export class Lease {
     const usesCharacters = this.#prefersCharacters && connection.mayUse("results");
     const [reason, ...otherReasons] = results.unsentReasons;
     const progress = usesCharacters ? results.toCharacters(reason) : { processed: `${results.processed}` };
-    const query = new URLSearchParams({ batch: terms.batch, lease: `${terms.leaseMs}`, ...progress });
+    const query = new URLSearchParams({ batch: terms.batch, lease: `${terms.leaseMs}ms`, ...progress });
     const path = `${cursorPath(terms.cursor)}/extend?${query}`;
     const { extended } = await connection.json<{ extended: boolean }>("extended", {
       method: "POST",

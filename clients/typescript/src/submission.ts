@@ -117,7 +117,7 @@ export function* sliceWait({ waitMs }: AckOptions, bytes: number | undefined): G
 }
 
 export function toWaitParameters({ ack }: AckOptions, waitMs: number): Record<string, string> {
-  return { wait: `${waitMs}`, ...(ack === undefined ? {} : { ack: `${ack}` }) };
+  return { wait: `${waitMs}ms`, ...(ack === undefined ? {} : { ack: `${ack}` }) };
 }
 
 export function readAnswer(

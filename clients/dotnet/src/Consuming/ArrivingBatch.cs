@@ -38,7 +38,7 @@ internal sealed class ArrivingBatch(Connection connection, string cursor, TimeSp
             await Task.Delay(lease / ExtensionsPerLease, cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             foreach (var batch in held.Prepend(arriving).TakeWhile(_ => !cancellation.IsCancellationRequested))
             {
-                var query = $"batch={Uri.EscapeDataString(batch)}&lease={(long)lease.TotalMilliseconds}";
+                var query = $"batch={Uri.EscapeDataString(batch)}&lease={(long)lease.TotalMilliseconds}ms";
                 var request = new Request(HttpMethod.Post, $"{CursorCalls.FormatPath(cursor)}/extend?{query}");
                 // The consumer learns of a lost lease with its own next request.
                 Task extending = second.RetryAsync(lease, () => second.CallAsync(request, Answers.Default.Extension, cancellation), cancellation);

@@ -9,7 +9,6 @@ internal sealed record Take(int Size = 0, TimeSpan WaitMax = default, Lease? Don
 /// <summary>Sends the takes and resumptions of one consumer, which is anonymous without a worker. Each method makes one attempt.</summary>
 internal sealed class CursorClient(Connection connection, string cursor, SubscribeOptions options, Worker? worker = null)
 {
-    private const string NoErasures = "this peer is older than 0.2.0 and reports no erasures: upgrade it";
     private const string NoPatterns = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer";
 
     /// <summary>How long a peer without failover waits for the first transaction of a batch. Some proxies give up after 15 s.</summary>
@@ -20,10 +19,10 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
 
     /// <summary>The parameters that all these requests share.</summary>
     private readonly string query = $"from={HttpUtility.UrlEncode(options.Start)}"
-        + $"&lease={(long)options.Lease.TotalMilliseconds}"
+        + $"&lease={(long)options.Lease.TotalMilliseconds}ms"
         + Selection.Format(options)
         + (options.OnErasure is null ? "" : "&erasures=true")
-        + (options.ParkAfter == 0 ? "" : $"&parkAfter={options.ParkAfter}&backoff={(long)options.Backoff.TotalMilliseconds}");
+        + (options.ParkAfter == 0 ? "" : $"&parkAfter={options.ParkAfter}&backoff={(long)options.Backoff.TotalMilliseconds}ms");
 
     public Connection Connection => connection;
 
@@ -37,9 +36,7 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
 
     /// <summary>Asks for an upgrade if the peer is too old for an option. Returns null for any other refusal.</summary>
     public static RefusedException? ExplainOldPeer(RefusedException refused) =>
-        refused.IsUnknownParameter("registerPattern") ? new(refused.Status, NoPatterns)
-        : refused.IsUnknownParameter("erasures") ? new(refused.Status, NoErasures)
-        : null;
+        refused.IsUnknownParameter("registerPattern") ? new(refused.Status, NoPatterns) : null;
 
     /// <summary>The consumer goes on holding <paramref name="others"/>.</summary>
     public async Task<Taken> TakeAsync(Take take, List<Lease> others, CancellationToken cancellation)
@@ -51,7 +48,7 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
         }
         var waitMs = ChooseWaitMs(take, others.Count);
         var isOld = connection.Link.IsOld;
-        var path = $"{FormatPath("take", others.Count, take.Size > 0)}&wait={waitMs}&max={take.Size}{take.Done?.FormatDone(isOld)}";
+        var path = $"{FormatPath("take", others.Count, take.Size > 0)}&wait={waitMs}ms&max={take.Size}{take.Done?.FormatDone(isOld)}";
         if (isOld)
         {
             NoteUnreported(take.Done);

@@ -167,7 +167,7 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
         var isOld = connection.Link.IsOld;
         var needsMore = HasSeveralReasons;
         var (progress, failures) = Results.FormatProgress(isOld, separatesReasons: options.ParkAfter > 0);
-        var query = $"batch={taken.Batch}&lease={(long)options.Lease.TotalMilliseconds}{progress}";
+        var query = $"batch={taken.Batch}&lease={(long)options.Lease.TotalMilliseconds}ms{progress}";
         var request = new Request(HttpMethod.Post, $"{CursorCalls.FormatPath(cursor)}/extend?{query}");
         try
         {

@@ -42,7 +42,7 @@ internal sealed class HolderQuery(Connection connection, SubmitManyOptions optio
         {
             // A peer before 0.4.0 counts the holders of one transaction, if the application may read it.
             var wanted = options.Ack ?? 1;
-            var path = $"/v1/transactions/{receipts[0].Id}/holders?wanted={wanted}&wait={(long)wait.TotalMilliseconds}";
+            var path = $"/v1/transactions/{receipts[0].Id}/holders?wanted={wanted}&wait={(long)wait.TotalMilliseconds}ms";
             var count = await connection.CallAsync(new(HttpMethod.Get, path, wait), Answers.Default.HolderCount, cancellation).ConfigureAwait(false);
             return [count with { Pending = count.Holders < wanted }];
         }

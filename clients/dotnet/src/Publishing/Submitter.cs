@@ -63,7 +63,7 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
         while ((left -= longest) > TimeSpan.Zero);
     }
 
-    public string FormatAck(TimeSpan wait) => $"wait={Math.Max((long)wait.TotalMilliseconds, 1)}" + options.Ack switch
+    public string FormatAck(TimeSpan wait) => $"wait={Math.Max((long)wait.TotalMilliseconds, 1)}ms" + options.Ack switch
     {
         _ when Outside is not null => $"&ack={Outside}",
         null => "",

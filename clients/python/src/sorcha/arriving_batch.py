@@ -8,6 +8,7 @@ import re
 
 from sorcha.connection import Connection
 from sorcha.cursor import cursor_path
+from sorcha.duration import format_duration
 from sorcha.errors import REQUEST_ERRORS
 from sorcha.runtime import Stop, pause
 
@@ -42,5 +43,5 @@ class ArrivingBatch:
             while True:
                 await pause(second.runtime, self._lease / EXTENSIONS_PER_LEASE, self._stop)
                 for batch in (arriving, *self._held):
-                    target = f"POST {cursor_path(self._cursor)}/extend?batch={batch}&lease={round(self._lease * 1000)}"
+                    target = f"POST {cursor_path(self._cursor)}/extend?batch={batch}&lease={format_duration(self._lease)}"
                     await second.retry(self._lease, functools.partial(second.json, target, "extended"), stays=True)

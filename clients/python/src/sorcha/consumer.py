@@ -13,7 +13,7 @@ from urllib.parse import urlencode
 from sorcha.arriving_batch import ArrivingBatch
 from sorcha.connection import FAILOVER_WAIT, Connection
 from sorcha.cursor import cursor_path
-from sorcha.duration import Duration, to_seconds
+from sorcha.duration import Duration, format_duration, to_seconds
 from sorcha.errors import REQUEST_ERRORS, CertificateError, Closed, Refused, Unavailable, is_unknown_parameter
 from sorcha.lease import Lease
 from sorcha.notices import Erasure, Gap
@@ -29,7 +29,6 @@ TAKE_WAIT = 10
 LEAVE_PATIENCE = 1
 # The peer counts consumers with another filter for 5 s after they have gone.
 CONFLICT_PATIENCE = 10
-_NO_ERASURES = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
 _NO_PATTERNS = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer"
 _NO_RESULTS = "this peer is older than 0.3.0, and repeats what follows an unacknowledged transaction: upgrade the peer"
 
@@ -111,10 +110,10 @@ class Consumer:
             "register": options.selection.registers,
             "registerPattern": options.selection.patterns,
             "from": options.start,
-            "lease": round(options.lease * 1000),
+            "lease": format_duration(options.lease),
         }
         if options.park_after:
-            query |= {"parkAfter": options.park_after, "backoff": round(options.backoff * 1000)}
+            query |= {"parkAfter": options.park_after, "backoff": format_duration(options.backoff)}
         if options.on_erasure is not None:
             query["erasures"] = "true"
         self._query = urlencode(query, doseq=True)
@@ -194,7 +193,7 @@ class Consumer:
         async def attempt() -> bool:
             began = time.monotonic()
             progress, failures = lease.encode_progress(self.supports("results"), reason)
-            query = {"batch": lease.batch, "lease": round(self.options.lease * 1000), **progress}
+            query = {"batch": lease.batch, "lease": format_duration(self.options.lease), **progress}
             target = f"POST {cursor_path(self.options.cursor)}/extend?{urlencode(query, errors='replace')}"
             try:
                 answer = await self.connection.json(target, "extended")
@@ -244,7 +243,7 @@ class Consumer:
         target = self._take_target
         if size and self.is_ordered and self.supports("ordered"):
             target += "&ordered=true"
-        target += f"&wait={round(wait * 1000)}{self._encode_demand(lease, size)}"
+        target += f"&wait={format_duration(wait)}{self._encode_demand(lease, size)}"
         if lease is not None:
             target += "&" + urlencode(lease.encode_end(self.supports("results")), errors="replace")
         if size and self.connection.route.takes_over:
@@ -259,8 +258,6 @@ class Consumer:
         except Refused as refused:
             if self._note_unsupported(refused, target):
                 return await self._attempt(lease, size, wait)
-            if is_unknown_parameter(refused, "erasures"):
-                raise Refused(refused.status, _NO_ERASURES) from None
             raise
 
     def _encode_demand(self, ending: Lease | None, size: int) -> str:

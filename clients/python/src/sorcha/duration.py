@@ -26,3 +26,8 @@ def _parse_seconds(text: str) -> float:
     except (KeyError, ValueError):
         advice = "give seconds, a timedelta, or a number with one of the units ms, s, m, h and d"
         raise ValueError(f"{text!r} is no duration: {advice}") from None
+
+
+def format_duration(seconds: float) -> str:
+    """As the parameter of a request."""
+    return f"{round(seconds * 1000)}ms"

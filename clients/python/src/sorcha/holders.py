@@ -8,6 +8,7 @@ from typing import Any
 from urllib.parse import quote_plus
 
 from sorcha.connection import SMALL_BODY_BYTES, Connection
+from sorcha.duration import format_duration
 from sorcha.errors import Refused, is_unknown_route
 
 HOLDERS_ROUTE = "/v1/holders"
@@ -15,7 +16,7 @@ HOLDERS_ROUTE = "/v1/holders"
 
 def encode_ack(ack: int | str | None, wait: float) -> str:
     """The parameters that say when the peer answers. It takes a wait of 0 for its default."""
-    return f"wait={max(round(wait * 1000), 1)}" + ("" if ack is None else f"&ack={quote_plus(str(ack))}")
+    return f"wait={format_duration(max(wait, 0.001))}" + ("" if ack is None else f"&ack={quote_plus(str(ack))}")
 
 
 async def _check_route(connection: Connection) -> None:

@@ -3,8 +3,7 @@
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::released::Release;
-use sorcha_e2e::{plain, released_programs, wait};
+use sorcha_e2e::{plain, wait};
 
 use crate::consumers::STEP_MAX;
 use crate::consumers::client::{Client, await_while, printed};
@@ -98,20 +97,6 @@ pub(crate) fn a_transaction_whose_body_is_erased_is_skipped(client: &Client) -> 
             ensure!(job == "copy" || output.text().trim() == &status[..3], "{}", output.text());
         }
     }
-    Ok(())
-}
-
-pub(crate) fn a_released_peer_refuses_a_callback_for_erasures(client: &Client) -> anyhow::Result<()> {
-    // The first release has no batches.
-    let released = released_programs!(client.test, Release::Second);
-    let peer = Solo::prepare("old")?.by(&released.peer);
-    let _running = peer.start()?;
-    let output = client.run(["erasures", &peer.api(), "crm", "prints"])?;
-    ensure!(
-        output.code != Some(0) && output.err.contains("reports no erasures: upgrade it"),
-        "{}",
-        output.err
-    );
     Ok(())
 }
 

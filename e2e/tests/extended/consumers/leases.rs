@@ -131,12 +131,12 @@ pub(crate) fn a_failure_is_reported_with_what_is_processed(client: &Client) -> a
 
 pub(crate) fn released_peers_serve_slow_and_failing_handlers(client: &Client) -> anyhow::Result<()> {
     for released in all_released_programs!(client.test) {
-        let peer = Solo::prepare("old")?.by(&released.peer);
-        let _running = peer.start()?;
-        // The first release has no batches.
-        if administer(&peer, "POST", "/v1/cursors/probe/take?max=0", "").is_err() {
+        // Peers of 0.1.0 take no durations with a unit.
+        if released.release <= Release::Second {
             continue;
         }
+        let peer = Solo::prepare("old")?.by(&released.peer);
+        let _running = peer.start()?;
         submit_events(&peer, 0..3)?;
         // The slow event outlasts an attempt to extend the lease.
         let options = json!({"slow": "event-0", "seconds": 2.5, "bad": "event-2", "backoff": 0.01});
@@ -144,10 +144,7 @@ pub(crate) fn released_peers_serve_slow_and_failing_handlers(client: &Client) ->
         await_while(&mut workers, "the bad event comes again", |workers| {
             printed(workers, "failed").len() > 1
         })?;
-        // Peers of 0.1.0 count no attempts.
-        let done = [0, 1]
-            .map(|number| format!("done event-{number} {}", u8::from(released.release > Release::Second)));
-        assert_eq!(printed(&workers, "done"), done, "{}", released.release);
+        assert_eq!(printed(&workers, "done"), ["done event-0 1", "done event-1 1"], "{}", released.release);
         ensure!(!workers[0].errors().contains(LOST), "{}", workers[0].errors());
     }
     Ok(())

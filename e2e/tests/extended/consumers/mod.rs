@@ -133,7 +133,6 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     reading::private_transactions_are_marked,
     erasures::an_erasure_is_acknowledged_only_after_it_is_handled,
     erasures::a_transaction_whose_body_is_erased_is_skipped,
-    erasures::a_released_peer_refuses_a_callback_for_erasures,
     erasures::erasures_reach_a_callback_and_disturb_no_other_consumer,
     reading::answers_that_end_early_are_requested_again,
     reading::batches_are_read_at_a_measured_rate,

@@ -155,12 +155,6 @@ pub(crate) fn released_peers_refuse_a_private_submission_and_store_nothing(
             );
         }
         ensure!(stored(&peer)?.is_empty(), "{} has stored a private submission", released.release);
-
-        let receipt = submit(client, &api, &json!({"register": "news", "receipt": true}))?;
-        ensure!(receipt["private"].is_null(), "{} does not say which it is: {receipt}", released.release);
-        assert_eq!(stored(&peer)?, [receipt["id"].clone()]);
-        let alone = submit(client, &api, &json!({"ack": 1, "wait": 0.1}))?;
-        ensure!(alone["error"] == "Pending", "{}: {alone}", released.release);
     }
     Ok(())
 }
