@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -20,6 +21,7 @@ const (
 
 	addStamps = "INSERT INTO sorcha_processed_at (id, cursor_name, processed_ms) SELECT id, cursor_name, CAST(%s AS BIGINT) " +
 		"FROM sorcha_processed_by WHERE cursor_name = %s AND id BETWEEN %s AND %s ORDER BY id ON CONFLICT DO NOTHING"
+	renewStamps = "UPDATE sorcha_processed_at SET processed_ms = %s WHERE cursor_name = %s AND id IN "
 	// lockID keeps two cursors that are pruned at the same time from each leaving the id to the other.
 	lockID       = "UPDATE sorcha_processed SET id = id WHERE id = %s"
 	forgetStamp  = "DELETE FROM sorcha_processed_at WHERE id = %s AND cursor_name = %s"
@@ -27,8 +29,8 @@ const (
 )
 
 // Prune deletes the old records that ConsumeTx and Batch.Once have written for a cursor, and returns the number of their
-// transactions. The age of an id counts from the first call of Prune that sees it, so call Prune daily. Choose olderThan above the
-// peers' retention.age: a transaction that is delivered again after its record is gone is processed again.
+// transactions. Call it daily. A record stays while the peer has its transaction, and for at least olderThan after the first call
+// that sees it.
 func (client *Client) Prune(ctx context.Context, database *sql.DB, cursor string, olderThan time.Duration) (int, error) {
 	ctx, end := client.calls.begin(ctx)
 	defer end()
@@ -40,22 +42,27 @@ func (client *Client) Prune(ctx context.Context, database *sql.DB, cursor string
 		return 0, &UnavailableError{Reason: "the answer has no events: check that the address is that of a peer"}
 	}
 	if least := 2 * time.Duration(answer.DuplicateWindowMs) * time.Millisecond; olderThan < least {
-		return 0, fmt.Errorf("the age %v is too short to recognise duplicates: choose at least %v, and more than the peers' retention.age", olderThan, least)
+		return 0, fmt.Errorf("the age %v is too short to recognise duplicates: choose at least %v", olderThan, least)
 	}
 	if err := prepareTables(ctx, database, idsTable, cursorsTable, stampsTable); err != nil {
 		return 0, err
 	}
 	now := time.Now()
-	pruner := pruner{database: database, cursor: cmp.Or(answer.Cursor, cursor), nowMs: now.UnixMilli(), cutoffMs: now.Add(-olderThan).UnixMilli()}
+	pruner := pruner{
+		client: client, database: database, cursor: cmp.Or(answer.Cursor, cursor), nowMs: now.UnixMilli(), cutoffMs: now.Add(-olderThan).UnixMilli(),
+	}
 	err := pruner.run(ctx)
 	return pruner.deleted, err
 }
 
 // pruner is one call of Prune.
 type pruner struct {
+	client *Client
 	database        *sql.DB
 	cursor          string
 	nowMs, cutoffMs int64
+	// keyCutoffMs is earlier than cutoffMs while the peer has old transactions of the cursor.
+	keyCutoffMs int64
 	deleted         int
 }
 
@@ -63,23 +70,89 @@ func (pruner *pruner) run(ctx context.Context) error {
 	if err := pruner.changePages(ctx, pruner.stamp, listRecords, pruner.cursor); err != nil {
 		return err
 	}
+	if old, err := pruner.readPage(ctx, listOldStamps, []any{"", pruner.cursor, pruner.cutoffMs}); err != nil || len(old) == 0 {
+		return err
+	}
+	oldestMs, err := pruner.renewStamps(ctx)
+	if err != nil {
+		return err
+	}
+	pruner.keyCutoffMs = pruner.cutoffMs - (pruner.nowMs - oldestMs)
 	if err := pruner.changePages(ctx, pruner.deleteIDs, listOldStamps, pruner.cursor, pruner.cutoffMs); err != nil {
 		return err
 	}
 	hasKeys := false
-	err := transact(ctx, pruner.database, func(tx *sql.Tx) error {
+	err = transact(ctx, pruner.database, func(tx *sql.Tx) error {
 		hasKeys = keysTable.exists(ctx, tx)
 		return nil
 	})
 	if err != nil || !hasKeys {
 		return err
 	}
-	return pruner.changePages(ctx, pruner.deleteKeys, listOldKeys, pruner.cursor, pruner.cutoffMs)
+	return pruner.changePages(ctx, pruner.deleteKeys, listOldKeys, pruner.cursor, pruner.keyCutoffMs)
 }
 
 func (pruner *pruner) stamp(ctx context.Context, records *recorder, ids []string) (deleted int) {
 	records.changesRows(ctx, addStamps, pruner.nowMs, pruner.cursor, ids[0], ids[len(ids)-1])
 	return 0
+}
+
+// storedPage is a page of the transactions that a peer has.
+type storedPage struct {
+	Transactions []struct {
+		ID              string
+		PublishedUnixMs int64
+	}
+	Next, Head uint64
+}
+
+// renewStamps restarts the age of the records whose transactions the peer has. It returns a time before their publication.
+func (pruner *pruner) renewStamps(ctx context.Context) (int64, error) {
+	connection := pruner.client.acquire()
+	defer pruner.client.release(connection)
+	oldestMs := pruner.nowMs
+	for after := uint64(0); ; {
+		var page storedPage
+		err := connection.retry(ctx, defaultPatience, func() error {
+			path := fmt.Sprintf("/v1/transactions?after=%d&limit=%d", after, pruneRowsMax)
+			// A retry starts over, because it may reach another peer, which has other positions.
+			after = 0
+			return connection.call(ctx, request{method: http.MethodGet, path: path}, &page)
+		})
+		if err != nil {
+			return 0, err
+		}
+		if page.Transactions == nil {
+			return 0, &UnavailableError{Reason: "the answer has no transactions: check that the address is that of a peer"}
+		}
+		publishedMs, err := pruner.renewPage(ctx, page)
+		if oldestMs, after = min(oldestMs, publishedMs), page.Next; err != nil || after >= page.Head {
+			return oldestMs, err
+		}
+	}
+}
+
+// renewPage is renewStamps for one page.
+func (pruner *pruner) renewPage(ctx context.Context, page storedPage) (int64, error) {
+	oldestMs := pruner.nowMs
+	if len(page.Transactions) == 0 {
+		return oldestMs, nil
+	}
+	parameters := []any{pruner.nowMs, pruner.cursor}
+	for _, transaction := range page.Transactions {
+		parameters = append(parameters, transaction.ID)
+	}
+	statement := renewStamps + "(%s" + strings.Repeat(", %s", len(page.Transactions)-1) + ")"
+	err := transact(ctx, pruner.database, func(tx *sql.Tx) error {
+		records := &recorder{tx: tx, placeholder: commonPlaceholder}
+		if records.changesRows(ctx, statement, parameters...) {
+			for _, transaction := range page.Transactions {
+				oldestMs = min(oldestMs, transaction.PublishedUnixMs)
+			}
+		}
+		return records.err
+	})
+	return oldestMs, err
 }
 
 // deleteIDs locks rows in the order in which consumers do, whatever the collation of the database is.
@@ -96,7 +169,7 @@ func (pruner *pruner) deleteIDs(ctx context.Context, records *recorder, ids []st
 
 func (pruner *pruner) deleteKeys(ctx context.Context, records *recorder, hashes []string) (deleted int) {
 	for _, hash := range slices.Sorted(slices.Values(hashes)) {
-		records.changesRows(ctx, forgetOldKey, hash, pruner.cursor, pruner.cutoffMs)
+		records.changesRows(ctx, forgetOldKey, hash, pruner.cursor, pruner.keyCutoffMs)
 	}
 	return 0
 }

@@ -167,8 +167,8 @@ public sealed class PeerClient : IDisposable
         MoveCursorAsync(cursor, FormattableString.Invariant($"{to.UtcDateTime:yyyy-MM-dd'T'HH:mm:ss.fff'Z'}"), cancellationToken);
 
     /// <summary>
-    /// Deletes a cursor's old records of processed transactions from the database, and returns their number. The age of a record counts
-    /// from the first call that sees it, so call this daily. Choose an age above the <c>retention.age</c> of the peers.
+    /// Deletes a cursor's old records of processed transactions from the database, and returns their number. Call this daily.
+    /// A record stays while the peer has its transaction, and for at least <paramref name="olderThan"/> after the first call that sees it.
     /// </summary>
     /// <exception cref="ArgumentOutOfRangeException">The age is too short to recognise duplicates.</exception>
     public Task<long> PruneAsync(DbDataSource database, string cursor, TimeSpan olderThan, CancellationToken cancellationToken = default) =>
@@ -239,7 +239,8 @@ public sealed class PeerClient : IDisposable
     {
         using var call = BeginCall(cancellation);
         var empty = await CallCursorAsync(cursor, calls => calls.TakeNothingAsync(), call.Token).ConfigureAwait(false);
-        var pruner = new Pruner(database, empty.Cursor ?? cursor, call.Token);
+        using var connection = new Connection(endpoint);
+        var pruner = new Pruner(database, connection, empty.Cursor ?? cursor, call.Token);
         return await pruner.PruneAsync(olderThan, TimeSpan.FromMilliseconds(empty.DuplicateWindowMs)).ConfigureAwait(false);
     }
 

@@ -65,13 +65,17 @@ class AlchemyInvoice(orm.declarative_base()):
 
 
 def setUpModule():
-    global address
+    global address, empty_address
     logging.getLogger("sorcha").addHandler(logging.NullHandler())
-    process = subprocess.Popen(["sorcha-peer", "dev"], stdout=subprocess.PIPE, text=True)
     unittest.addModuleCleanup(DIRECTORY.cleanup)
+    address, empty_address = start_peer(), start_peer()
+
+
+def start_peer():
+    process = subprocess.Popen(["sorcha-peer", "dev"], stdout=subprocess.PIPE, text=True)
     unittest.addModuleCleanup(process.communicate)
     unittest.addModuleCleanup(process.terminate)
-    address = process.stdout.readline().strip()
+    return process.stdout.readline().strip()
 
 
 def query(statement):
@@ -122,6 +126,10 @@ class FrameworkTest(unittest.TestCase):
         async with AsyncPeer(address) as peer:
             self.assertEqual(await peer.prune(database, self.name, PRUNE_AGE), 0)
             query("UPDATE sorcha_processed_at SET processed_ms = 1")
+            self.assertEqual(await peer.prune(database, self.name, PRUNE_AGE), 0)
+            query("UPDATE sorcha_processed_at SET processed_ms = 1")
+        # This peer has none of the transactions.
+        async with AsyncPeer(empty_address) as peer:
             self.assertEqual(await peer.prune(database, self.name, PRUNE_AGE), 4)
 
     def start_over(self):

@@ -1,8 +1,11 @@
-/** Reads and moves a cursor. */
+/** Reads and moves a cursor, and lists what it can deliver. */
 
 import { type CallOptions, type Connection, PATIENCE_MS } from "./connection.js";
 import { Refused } from "./errors.js";
 import type { Request } from "./exchange.js";
+
+/** The ids of a page become parameters of a statement, and old versions of SQLite accept 999. */
+const PAGE_SIZE = 500;
 
 /** The state of a cursor, as the peer in use knows it. */
 export interface CursorInfo {
@@ -72,6 +75,34 @@ export async function readRecordTerms(
   const request: Request = { method: "POST", path: `${cursorPath(name)}/take?wait=0ms&max=0` };
   const { cursor = name, duplicateWindowMs = 0 } = await call<Answer>(connection, "events", request, options);
   return { cursor, duplicateWindowMs };
+}
+
+export interface StoredTransaction {
+  id: string;
+  publishedUnixMs: number;
+}
+
+/** Lists the transactions that the peer has, in pages. A page may come twice. */
+export async function* listStored(
+  connection: Connection,
+  { patienceMs = PATIENCE_MS, signal }: CallOptions,
+): AsyncGenerator<StoredTransaction[]> {
+  type Page = { transactions: StoredTransaction[]; next: number; head: number };
+  let after = 0;
+  const readPage = () => {
+    const path = `/v1/transactions?after=${after}&limit=${PAGE_SIZE}`;
+    // A retry starts over, because it may reach another peer, which has other positions.
+    after = 0;
+    return connection.json<Page>("transactions", { method: "GET", path, signal });
+  };
+  for (;;) {
+    const { transactions, next, head } = await connection.retry({ patienceMs, signal }, readPage);
+    yield transactions;
+    if (next >= head) {
+      return;
+    }
+    after = next;
+  }
 }
 
 async function call<T = CursorInfo>(

@@ -3,7 +3,7 @@
 import type { CallOptions, Connection } from "./connection.js";
 import { type ConsumeOptions, Dispatcher } from "./consume.js";
 import type { Content } from "./content.js";
-import { type CursorInfo, moveCursor, readCursor, readRecordTerms } from "./cursor.js";
+import { type CursorInfo, listStored, moveCursor, readCursor, readRecordTerms } from "./cursor.js";
 import { BATCH_SIZE, type SubscribeOptions } from "./cursor-client.js";
 import { Database, type DatabaseSource } from "./database.js";
 import { DEFAULT_ADDRESS, Endpoint, type PeerOptions } from "./endpoint.js";
@@ -132,9 +132,9 @@ export class Peer {
   }
 
   /**
-   * Deletes a cursor's old records of processed transactions, and returns their number. The age of a record counts from
-   * the first call that sees it. Choose more than the peers' `retention.age`, and call this daily, outside any database
-   * transaction.
+   * Deletes a cursor's old records of processed transactions, and returns their number. Call this daily, outside any
+   * database transaction. A record stays while the peer has its transaction, and for at least `olderThanMs` after the
+   * first call that sees it.
    */
   async prune(
     database: DatabaseSource,
@@ -147,6 +147,7 @@ export class Peer {
       prune(
         new Database(database),
         await readRecordTerms(connection, cursor, linked),
+        listStored(connection, linked),
         olderThanMs,
         linked.signal,
       ),

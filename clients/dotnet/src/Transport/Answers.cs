@@ -28,6 +28,10 @@ internal sealed record CursorState(
     [property: JsonRequired] string Name, ulong Position, long Behind, int Retrying, int Parked, bool Gap, bool Subscribed, string? ServedBy,
     string? Stuck);
 
+internal sealed record StoredTransaction(string Id, long PublishedUnixMs);
+
+internal sealed record StoredPage([property: JsonRequired] StoredTransaction[] Transactions, ulong Next, ulong Head);
+
 internal sealed record Taken(
     string Batch, [property: JsonRequired] TakenEvent[] Events, bool Acknowledged, string? Cursor, string? Warning, long DuplicateWindowMs,
     bool Resume);
@@ -56,6 +60,7 @@ internal sealed record TakenEvent(
 [JsonSerializable(typeof(SubmittedItems))]
 [JsonSerializable(typeof(HolderCounts))]
 [JsonSerializable(typeof(CursorState))]
+[JsonSerializable(typeof(StoredPage))]
 [JsonSerializable(typeof(Taken))]
 [JsonSerializable(typeof(BegunBatches))]
 [JsonSerializable(typeof(Resumption))]

@@ -221,8 +221,8 @@ class Peer(Client):
     def prune(self, database: object, cursor: str, older_than: Duration, *, patience: Duration = 60) -> int:
         """Deletes old records of `consume` and `once`, and returns the number of their transactions.
 
-        Call it daily: the age of a record counts from the first call that sees it. Choose `older_than` above
-        the peers' `retention.age`, because a transaction that comes again without its record is processed again.
+        Call it daily. A record stays while the peer has its transaction, and for at least `older_than` after the first
+        call that sees it.
         """
         return run_blocking(prune(self._pool, database, cursor, older_than, patience))
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import time
+from typing import Any
 
 from sorcha.cursor import cursor_path, request_json
 from sorcha.database import DatabaseSession, DatabaseSource
 from sorcha.duration import Duration, to_seconds
-from sorcha.errors import Refused
 from sorcha.pool import Pool
 from sorcha.processed import ADVISORY_LOCK, Tables
 from sorcha.runtime import pause
@@ -23,9 +23,9 @@ _STAMP = (
     "INSERT INTO sorcha_processed_at (id, cursor_name, processed_ms)"
     " SELECT id, cursor_name, {} FROM sorcha_processed_by WHERE cursor_name = {} ON CONFLICT DO NOTHING"
 )
+_RENEW = "UPDATE sorcha_processed_at SET processed_ms = {} WHERE cursor_name = {} AND id IN"
 _OLD_IDS = "SELECT id FROM sorcha_processed_at WHERE cursor_name = {} AND processed_ms < {} AND id > {}"
 _OLD_KEYS = "SELECT key_hash FROM sorcha_processed_keys WHERE cursor_name = {} AND published_ms < {} AND key_hash > {}"
-_TOO_OLD = "this peer is older than 0.2.0 and does not say how long it remembers keys: upgrade the peer"
 
 
 async def prune(pool: Pool, database: object, cursor: str, older_than: Duration, patience: Duration) -> int:
@@ -33,20 +33,22 @@ async def prune(pool: Pool, database: object, cursor: str, older_than: Duration,
     seconds = to_seconds(older_than)
     session, stop = DatabaseSession(DatabaseSource(database, pool.runtime)), pool.stop
     answer = await request_json(pool, f"POST {cursor_path(cursor)}/take?max=0", "events", patience)
-    if "duplicateWindowMs" not in answer:
-        raise Refused(400, _TOO_OLD)
     if not seconds >= (least := 2 * answer["duplicateWindowMs"] / 1000):
-        advice = "choose more than that, and more than the peers' retention.age"
-        raise ValueError(f"older_than is {seconds:.0f} s, but the peer remembers keys for {least:.0f} s: {advice}")
+        raise ValueError(f"older_than is {seconds:.0f} s, but the peer remembers keys for {least:.0f} s: choose more")
     cursor, now_ms = answer.get("cursor", cursor), round(time.time() * 1000)
-    before_ms, deleted = now_ms - round(seconds * 1000), 0
+    age_ms, deleted = round(seconds * 1000), 0
     try:
         async with session.begin() as statements:
             await Tables(statements).create([])
             await statements.create_table("sorcha_processed_at", _STAMP_COLUMNS)
             await statements.execute(_STAMP, now_ms, cursor)
             has_keys = await statements.try_guarded("SELECT 1 FROM sorcha_processed_keys WHERE 1 = 0")
-        for column, select in [("id", _OLD_IDS), ("key_hash", _OLD_KEYS)][: 1 + has_keys]:
+            has_old = await statements.select_column("id", f"{_OLD_IDS} LIMIT 1", cursor, now_ms - age_ms, "")
+        if not has_old:
+            return 0
+        oldest_ms = await _renew_stamps(pool, session, cursor, now_ms, to_seconds(patience))
+        tables = [("id", _OLD_IDS, now_ms - age_ms), ("key_hash", _OLD_KEYS, oldest_ms - age_ms)]
+        for column, select, before_ms in tables[: 1 + has_keys]:
             page, found = f"{select} ORDER BY {column} LIMIT {STEP}", [""]
             while found:
                 # Lets other writers and the event loop have their turn.
@@ -60,6 +62,29 @@ async def prune(pool: Pool, database: object, cursor: str, older_than: Duration,
     finally:
         await session.close()
     return deleted
+
+
+async def _renew_stamps(pool: Pool, session: DatabaseSession, cursor: str, now_ms: int, patience: float) -> int:
+    """Restarts the age of the records whose transactions the peer has. Returns a time before their publication."""
+    connection, oldest_ms, after = pool.connect(), now_ms, 0
+
+    async def read_page() -> dict[str, Any]:
+        nonlocal after
+        # A retry starts over, because it may reach another peer, which has other positions.
+        position, after = after, 0
+        return await connection.json(f"GET /v1/transactions?after={position}&limit={STEP}", "transactions")
+
+    try:
+        while True:
+            page = await connection.retry(patience, read_page, stays=after > 0)
+            if ids := [each["id"] for each in page["transactions"]]:
+                async with session.begin() as statements:
+                    if await statements.change(f"{_RENEW} ({_format_parameters(ids)})", now_ms, cursor, *ids):
+                        oldest_ms = min(oldest_ms, *(each["publishedUnixMs"] for each in page["transactions"]))
+            if (after := page["next"]) >= page["head"]:
+                return oldest_ms
+    finally:
+        connection.close()
 
 
 async def _delete_ids(statements: Statements, cursor: str, ids: list[str]) -> int:

@@ -1,5 +1,7 @@
 //! `consume` commits the work of a handler together with its record, and `prune` deletes old records.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use anyhow::ensure;
 use serde_json::json;
 use sorcha_e2e::libraries::Language;
@@ -8,6 +10,7 @@ use sorcha_e2e::peer::Solo;
 use crate::consumers::STEP_MAX;
 use crate::consumers::client::Client;
 use crate::consumers::handlers::handle_until;
+use crate::consumers::mock::{Mock, answer, batch};
 use crate::consumers::once::{administer, submit_events};
 
 /// Seconds. This is more than the day for which a peer remembers idempotency keys.
@@ -37,14 +40,20 @@ pub(crate) fn consume_and_prune(
         assert_eq!(lines.len(), new, "{cursor}: {lines:?}");
     }
 
-    let prune = |cursor: &str, seconds: u32| {
-        client.run(["prune", &api, cursor, &json!({"database": database, "olderThan": seconds}).to_string()])
+    let prune = |api: &str, cursor: &str, seconds: u32| {
+        client.run(["prune", api, cursor, &json!({"database": database, "olderThan": seconds}).to_string()])
     };
-    ensure!(prune("billing", 60_000)?.code != Some(0), "an age below that of idempotency keys is accepted");
+    let too_young = prune(&api, "billing", 60_000)?;
+    ensure!(too_young.code != Some(0), "an age below that of idempotency keys is accepted");
+    // It stands for the peer after retention has deleted the transactions.
+    let emptied = Solo::prepare("emptied")?;
+    let _running = emptied.start()?;
     for (cursor, left) in [("billing", 4), ("stock", 0)] {
-        assert_eq!(prune(cursor, PRUNE_AGE)?.ok()?.text(), "0\n", "{cursor}");
-        query("UPDATE sorcha_processed_at SET processed_ms = 1")?;
-        assert_eq!(prune(cursor, PRUNE_AGE)?.ok()?.text(), "4\n", "{cursor}");
+        assert_eq!(prune(&emptied.api(), cursor, PRUNE_AGE)?.ok()?.text(), "0\n", "{cursor}");
+        for (api, deleted) in [(&api, "0\n"), (&emptied.api(), "4\n")] {
+            query("UPDATE sorcha_processed_at SET processed_ms = 1")?;
+            assert_eq!(prune(api, cursor, PRUNE_AGE)?.ok()?.text(), deleted, "{cursor}");
+        }
         assert_eq!((count("sorcha_processed")?, count("sorcha_processed_by")?), (left, left), "{cursor}");
     }
     assert_eq!((count("sorcha_processed_at")?, count("handled")?), (0, 8));
@@ -70,5 +79,52 @@ pub(crate) fn consume_commits_each_transaction_once_and_its_records_are_pruned(
             refused.err
         );
     }
+    Ok(())
+}
+
+pub(crate) fn pruning_keeps_the_records_on_every_page_although_the_peer_changes(
+    client: &Client,
+) -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let database = peer.path().join("handled.db");
+    let query = |statement: &str| client.query_sqlite(&database, statement);
+    let options = json!({"database": database, "olderThan": PRUNE_AGE}).to_string();
+    submit_events(&peer, 0..4)?;
+    handle_until(client, &peer.api(), "billing", json!({"database": database}), "done event-3")?;
+    client.run(["prune", &peer.api(), "billing", &options])?.ok()?;
+    query("UPDATE sorcha_processed_at SET processed_ms = 1")?;
+    query(
+        "CREATE TABLE IF NOT EXISTS sorcha_processed_keys (key_hash TEXT, cursor_name TEXT, published_ms BIGINT)",
+    )?;
+    let published_ms = 2_000 * PRUNE_AGE;
+    query(&format!(
+        "INSERT INTO sorcha_processed_keys VALUES ('gone', 'billing', 1), ('held', 'billing', {published_ms})"
+    ))?;
+
+    // After the first page, another peer answers. Its second page is empty, and it lacks the last transaction.
+    let listed = administer(&peer, "GET", "/v1/transactions", "")?.json();
+    let has_moved = AtomicBool::new(false);
+    let mock = Mock::start(move |request| {
+        let page = |numbers: &[usize], next: u32| {
+            let describe = |number: &usize| json!({"id": listed["transactions"][number]["id"], "publishedUnixMs": published_ms});
+            let transactions: Vec<_> = numbers.iter().map(describe).collect();
+            answer("200 OK", &json!({"transactions": transactions, "next": next, "head": 3}).to_string())
+        };
+        let after = request.split_once("after=").and_then(|(_, rest)| rest.chars().next());
+        match (after, has_moved.load(Ordering::Relaxed)) {
+            (None, _) => answer("200 OK", &batch("", &[])),
+            (Some('0'), false) => page(&[0], 1),
+            (_, false) => {
+                has_moved.store(true, Ordering::Relaxed);
+                answer("503 Service Unavailable", "{}")
+            }
+            (Some('0'), true) => page(&[1], 1),
+            (Some('1'), true) => page(&[], 2),
+            _ => page(&[2], 3),
+        }
+    })?;
+    assert_eq!(client.run(["prune", &mock.address, "billing", &options])?.ok()?.text(), "1\n");
+    assert_eq!(query("SELECT group_concat(key_hash) FROM sorcha_processed_keys")?, "held\n");
     Ok(())
 }

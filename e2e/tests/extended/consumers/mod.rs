@@ -170,6 +170,7 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     routing::a_private_submission_finds_the_member_of_its_register,
     routing::a_consumer_behind_a_proxy_keeps_the_path_and_waits_briefly,
     databases::consume_commits_each_transaction_once_and_its_records_are_pruned,
+    databases::pruning_keeps_the_records_on_every_page_although_the_peer_changes,
     installing::the_unit_test_of_the_readme_passes,
 }}
 
