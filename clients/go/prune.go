@@ -57,13 +57,13 @@ func (client *Client) Prune(ctx context.Context, database *sql.DB, cursor string
 
 // pruner is one call of Prune.
 type pruner struct {
-	client *Client
+	client          *Client
 	database        *sql.DB
 	cursor          string
 	nowMs, cutoffMs int64
 	// keyCutoffMs is earlier than cutoffMs while the peer has old transactions of the cursor.
 	keyCutoffMs int64
-	deleted         int
+	deleted     int
 }
 
 func (pruner *pruner) run(ctx context.Context) error {

@@ -72,7 +72,9 @@ function checkSelection(options: SubscribeOptions): void {
   const { register = [], registerPatterns = [] } = options;
   const given = ["register", "registerPatterns"].find((name) => name in options);
   if (given && [register, registerPatterns].flat().length === 0) {
-    throw new TypeError(`${given} is undefined or empty: name a register, or leave the option out to read all`);
+    throw new TypeError(
+      `${given} is undefined or empty: name a register, or leave the option out to read all`,
+    );
   }
 }
 

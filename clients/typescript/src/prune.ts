@@ -21,7 +21,8 @@ const DELETE_RECORDS = `DELETE FROM sorcha_processed_by WHERE id IN (${OLD_IDS})
 const DELETE_STAMPS = `DELETE FROM sorcha_processed_at WHERE id IN (SELECT id ${OLD_STAMPS}) AND cursor_name = ?`;
 /** An update, because a session can count rows but not fetch them. */
 const FIND_OLD_STAMP = `UPDATE sorcha_processed_at SET id = id WHERE id IN (SELECT id ${OLD_STAMPS}) AND cursor_name = ?`;
-const RENEW = "UPDATE sorcha_processed_at SET processed_ms = CAST(? AS BIGINT) WHERE cursor_name = ? AND id IN";
+const RENEW =
+  "UPDATE sorcha_processed_at SET processed_ms = CAST(? AS BIGINT) WHERE cursor_name = ? AND id IN";
 const IS_OLD_KEY = "cursor_name = ? AND published_ms < CAST(? AS BIGINT)";
 /** The outer condition keeps a key that a consumer renews meanwhile. */
 const DELETE_KEYS = `DELETE FROM sorcha_processed_keys WHERE ${IS_OLD_KEY}
@@ -50,7 +51,10 @@ export async function prune(
   if ((await database.transact((session) => session.count(FIND_OLD_STAMP, ...old, cursor))) === 0) {
     return 0;
   }
-  const oldKeys = [cursor, `${Math.floor((await renewStamps(database, cursor, stored, nowMs)) - olderThanMs)}`];
+  const oldKeys = [
+    cursor,
+    `${Math.floor((await renewStamps(database, cursor, stored, nowMs)) - olderThanMs)}`,
+  ];
   let deleted = 0;
   const deleteRecords = async (session: Session) => {
     await lockStamps(session);
@@ -79,7 +83,8 @@ async function renewStamps(
   let oldestMs = nowMs;
   for await (const page of stored) {
     const ids = page.map(({ id }) => id);
-    const renew = (session: Session) => session.count(`${RENEW} (${ids.map(() => "?")})`, `${nowMs}`, cursor, ...ids);
+    const renew = (session: Session) =>
+      session.count(`${RENEW} (${ids.map(() => "?")})`, `${nowMs}`, cursor, ...ids);
     if (ids.length > 0 && (await database.transact(renew)) > 0) {
       oldestMs = Math.min(oldestMs, ...page.map(({ publishedUnixMs }) => publishedUnixMs));
     }

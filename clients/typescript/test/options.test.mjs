@@ -28,7 +28,10 @@ test("an unknown option is an error that names the nearest option", async () => 
   for (const [call, wrong, right] of cases) {
     await assert.rejects(call({ [wrong]: 1 }), new RegExp(`'${wrong}': did you mean '${right}'`));
   }
-  await assert.rejects(peer.submitMany([], { register: "orders" }), /'register': the options are ack, waitMs/);
+  await assert.rejects(
+    peer.submitMany([], { register: "orders" }),
+    /'register': the options are ack, waitMs/,
+  );
   await assert.rejects(peer.submit("x", "orders"), /a string or an array: give an object/);
 });
 

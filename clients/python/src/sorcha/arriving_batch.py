@@ -43,5 +43,7 @@ class ArrivingBatch:
             while True:
                 await pause(second.runtime, self._lease / EXTENSIONS_PER_LEASE, self._stop)
                 for batch in (arriving, *self._held):
-                    target = f"POST {cursor_path(self._cursor)}/extend?batch={batch}&lease={format_duration(self._lease)}"
+                    target = (
+                        f"POST {cursor_path(self._cursor)}/extend?batch={batch}&lease={format_duration(self._lease)}"
+                    )
                     await second.retry(self._lease, functools.partial(second.json, target, "extended"), stays=True)

@@ -84,6 +84,12 @@ impl Client {
         client
     }
 
+    /// The same client, started by a command that takes the worker's command as its last arguments.
+    pub(crate) fn behind(&self, wrapper: &[&str]) -> Self {
+        let program = wrapper.iter().map(PathBuf::from).chain(self.program.clone()).collect();
+        Self { program, ..self.clone() }
+    }
+
     /// The same client with the token of an application.
     pub(crate) fn with_token(&self, token: &str) -> Self {
         self.with("TOKEN", token)

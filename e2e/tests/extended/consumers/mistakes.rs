@@ -6,10 +6,11 @@ use std::sync::Mutex;
 
 use anyhow::ensure;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::json;
 use sorcha_e2e::libraries::Language;
 use sorcha_e2e::peer::Solo;
 
-use crate::consumers::client::Client;
+use crate::consumers::client::{Client, await_while};
 use crate::consumers::mock::{Mock, answer, batch, transaction};
 use crate::consumers::once::{administer, count_handled, submit_events};
 
@@ -101,5 +102,23 @@ pub(crate) fn a_key_or_register_that_is_no_text_is_converted_or_refused(
     ensure!(!lines[4].starts_with("error") || lines[4].contains("register"), "{output}");
     let stored = administer(&peer, "GET", "/v1/transactions", "")?.body;
     ensure!(!stored.contains(r#""None""#), "{stored}");
+    Ok(())
+}
+
+pub(crate) fn every_duration_is_sent_with_its_unit(client: &Client) -> anyhow::Result<()> {
+    let mock = Mock::start(|request| {
+        if request.contains("/extend") {
+            return answer("200 OK", r#"{"extended":true}"#);
+        }
+        answer("200 OK", &batch("7-1", &[transaction(7, Some(&BASE64_STANDARD.encode("event-0")))]))
+    })?;
+    let options = json!({"lease": 1.5, "parkAfter": 2, "backoff": 0.6, "slow": "event-0", "seconds": 3_000});
+    let mut workers = [client.work(&mock.address, &options)?];
+    await_while(&mut workers, "it extends its lease", |_| mock.requests().concat().contains("/extend"))?;
+    for request in mock.requests() {
+        for (name, value) in request.split(['?', '&', ' ']).filter_map(|parameter| parameter.split_once('=')) {
+            ensure!(!["lease", "backoff", "wait"].contains(&name) || value.ends_with("ms"), "{request}");
+        }
+    }
     Ok(())
 }

@@ -19,6 +19,7 @@ mod headers;
 mod installing;
 mod kills;
 mod leases;
+mod machine;
 mod many;
 mod mistakes;
 mod mock;
@@ -127,6 +128,7 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     once::applications_with_equal_cursor_names_each_get_every_event,
     once::a_driver_that_counts_no_rows_is_an_error,
     mistakes::a_body_is_published_as_it_is_or_refused,
+    mistakes::every_duration_is_sent_with_its_unit,
     mistakes::a_loop_that_is_entered_again_gets_what_it_had_not_finished,
     mistakes::once_gives_a_failed_transaction_again_and_no_other,
     reading::a_gap_is_acknowledged_only_after_it_is_handled,
@@ -139,6 +141,7 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     submitting::the_default_ack_is_the_peers,
     submitting::a_key_of_another_register_or_alphabet_is_refused,
     leases::a_failure_is_reported_with_what_is_processed,
+    machine::the_token_of_the_machine_goes_only_to_the_default_address,
     tls::the_variables_give_address_roots_and_token,
     tls::a_wrong_root_or_name_is_a_final_error,
     tls::settings_that_cannot_work_are_refused_by_name,

@@ -210,11 +210,9 @@ pub(crate) fn a_consumer_behind_a_proxy_keeps_the_path_and_waits_briefly(
     await_while(&mut workers, "it asks for a batch", |_| !proxy.requests().is_empty())?;
     let request = proxy.requests().remove(0);
     ensure!(request.starts_with("POST /sorcha/v1/cursors/main/take?"), "{request}");
-    let find = |prefix| request.split(['?', '&', ' ']).find_map(|parameter| parameter.strip_prefix(prefix));
-    ensure!(find("lease=").is_some_and(|lease| lease.ends_with('s')), "the lease has no unit: {request}");
-    let wait = find("wait=").map(|wait| wait.trim_end_matches("ms"));
+    let wait = request.split(['?', '&', ' ']).find_map(|parameter| parameter.strip_prefix("wait="));
     ensure!(
-        wait.and_then(|wait| wait.parse::<u32>().ok()).is_some_and(|wait_ms| wait_ms <= 10_000),
+        wait.and_then(|wait| wait.trim_end_matches("ms").parse::<u32>().ok()).is_some_and(|wait_ms| wait_ms <= 10_000),
         "{request}"
     );
     Ok(())

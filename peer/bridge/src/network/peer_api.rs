@@ -4,13 +4,14 @@
 //! A label names the series of transactions that a message belongs to. A cursor is a name under which the
 //! peer stores how far a subscriber has acknowledged.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::stream;
 use serde::Serialize;
 use sorcha_client::Client;
+use sorcha_config::API_DEFAULT;
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{
@@ -27,6 +28,8 @@ use super::messages::HOME_HEADER;
 use super::subscription::Subscription;
 use crate::installation::docket::sha256;
 
+/// A peer on a machine writes it, for root and the group `sorcha`.
+const MACHINE_TOKEN_FILE: &str = "/var/lib/sorcha/admin.token";
 /// The largest part of a body in `SubmitStream` (node.proto).
 const PART_BYTES: usize = 1 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -68,12 +71,24 @@ impl PeerApi {
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         };
-        let connect =
-            || Client::connect_with(&self.address, self.token_file.as_deref(), CONNECT_TIMEOUT, windows);
+        let connect = || async move {
+            let (address, token_file) = self.choose_target(Path::new(MACHINE_TOKEN_FILE));
+            Client::connect_with(&address, token_file, CONNECT_TIMEOUT, windows).await
+        };
         self.client.get_or_try_init(connect).await.map_err(|failure| match failure {
             sorcha_cli::Failure::Usage(problem) => PeerError::Unreachable(problem),
             _ => PeerError::Unreachable(format!("start it, or correct peer.api ({})", self.address)),
         })
+    }
+
+    /// The address to connect to, and the token file. Only the default address gets the token of the machine.
+    fn choose_target<'a>(&'a self, machine_file: &'a Path) -> (ApiAddress, Option<&'a Path>) {
+        let is_default = self.address.to_string().replace("localhost:", "127.0.0.1:") == API_DEFAULT;
+        if self.token_file.is_none() && is_default && std::fs::File::open(machine_file).is_ok() {
+            // `localhost` may lead to ::1, where any user of the machine can listen.
+            return (ApiAddress::Tcp(API_DEFAULT.to_owned()), Some(machine_file));
+        }
+        (self.address.clone(), self.token_file.as_deref())
     }
 
     /// Publishes a message about a register.
@@ -224,5 +239,29 @@ impl PeerApi {
     pub(crate) async fn delete_cursor(&self, name: String) -> Result<(), PeerError> {
         self.client().await?.node().delete_cursor(DeleteCursorRequest { name }).await?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_default_address_gets_the_token_of_the_machine() {
+        let readable = std::env::current_exe().unwrap();
+        let machine = Some(readable.as_path());
+        let own = Some(Path::new("own.token"));
+        for (address, given, machine_file, expected) in [
+            (API_DEFAULT, None, readable.as_path(), (API_DEFAULT, machine)),
+            ("localhost:7451", None, &readable, (API_DEFAULT, machine)),
+            ("localhost:7451", None, Path::new("/missing"), ("localhost:7451", None)),
+            (API_DEFAULT, own, &readable, (API_DEFAULT, own)),
+            ("127.0.0.1:7461", None, &readable, ("127.0.0.1:7461", None)),
+            ("berlin:7451", None, &readable, ("berlin:7451", None)),
+        ] {
+            let peer = PeerApi::new(address.parse().unwrap(), given.map(Path::to_owned));
+            let (target, token_file) = peer.choose_target(machine_file);
+            assert_eq!((target.to_string().as_str(), token_file), expected, "{address}");
+        }
     }
 }
