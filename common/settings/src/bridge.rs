@@ -12,7 +12,7 @@ use crate::parser::{
     boolean, choice, duration, log_filter, path, peer_api, register_homes, register_members, secret,
     service_url, short_text, socket,
 };
-use crate::section::{Nested, optional, section, with_default};
+use crate::section::{Nested, optional, required, section, with_default};
 use crate::types::{LogFormat, RegisterHome};
 
 section! {
@@ -75,8 +75,8 @@ section! {
     pub struct BridgePeer {
         /// Address of the local API of the peer that this bridge uses.
         api: ApiAddress = with_default("peer.api", peer_api(), "127.0.0.1:7451"),
-        /// File that contains the token for `peer.api`. Needed if the peer runs on another machine or in
-        /// another container.
+        /// File that contains the token for `peer.api`. Without it, the bridge uses
+        /// `/var/lib/sorcha/admin.token` if it may read that file and `peer.api` is the default address.
         token_file: Option<PathBuf> = optional("peer.tokenFile", path()),
     }
 }
@@ -124,8 +124,10 @@ section! {
         sealed_within: Duration = with_default("services.sealedWithin", duration("200ms", "2m"), "60s"),
         /// Client id that the bridge uses to authenticate to the Tenant Service.
         client_id: String = with_default("services.clientId", short_text(), "service-peer"),
-        /// Client secret for `services.clientId`. The default matches Sorcha's development settings.
-        client_secret: String = with_default("services.clientSecret", secret(), "peer-service-secret"),
+        /// Client secret for `services.clientId`. It is also the password for the bridge's commands and
+        /// status page. The bridge refuses the secret of Sorcha's development settings:
+        /// [replace it](../guides/sorcha.md#before-you-begin).
+        client_secret: String = required("services.clientSecret", secret()),
     }
 }
 

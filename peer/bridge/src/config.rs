@@ -45,8 +45,8 @@ pub(crate) fn load(file: Option<&Path>, mode: Mode) -> Result<LoadedConfig, Fail
     Ok(LoadedConfig { config, redis, warnings })
 }
 
-/// As [`load`], for a bridge that is to run. The client secret makes a caller its administrator, so the bridge
-/// refuses the published one.
+/// As [`load`], for a bridge that is to run. The client secret makes a caller its administrator, so the
+/// bridge refuses the published one.
 pub(crate) fn load_for_start(file: Option<&Path>, mode: Mode) -> Result<LoadedConfig, Failure> {
     let loaded = load(file, mode)?;
     let Services { tenant, client_id, client_secret, .. } = &loaded.config.services;

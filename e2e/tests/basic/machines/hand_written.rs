@@ -87,7 +87,10 @@ fn doubts_about_applications_and_partners_are_in_the_check_and_in_the_status_unt
 #[test]
 fn the_check_of_a_bridge_reads_its_token_file() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    std::fs::write(directory.path().join("bridge.yaml"), "peer: {tokenFile: token}\nservices: {clientSecret: a1}\n")?;
+    std::fs::write(
+        directory.path().join("bridge.yaml"),
+        "peer: {tokenFile: token}\nservices: {clientSecret: a1}\n",
+    )?;
     let check = || {
         let mut command = programs::command("sorcha-bridge");
         programs::run(command.args(["config", "check", "bridge.yaml"]).current_dir(directory.path()))?.ok()

@@ -285,7 +285,8 @@ fn three_installations_work_in_a_private_register_and_an_outsider_learns_nothing
 }
 
 #[test]
-fn the_compose_file_uses_the_secret_that_sorchas_installer_generates_and_has_no_default() -> anyhow::Result<()> {
+fn the_compose_file_uses_the_secret_that_sorchas_installer_generates_and_has_no_default() -> anyhow::Result<()>
+{
     let secret = compose("/services/peer-service/environment/SORCHA_BRIDGE_SERVICES_CLIENT_SECRET")?;
     ensure!(text(&secret).ends_with("${PEER_SERVICE_SECRET:-}}"), "{secret}");
     Ok(())

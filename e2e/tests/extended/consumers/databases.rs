@@ -102,7 +102,7 @@ pub(crate) fn pruning_keeps_the_records_on_every_page_although_the_peer_changes(
         "INSERT INTO sorcha_processed_keys VALUES ('gone', 'billing', 1), ('held', 'billing', {published_ms})"
     ))?;
 
-    // After the first page, another peer answers. Its second page is empty, and it lacks the last transaction.
+    // After the first page, another peer answers. Its second page is empty, and it lacks event-3.
     let listed = administer(&peer, "GET", "/v1/transactions", "")?.json();
     let has_moved = AtomicBool::new(false);
     let mock = Mock::start(move |request| {

@@ -16,7 +16,9 @@ fn record_requests(client: &Client, token: &str, status: &str, address: &str) ->
     Ok(isolated.run(job)?.ok()?.text())
 }
 
-pub(crate) fn the_token_of_the_machine_goes_only_to_the_default_address(client: &Client) -> anyhow::Result<()> {
+pub(crate) fn the_token_of_the_machine_goes_only_to_the_default_address(
+    client: &Client,
+) -> anyhow::Result<()> {
     if let Err(reason) = needs::root() {
         skip!(client.test, reason);
     }

@@ -116,7 +116,8 @@ pub(crate) fn every_duration_is_sent_with_its_unit(client: &Client) -> anyhow::R
     let mut workers = [client.work(&mock.address, &options)?];
     await_while(&mut workers, "it extends its lease", |_| mock.requests().concat().contains("/extend"))?;
     for request in mock.requests() {
-        for (name, value) in request.split(['?', '&', ' ']).filter_map(|parameter| parameter.split_once('=')) {
+        for (name, value) in request.split(['?', '&', ' ']).filter_map(|parameter| parameter.split_once('='))
+        {
             ensure!(!["lease", "backoff", "wait"].contains(&name) || value.ends_with("ms"), "{request}");
         }
     }

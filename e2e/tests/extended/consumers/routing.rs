@@ -212,7 +212,8 @@ pub(crate) fn a_consumer_behind_a_proxy_keeps_the_path_and_waits_briefly(
     ensure!(request.starts_with("POST /sorcha/v1/cursors/main/take?"), "{request}");
     let wait = request.split(['?', '&', ' ']).find_map(|parameter| parameter.strip_prefix("wait="));
     ensure!(
-        wait.and_then(|wait| wait.trim_end_matches("ms").parse::<u32>().ok()).is_some_and(|wait_ms| wait_ms <= 10_000),
+        wait.and_then(|wait| wait.trim_end_matches("ms").parse::<u32>().ok())
+            .is_some_and(|wait_ms| wait_ms <= 10_000),
         "{request}"
     );
     Ok(())

@@ -93,8 +93,7 @@ impl BridgeAddress {
     fn authorization(&self) -> Result<HeaderValue, Failure> {
         let header = if let Some(file) = &self.token_file {
             format!("Bearer {}", read_token(file).map_err(Failure::Usage)?)
-        } else if self.config.is_some()
-            || std::env::var_os(SECRET_VARIABLE).is_some_and(|it| !it.is_empty())
+        } else if self.config.is_some() || std::env::var_os(SECRET_VARIABLE).is_some_and(|it| !it.is_empty())
         {
             let secret = self.load_config()?.services.client_secret;
             format!("Basic {}", STANDARD.encode(format!(":{secret}")))

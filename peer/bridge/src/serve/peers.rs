@@ -101,7 +101,11 @@ async fn list_peers(State(bridge): Shared, _: SignedIn) -> Json<Vec<Value>> {
     Json(bridge.view().peers.iter().map(|peer| describe_peer(&bridge, &offers, peer)).collect())
 }
 
-async fn one_peer(State(bridge): Shared, _: SignedIn, Path(id): Path<String>) -> Result<Json<Value>, Refusal> {
+async fn one_peer(
+    State(bridge): Shared,
+    _: SignedIn,
+    Path(id): Path<String>,
+) -> Result<Json<Value>, Refusal> {
     Ok(Json(describe_peer(&bridge, &bridge.offers(), &find_peer(&bridge.view(), &id)?)))
 }
 
