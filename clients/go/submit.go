@@ -123,14 +123,11 @@ type submitted struct {
 
 // result returns what the answer means to the caller. earlier is from the previous answer to the same submission, if any.
 func (answer submitted) result(earlier Receipt, options SubmitOptions) (Receipt, error) {
-	if answer.OtherRegister != nil {
-		reason := fmt.Sprintf("the key '%s' belongs to transaction %s in the register '%s': use another key for '%s'",
-			options.Key, answer.ID, *answer.OtherRegister, options.Register)
-		return Receipt{}, &RefusedError{Status: http.StatusConflict, Reason: reason, field: "idempotencyKey"}
-	}
-	if answer.OtherBody && answer.ID != earlier.ID {
-		slog.Warn(fmt.Sprintf("the key '%s' belongs to transaction %s, which has another body, so this body was not published: "+
-			"give each transaction its own key", options.Key, answer.ID))
+	// A peer before 0.5.0 reports a reused key in an answer that looks like a success.
+	if answer.OtherBody || answer.OtherRegister != nil {
+		reason := fmt.Sprintf("the idempotency key '%s' belongs to transaction %s, which has another body or register: "+
+			"give each transaction its own key", options.Key, answer.ID)
+		return Receipt{}, &RefusedError{Status: http.StatusUnprocessableEntity, Reason: reason, field: "idempotencyKey"}
 	}
 	if answer.ID == earlier.ID {
 		answer.Duplicate = earlier.Duplicate

@@ -125,16 +125,13 @@ export function readAnswer(
   answer: SubmitAnswer,
   { ack }: AckOptions,
 ): Receipt | Pending | Refused {
-  const { key, register, receipt: earlier } = draft;
-  const { id, holders, otherRegister } = answer;
-  if (typeof otherRegister === "string") {
+  const { key, receipt: earlier } = draft;
+  const { id, holders } = answer;
+  // A peer before 0.5.0 reports a reused key in an answer that looks like a success.
+  if (answer.otherBody || typeof answer.otherRegister === "string") {
     draft.mayBeStored = false;
-    const owner = `the key '${key}' belongs to transaction ${id} in the register '${otherRegister}'`;
-    return new Refused(409, `${owner}: use another key for '${register}'`);
-  }
-  if (answer.otherBody && earlier?.id !== id) {
-    const owner = `the key '${key}' belongs to transaction ${id}, which has another body`;
-    process.emitWarning(`${owner}, so this body was not published: give each transaction its own key`);
+    const owner = `the idempotency key '${key}' belongs to transaction ${id}, which has another body or register`;
+    return new Refused(422, `${owner}: give each transaction its own key`, "idempotencyKey");
   }
   if (answer.warning && earlier?.id !== id) {
     process.emitWarning(answer.warning);

@@ -205,6 +205,11 @@ impl Client {
     }
 }
 
+/// Whether the peer has refused a submission because its idempotency key belongs to another transaction.
+pub fn is_key_reused(status: &Status) -> bool {
+    status.metadata().contains_key("sorcha-first-transaction")
+}
+
 /// Whether a peer that reports this version is older than 0.3.0.
 pub(crate) fn is_before_0_3_0(version: &str) -> bool {
     version.starts_with("0.1.") || version.starts_with("0.2.")

@@ -9,6 +9,7 @@ use prost::Message as _;
 use schemars::JsonSchema;
 use serde::Serialize;
 use sorcha_peer_core::event::{StoreFault, SubmitRefused};
+use sorcha_peer_core::types::TxId;
 use sorcha_peer_node::handle::Stopped;
 use sorcha_peer_node::registers::RegisterError;
 use tonic::{Code, Status};
@@ -47,6 +48,8 @@ pub(crate) enum ErrorKind {
     Unavailable,
     /// The request contradicts the state of the peer, or needs another method or protocol.
     Conflict,
+    /// The idempotency key belongs to a transaction with another body or register.
+    KeyReused,
     /// Another subscriber has taken over the cursor.
     Fenced,
     /// Another peer serves the cursor.
@@ -71,6 +74,7 @@ impl ErrorKind {
             Self::StoreFull => (507, Code::ResourceExhausted, "The store is full"),
             Self::Unavailable => (503, Code::Unavailable, "The peer cannot do this now"),
             Self::Conflict => (409, Code::FailedPrecondition, "This request does not fit"),
+            Self::KeyReused => (422, Code::FailedPrecondition, "The idempotency key is already used"),
             Self::Fenced => (409, Code::Aborted, "Another subscriber took over"),
             Self::Misdirected => (421, Code::Unavailable, "Another peer serves this"),
         }
@@ -99,6 +103,8 @@ pub(crate) struct ApiError {
     pub(crate) peer: Option<Box<str>>,
     /// The cursor has consumers at that peer.
     pub(crate) is_in_use: bool,
+    /// The transaction to which a reused idempotency key belongs.
+    pub(crate) first_transaction: Option<Box<TxId>>,
 }
 
 impl ApiError {
@@ -109,7 +115,7 @@ impl ApiError {
             ErrorKind::StoreFull | ErrorKind::Unavailable => Some(RETRY_LATER),
             _ => None,
         };
-        Self { kind, message: message.into(), field: None, retry_after, peer: None, is_in_use: false }
+        Self { kind, message: message.into(), field: None, retry_after, peer: None, is_in_use: false, first_transaction: None }
     }
 
     /// A field's value is wrong.
@@ -145,6 +151,9 @@ impl ApiError {
             let mut status = Status::new(code, self.message.clone());
             if let Some(peer) = self.peer.as_ref().and_then(|peer| peer.parse().ok()) {
                 status.metadata_mut().insert("sorcha-peer", peer);
+            }
+            if let Some(id) = self.first_transaction.as_ref().and_then(|id| id.to_string().parse().ok()) {
+                status.metadata_mut().insert("sorcha-first-transaction", id);
             }
             if self.is_in_use {
                 status
@@ -292,6 +301,10 @@ pub(crate) struct Problem<'a> {
     /// With status 421: the cursor has consumers at that peer. A client that cannot reach it should wait, and not take the cursor over.
     #[serde(rename = "inUse", skip_serializing_if = "std::ops::Not::not")]
     is_in_use: bool,
+    /// With status 422: the id of the transaction to which the idempotency key belongs.
+    #[serde(rename = "firstTransaction", skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    first_transaction: Option<String>,
 }
 
 impl ApiError {
@@ -310,6 +323,7 @@ impl ApiError {
             field: self.field,
             peer: self.peer.as_deref(),
             is_in_use: self.is_in_use,
+            first_transaction: self.first_transaction.as_ref().map(ToString::to_string),
         };
         serde_json::to_value(problem).expect("a problem has only text and numbers")
     }

@@ -77,19 +77,15 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
 
     public void Record(SubmissionState item, Submitted answer)
     {
-        if (answer.OtherRegister is { } other)
+        // A peer before 0.5.0 reports a reused key in an answer that looks like a success.
+        if (answer.OtherBody || answer.OtherRegister is not null)
         {
-            var reason = $"the key '{item.Key}' belongs to transaction {answer.Id} in the register '{other}': use another key for '{item.Register}'";
-            item.Error = new RefusedException(409, reason) { Field = "idempotencyKey" };
+            var owner = $"the idempotency key '{item.Key}' belongs to transaction {answer.Id}, which has another body or register";
+            item.Error = new RefusedException(422, $"{owner}: give each transaction its own key") { Field = "idempotencyKey" };
             item.MayBeStored = false;
             return;
         }
         var earlier = item.Receipt?.Id == answer.Id ? item.Receipt : null;
-        if (earlier is null && answer.OtherBody)
-        {
-            var owner = $"the key '{item.Key}' belongs to transaction {answer.Id}, which has another body";
-            connection.Endpoint.Warn($"{owner}, so this body was not published: give each transaction its own key");
-        }
         if (earlier is null && !string.IsNullOrEmpty(answer.Warning))
         {
             connection.Endpoint.Warn(answer.Warning);

@@ -260,19 +260,16 @@ class Publisher:
     def _accept(self, upload: Upload, answer: dict[str, Any]) -> None:
         if upload.result is not None:
             return
-        if (other := answer.get("otherRegister")) is not None:
-            owner = f"the key '{upload.key}' belongs to transaction {answer['id']} in the register '{other}'"
-            upload.fail(Refused(409, f"{owner}: use another key for '{upload.register}'", "key"))
+        # A peer before 0.5.0 reports a reused key in an answer that looks like a success.
+        if answer.get("otherBody") or answer.get("otherRegister") is not None:
+            owner = f"the idempotency key '{upload.key}' belongs to transaction {answer['id']}, which has another body or register"
+            upload.fail(Refused(422, f"{owner}: give each transaction its own key", "idempotencyKey"))
             return
         is_duplicate = answer.get("duplicate", False)
         if upload.pending is not None and upload.pending.id == answer["id"]:
             is_duplicate = upload.pending.duplicate
-        else:
-            if answer.get("otherBody"):
-                owner = f"the key '{upload.key}' belongs to transaction {answer['id']}, which has another body"
-                _log.warning("%s, so this body was not published: give each transaction its own key", owner)
-            if answer.get("warning"):
-                _log.warning("%s", answer["warning"])
+        elif answer.get("warning"):
+            _log.warning("%s", answer["warning"])
         receipt = Receipt(answer["id"], answer.get("private"), is_duplicate, answer.get("holders", 0))
         if not answer.get("pending"):
             upload.result = receipt

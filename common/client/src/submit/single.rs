@@ -97,16 +97,11 @@ pub(super) async fn submit_one(
     }
     let id = hex::encode(&submitted.id);
     let key = &args.idempotency_key;
-    if let Some(other) = &submitted.other_register {
+    // A peer before 0.5.0 reports a reused key in a response that looks like a success.
+    if submitted.other_body || submitted.other_register.is_some() {
         return Err(Failure::Refused(escape::text(&format!(
-            "nothing was submitted: the key '{key}' belongs to transaction {id} in the register '{other}'; use another key for '{register}'"
+            "the idempotency key '{key}' belongs to transaction {id}, which has another body or register: give each transaction its own key"
         ))));
-    }
-    if submitted.other_body {
-        console.warn(&format!(
-            "the key '{key}' belongs to transaction {id}, which has another body, so this body was not published: give each transaction \
-             its own key"
-        ));
     }
     if connector.output() == Format::Table {
         writeln!(console.out, "{id}")?;

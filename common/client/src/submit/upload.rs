@@ -17,7 +17,7 @@ use tonic::{Code, Request, Status, Streaming};
 use super::args::SubmitArgs;
 use super::call::{PART_BYTES, answer_timeout, check_copies};
 use super::records::{Record, RecordReader};
-use crate::client::{Client, PeerConnector};
+use crate::client::{Client, PeerConnector, is_key_reused};
 use crate::meter::Meter;
 use crate::reconnect::{Retries, StreamError, reword};
 
@@ -193,6 +193,7 @@ impl<'a> Upload<'a> {
                         "the peer ended the call without an answer",
                     )));
                 }
+                Some(Err(status)) if is_key_reused(&status) => return Err(describe_changed_line(line).into()),
                 Some(Err(status)) => return Err(name_line(StreamError::from_status(client, &status), line)),
             }
         }
@@ -221,10 +222,9 @@ impl<'a> Upload<'a> {
         if !answer.warning.is_empty() {
             self.warn_once(&answer.warning, console);
         }
+        // A peer before 0.5.0 reports a reused key in a response that looks like a success.
         if answer.other_body || answer.other_register.is_some() {
-            return Err(Failure::Failed(format!(
-                "line {line} was changed while the file was being submitted"
-            )));
+            return Err(describe_changed_line(line));
         }
         // The peer may have returned from a restart with an earlier version.
         if !record.headers.is_empty() && !answer.headers_accepted {
@@ -248,6 +248,11 @@ impl<'a> Upload<'a> {
             self.meter.suspend(|| console.warn(warning));
         }
     }
+}
+
+/// The failure for a line whose idempotency key the peer knows with another body.
+fn describe_changed_line(line: u64) -> Failure {
+    Failure::Failed(format!("line {line} was changed while the file was being submitted"))
 }
 
 /// Adds the number of the line to a refusal that another attempt would get too.

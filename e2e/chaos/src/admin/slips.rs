@@ -29,8 +29,7 @@ pub(super) fn mistype_retention(terminal: Terminal<'_>, at: Peer, register: Regi
     Ok(())
 }
 
-/// Submits three bodies with one key. A command that stores nothing must warn in the same register, and fail
-/// in another one.
+/// Submits three bodies with one key. A command that stores nothing must fail.
 pub(super) fn reuse_key(terminal: Terminal<'_>, at: Peer, register: Register) -> Result<()> {
     let key = format!("slip-{}", terminal.journal.now_ms());
     let mut first_id = None;
@@ -49,9 +48,8 @@ pub(super) fn reuse_key(terminal: Terminal<'_>, at: Peer, register: Register) ->
             None if first_id.is_none() => break,
             None => record_slip(terminal, at, began_ms, line, None),
             Some(_) if id == first_id => {
-                let has_warned = target == register && output.err.contains("another body");
-                let harm = (!has_warned).then(|| "reports success, but stores nothing".to_owned());
-                record_slip(terminal, at, began_ms, line, harm);
+                let harm = "reports success, but stores nothing".to_owned();
+                record_slip(terminal, at, began_ms, line, Some(harm));
             }
             // The first submission, or one after the peer has lost the key.
             Some(id) => {

@@ -26,7 +26,8 @@ fn a_retry_at_another_peer_returns_the_first_id_also_with_a_new_disk() -> anyhow
         let again = submit(&group, peer, "orders", "1001")?;
         ensure!(again["id"] == first["id"] && again["duplicate"] == true, "{peer}: {again}");
     }
-    ensure!(submit(&group, 1, "invoices", "1001")?["otherRegister"] == "orders");
+    let invoice = group.client(1)?.submit("/v1/transactions?register=invoices", "1001", b"an order")?.body;
+    ensure!(invoice["status"] == 422 && invoice["firstTransaction"] == first["id"], "{invoice}");
     ensure!(submit(&group, 1, "orders", "1002")?["duplicate"] == false);
     Ok(())
 }

@@ -2,10 +2,10 @@
 //! setting.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{SOON, get, submit, try_submit};
+use sorcha_e2e::client::{SOON, get, id_of, run_register_command, submit, try_submit};
 use sorcha_e2e::http_client::call_grpc;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::plain::{Answer, Connection};
+use sorcha_e2e::plain::{self, Answer, Connection};
 use sorcha_e2e::programs::ProgramOutput;
 use sorcha_e2e::programs_of_0_1_0;
 
@@ -58,20 +58,22 @@ fn a_submission_that_must_be_private_is_refused_under_any_other_label() -> anyho
 }
 
 #[test]
-fn the_answer_to_a_repeated_key_describes_the_first_transaction() -> anyhow::Result<()> {
+fn a_retry_succeeds_after_an_erasure_and_a_reused_key_is_refused() -> anyhow::Result<()> {
     let peer = &Solo::prepare("owner")?;
     let _running = peer.start()?;
+    post(peer, OPEN_ROUTE, "news", "open")?;
     create(peer, ORDERS, &[peer])?;
-    post(peer, OPEN_ROUTE, "orders", "open")?;
-    post(peer, OPEN_ROUTE, ORDERS, "private")?;
-    ensure_refused(&post(peer, PRIVATE_ROUTE, ORDERS, "open")?, 409, "open to every peer")?;
-    for (route, label, key) in
-        [(OPEN_ROUTE, ORDERS, "open"), (OPEN_ROUTE, "news", "private"), (PRIVATE_ROUTE, ORDERS, "private")]
-    {
-        let answer = post(peer, route, label, key)?;
-        ensure!(answer.code == 200 && answer.json()["private"] == (key == "private"), "{answer:?}");
+    let id = id_of(&post(peer, OPEN_ROUTE, ORDERS, "private")?.json())?;
+    run_register_command(peer, &["erase", ORDERS, &id, "--reason", "test", "--yes"])?;
+    for route in [OPEN_ROUTE, PRIVATE_ROUTE] {
+        let retry = post(peer, route, ORDERS, "private")?;
+        ensure!(retry.code == 200 && retry.json()["private"] == true, "{retry:?}");
+        ensure_refused(&post(peer, route, ORDERS, "open")?, 422, "in the register 'news'")?;
     }
-    Ok(())
+    ensure_refused(&post(peer, OPEN_ROUTE, "news", "private")?, 422, ORDERS)?;
+    let path = format!("{OPEN_ROUTE}?register={ORDERS}");
+    let changed = plain::request(&peer.api(), "POST", &path, Some("private"), b"next", SOON)?;
+    ensure_refused(&changed, 422, "another body")
 }
 
 #[test]

@@ -125,7 +125,7 @@ fn a_dry_run_shows_the_effect_and_changes_nothing() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_key_of_another_register_fails_and_one_of_another_body_warns() -> anyhow::Result<()> {
+fn a_key_of_another_register_or_body_is_refused() -> anyhow::Result<()> {
     let peer = Solo::prepare("shop")?;
     let _running = peer.start()?;
     let send = |register, text| {
@@ -134,8 +134,10 @@ fn a_key_of_another_register_fails_and_one_of_another_body_warns() -> anyhow::Re
     for _ in 0..2 {
         assert_eq!(send("orders", "tea")?.ok()?.err, "");
     }
-    ensure!(send("orders", "rum")?.ok()?.err.contains("has another body"));
-    let invoice = send("invoices", "tea")?;
-    ensure!(invoice.code == Some(4) && invoice.out.is_empty(), "{invoice:?}");
+    for (register, text) in [("orders", "rum"), ("invoices", "tea")] {
+        let refused = send(register, text)?;
+        ensure!(refused.code == Some(4) && refused.out.is_empty(), "{refused:?}");
+        ensure!(refused.err.contains("'1001' belongs to transaction"), "{refused:?}");
+    }
     Ok(())
 }

@@ -47,7 +47,7 @@ fn check_results_and_order(
     let last = orders.len() - 1;
     orders[0]["key"] = "first".into();
     orders[1]["private"] = true.into();
-    orders[last]["key"] = "first".into();
+    orders[last] = orders[0].clone();
     let mut results = submit_many(client, api, &json!({}), &orders)?;
     assert_eq!(results[last], json!({"id": results[0]["id"], "duplicate": true}));
     let refused = results.remove(1);

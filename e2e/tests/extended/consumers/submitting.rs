@@ -177,10 +177,10 @@ pub(crate) fn a_key_of_another_register_or_alphabet_is_refused(client: &Client) 
     let first = submit(client, &api, &json!({"key": "1001"}))?;
     let id = first["id"].as_str().with_context(|| first.to_string())?;
     let invoice = submit(client, &api, &json!({"register": "invoices", "key": "1001"}))?;
-    ensure!(invoice["status"] == 409 && contains(&invoice["message"], id), "{invoice}");
+    ensure!(invoice["status"] == 422 && contains(&invoice["message"], id), "{invoice}");
     assert_eq!(submit(client, &api, &json!({"key": "1001"}))?["id"], id);
     let changed = submit_body(client, &api, &json!({"key": "1001"}), b"another order")?;
-    ensure!(changed["id"] == id && contains(&changed["log"], "has another body"), "{changed}");
+    ensure!(changed["status"] == 422 && contains(&changed["message"], "has another body"), "{changed}");
     for key in ["订单-7", "two\nlines"] {
         let refused = submit(client, &api, &json!({"key": key}))?;
         ensure!(refused["status"] == 400 && contains(&refused["message"], "visible ASCII"), "{refused}");

@@ -13,6 +13,7 @@ use serde::Serialize;
 use sorcha_peer_core::event::Privacy;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_node::handle::SubmissionKey;
 use sorcha_proto::v1;
 use tokio::time::Instant;
 
@@ -21,7 +22,9 @@ use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::{AckLevel, HolderWaits};
 use crate::publish::body_budget::BufferedBody;
 use crate::publish::pipeline::Pipeline;
+use crate::publish::retry::{self, Comparison};
 use crate::publish::submit::{CompleteSubmission, DurableSubmission};
+use crate::store_reads::read_store;
 
 /// Messages that are submitted before the request waits for their holders. Well below `WAITING_MAX`.
 const ROUND_MAX: usize = 1_000;
@@ -78,6 +81,15 @@ impl BulkSummary {
     fn accepted(&self) -> u64 {
         self.stored + self.duplicates
     }
+
+    /// Adds to the error that ends a request how many of its messages are stored, if any are.
+    fn qualify(&self, error: ApiError) -> ApiError {
+        if self.accepted() == 0 {
+            return error;
+        }
+        let message = format!("only {} of the messages are stored: {error}", self.accepted());
+        ApiError { message, ..error }
+    }
 }
 
 /// Returns when all messages are durable. The caller has counted the first one against the application's
@@ -97,6 +109,7 @@ pub(crate) async fn submit_all(
         if round.is_empty() {
             return Ok(summary);
         }
+        check_keys(context, &destination, &round).await.map_err(|error| summary.qualify(error))?;
         context.access.charge_submissions((round.len() - counted) as u32);
         let outcomes = submit_round(context, holder_waits, &destination, round.clone()).await;
         let mut answers = Vec::new();
@@ -119,15 +132,44 @@ pub(crate) async fn submit_all(
             destination.level.wait = Duration::ZERO;
         }
         let Some(error) = refusal else { continue };
-        if summary.accepted() == 0 {
-            return Err(error);
-        }
-        if error.kind != ErrorKind::Busy || progressed_at.elapsed() > BUSY_WAIT_MAX {
-            let message = format!("only {} of the messages are stored: {error}", summary.accepted());
-            return Err(ApiError { message, ..error });
+        if summary.accepted() == 0 || error.kind != ErrorKind::Busy || progressed_at.elapsed() > BUSY_WAIT_MAX {
+            return Err(summary.qualify(error));
         }
         tokio::time::sleep(error.retry_after.unwrap_or_default()).await;
     }
+}
+
+/// Fails if a message reuses the key of another transaction. The pipeline would refuse only that message, and
+/// the sender would store the others a second time when it repeats the request with a new key.
+async fn check_keys(
+    context: &RequestContext,
+    destination: &Destination,
+    messages: &[Message],
+) -> Result<(), ApiError> {
+    let stored_key = |message: &Message| match context.access.submission_key(message.key.clone(), None) {
+        SubmissionKey::Local(key) => key,
+        SubmissionKey::Shared(key) => key.stored_key(),
+    };
+    let keyed = messages.iter().filter(|message| !message.key.is_empty());
+    let (keys, bodies): (Vec<String>, Vec<Bytes>) =
+        keyed.map(|message| (stored_key(message), message.body.clone())).unzip();
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let register = destination.register.clone();
+    let reuse = read_store(context.node.store(), move |store| {
+        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+        for (first, body) in store.find_idempotency_keys(&keys)?.into_iter().zip(bodies) {
+            if let Some(first) = first
+                && let Comparison::Reuse(reuse) = retry::compare(store, first, &register, body)?
+            {
+                return Ok(Some(reuse));
+            }
+        }
+        Ok(None)
+    });
+    let advice = "give each request its own Idempotency-Key or none, and each CloudEvent its own id";
+    reuse.await?.map_or(Ok(()), |reuse| Err(reuse.refuse("the idempotency key of a message", advice)))
 }
 
 async fn submit_round(

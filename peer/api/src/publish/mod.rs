@@ -5,4 +5,5 @@ pub(crate) mod body_budget;
 pub(crate) mod bulk;
 pub(crate) mod holders;
 pub(crate) mod pipeline;
+mod retry;
 pub(crate) mod submit;

@@ -7,26 +7,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
-use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::{Headers, HeadersError};
-use sorcha_peer_core::register::StoredAs;
-use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_node::handle::{NewSubmission, NodeHandle, SubmissionSeries};
 use sorcha_peer_node::registers::ShutOut;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
+use sorcha_text::excerpt;
 
 use crate::auth::quota::{Reservation, Resource};
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::{AckLevel, HolderWaits};
 use crate::publish::body_budget::BufferedBody;
+use crate::publish::retry::{self, Comparison};
 use crate::registers::{label_warnings, warnings};
 use crate::shares::HeldShare;
 use crate::store_reads::read_store;
@@ -38,6 +36,9 @@ const STRANDED: &str = "the transaction is dated in the future, so other peers h
 /// The warning of a submission while the linked peers show that this peer's clock is ahead.
 const DATED_AHEAD: &str = "this peer's clock is ahead, so the transaction stays on this disk alone until its date: correct the clock now";
 
+/// The warning of a duplicate whose first transaction is gone.
+const NOT_COMPARED: &str = "retention has deleted the first transaction of this idempotency key, so the peer takes the submission for a retry: if it is a new transaction, use a new key";
+
 /// A transaction that is durable at this peer, and whose submission is not answered yet.
 #[derive(Debug)]
 pub(crate) struct DurableSubmission {
@@ -45,10 +46,6 @@ pub(crate) struct DurableSubmission {
     /// The date of the transaction, also of a duplicate; 0 if it is unknown.
     dated_unix_ms: u64,
     warning: Option<String>,
-    /// Of a duplicate: the register of the earlier transaction, if that is another one.
-    other_register: Option<String>,
-    /// Of a duplicate in the same register: the earlier transaction has another body.
-    has_other_body: bool,
     has_headers: bool,
     level: AckLevel,
     /// One of the `WAITING_MAX` permits to wait for holders; `None` for the level `local`.
@@ -88,7 +85,6 @@ impl DurableSubmission {
         .collect();
         let private = Some(is_private);
         let warning = warnings.join("; ");
-        let other_register = self.other_register;
         let response = v1::SubmitResponse {
             id,
             duplicate,
@@ -97,10 +93,9 @@ impl DurableSubmission {
             pending,
             private,
             warning,
-            other_register,
-            other_body: self.has_other_body,
             outside: outside.map(|domain| domain.as_str().to_owned()),
             headers_accepted: self.has_headers,
+            ..v1::SubmitResponse::default()
         };
         SubmissionAnswer { response, is_stranded }
     }
@@ -178,7 +173,7 @@ pub(crate) async fn accept(
         ApiError::new(ErrorKind::Busy, message)
     })?;
     // The keys of different applications must not collide.
-    let key = access.submission_key(idempotency_key, submitted);
+    let key = access.submission_key(idempotency_key.clone(), submitted);
     let has_headers = !headers.encoded().is_empty();
     let new = NewSubmission {
         register: register.clone(),
@@ -201,21 +196,30 @@ pub(crate) async fn accept(
         refused => refused,
     })?;
     let mut warning = None;
-    let mut other_register = None;
-    let mut has_other_body = false;
     let mut dated_unix_ms = accepted.published_unix_ms;
     if accepted.duplicate {
-        if let Some(first) = read_header(node, accepted.id).await {
-            dated_unix_ms = first.published.as_unix_ms();
-            has_other_body = first.register == register && is_other_body(&first, body.bytes.clone()).await;
-            other_register = (first.register != register).then_some(first.register);
+        let first = accepted.id;
+        let register = register.clone();
+        let body = body.bytes.clone();
+        match read_store(node.store(), move |store| retry::compare(store, first, &register, body)).await? {
+            Comparison::Retry(header) => {
+                dated_unix_ms = header.published.as_unix_ms();
+                accepted.is_private = header.private.is_some();
+            }
+            Comparison::Expired => warning = Some(NOT_COMPARED.to_owned()),
+            Comparison::Reuse(reuse) => {
+                let key = format!("the idempotency key '{}'", excerpt(&idempotency_key));
+                return Err(reuse.refuse(&key, "give each transaction its own key"));
+            }
         }
-        accepted.is_private = is_duplicate_private(node, accepted, privacy).await?;
+        if privacy == Privacy::Required && !accepted.is_private {
+            return Err(refuse_open_duplicate(first));
+        }
     } else if !accepted.is_private {
         warning = label_warnings::for_submission(context, &register);
         remember_open_label(node, &register).await;
     }
-    if let Some(domain) = level.outside.filter(|_| accepted.is_private && other_register.is_none())
+    if let Some(domain) = level.outside.filter(|_| accepted.is_private)
         && node.registers().is_confined(register.clone(), domain).await.unwrap_or(false)
     {
         let name = domain.as_str();
@@ -245,8 +249,6 @@ pub(crate) async fn accept(
         accepted,
         dated_unix_ms,
         warning,
-        other_register,
-        has_other_body,
         has_headers,
         level,
         _wait_slot: wait_slot,
@@ -254,42 +256,12 @@ pub(crate) async fn accept(
     })
 }
 
-/// The header of a transaction; `None` if retention has removed it or it cannot be read.
-async fn read_header(node: &NodeHandle, id: TxId) -> Option<Header> {
-    let stored = read_store(node.store(), move |store| store.transaction(&id)).await.ok()??;
-    Some(stored.envelope.header().clone())
-}
-
-/// Whether `body` differs from the body of the transaction with this header.
-async fn is_other_body(header: &Header, body: Bytes) -> bool {
-    if header.body_bytes != body.len() as u64 {
-        return true;
-    }
-    let root = tokio::task::spawn_blocking(move || Body::new(body).root()).await;
-    root.is_ok_and(|root| root != header.body_root)
-}
-
-/// Whether the earlier transaction of an idempotency key is private. Fails if it is open although the caller
-/// requires privacy.
-async fn is_duplicate_private(
-    node: &NodeHandle,
-    accepted: Accepted,
-    privacy: Privacy,
-) -> Result<bool, ApiError> {
-    let Accepted { id, is_private, .. } = accepted;
-    let is_private = match read_store(node.store(), move |store| store.presence(&[id])).await?.pop() {
-        Some(StoredAs::Open) => false,
-        Some(StoredAs::Private(_)) => true,
-        // Retention has removed it. A retry names the same register as the first attempt.
-        Some(StoredAs::Absent) | None => is_private,
-    };
-    if is_private || privacy == Privacy::Optional {
-        return Ok(is_private);
-    }
+/// The error for a private submission whose first attempt was published before the name became private.
+fn refuse_open_duplicate(id: TxId) -> ApiError {
     let message = format!(
         "the idempotency key belongs to transaction {id}, which is open to every peer: use another key for a private one"
     );
-    Err(ApiError { field: Some("idempotencyKey"), ..ApiError::new(ErrorKind::Conflict, message) })
+    ApiError { field: Some("idempotencyKey"), ..ApiError::new(ErrorKind::Conflict, message) }
 }
 
 /// Saves the name (label) of a new open register, so that after a restart the peer accepts it before it has

@@ -120,6 +120,7 @@ const fn error_description(code: u16) -> &'static str {
         408 => "No part of the body arrived for too long",
         413 => "The body is longer than `limits.bodyBytesMax`, or a list of submissions is longer than 4 MiB",
         415 => "The body has an encoding other than gzip, or a format of CloudEvents other than JSON",
+        422 => "The idempotency key belongs to `firstTransaction`, which has another body or register",
         429 => "Too many requests are in progress; retry after `Retry-After`",
         507 => "The state directory is full; nothing was stored",
         _ => "The peer cannot do this now; retry after `Retry-After`",

@@ -81,7 +81,7 @@ async fn a_cloud_event_keeps_its_attributes_and_is_stored_once_in_whichever_mode
     });
     assert_eq!(stored(&peer).await, [("tea".to_owned(), headers)]);
 
-    let same = event("1", &json!({}));
+    let same = event("1", &json!({ "data": "tea", "datacontenttype": "text/plain" }));
     assert_eq!(counts(&post(&peer, &binary, "tea").await), (200, 0, 1));
     assert_eq!(counts(&post(&peer, &[STRUCTURED], same.to_string()).await), (200, 0, 1));
     let other_source = event("1", &json!({ "source": "/shop" }));
@@ -184,6 +184,26 @@ async fn json_lines_are_read_as_windows_saves_them_and_a_key_covers_each_line() 
     assert_eq!(counts(&post(&peer, &headers, text).await), (200, 0, 3));
     let json = json!({ "content-type": "application/json" });
     assert_eq!(stored(&peer).await, ["{\"a\": \"ö\"}", "1", "1"].map(|body| (body.to_owned(), json.clone())));
+}
+
+#[tokio::test]
+async fn a_request_that_reuses_a_key_for_other_content_stores_nothing() {
+    let peer = TestPeer::start().await;
+    let lines = [LINES, ("Idempotency-Key", "sensors")];
+    let opaque = [("Idempotency-Key", "sensors")];
+    let sale = |id: &str, data: u8| event(id, &json!({ "data": data }));
+    let events = [json!([sale("1", 1)]).to_string(), json!([sale("2", 2), sale("1", 3)]).to_string()];
+    for (headers, first, second) in [
+        (&lines[..], "1\n2\n", "1\n4\n5\n"),
+        (&opaque[..], "tea", "rum"),
+        (&[BATCH][..], events[0].as_str(), events[1].as_str()),
+    ] {
+        let last = post(&peer, headers, first.to_owned()).await.json();
+        let refused = post(&peer, headers, second.to_owned()).await;
+        assert_eq!(refused.code, 422, "{}", refused.text());
+        assert_eq!(refused.json()["firstTransaction"], last["id"]);
+    }
+    assert_eq!(*peer.store.head().borrow(), 4);
 }
 
 #[tokio::test]

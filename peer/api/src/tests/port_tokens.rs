@@ -260,7 +260,7 @@ async fn an_unavailable_peer_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn a_key_is_shared_as_its_keyed_hash_and_a_duplicate_names_another_register() {
+async fn a_key_is_shared_as_its_keyed_hash_and_refused_in_another_register() {
     let failover = "failover: {keyFile: failover.key, peers: {'test-peers-{ordinal}': 'p{ordinal}:7453'}}";
     let port = PeerWithPort::start_on(|_| {}, |it| it.swap_files(&format!("{APPLICATIONS}{failover}"))).await;
     let shop = port.shop_token();
@@ -268,12 +268,12 @@ async fn a_key_is_shared_as_its_keyed_hash_and_a_duplicate_names_another_registe
     let mut connection = port.rest().await;
     let first = connection.call(&shop, Method::POST, ORDERS, &key).await.json();
     let again = connection.call(&shop, Method::POST, ORDERS, &key).await.json();
-    assert_eq!((&again["id"], &again["otherRegister"]), (&first["id"], &json!(null)), "{again}");
+    assert_eq!(again["id"], first["id"], "{again}");
     let invoice =
         connection.call(&shop, Method::POST, "/v1/transactions?register=invoices", &key).await.json();
-    assert_eq!((&invoice["id"], &invoice["otherRegister"]), (&first["id"], &json!("orders")), "{invoice}");
+    assert_eq!((&invoice["status"], &invoice["firstTransaction"]), (&json!(422), &first["id"]), "{invoice}");
     assert_eq!(connection.call("payroll", Method::POST, ORDERS, &key).await.code, 201, "another application");
-    assert_eq!(port.metric("application_duplicates_total{application=\"shop\"}").await, Some(2.0));
+    assert_eq!(port.metric("application_duplicates_total{application=\"shop\"}").await, Some(1.0));
 
     // printf shop:1001 | openssl dgst -sha256 -hmac 0123456789abcdef0123456789abcdef
     let hash = hex::decode("f64fc3366fe7e41dd205678882a93210").expect("digits").try_into().expect("16 bytes");

@@ -52,11 +52,32 @@ async fn a_retry_with_the_same_key_answers_with_the_first_id() {
     assert_eq!((first.code, again.code), (StatusCode::CREATED, StatusCode::OK));
     assert_eq!(first.json()["id"], again.json()["id"]);
     assert_eq!(again.json()["duplicate"], true);
-    assert!(again.json()["otherBody"].is_null());
-    for body in ["b", "longer"] {
-        let changed = http(Method::POST, &peer.api, "/v1/transactions", &headers, body).await;
-        assert_eq!(changed.json()["otherBody"], true, "{body}");
+}
+
+#[tokio::test]
+async fn a_key_with_another_body_or_register_is_refused_with_the_first_id() {
+    let peer = TestPeer::start().await;
+    let headers = [("Idempotency-Key", "4711")];
+    let first = http(Method::POST, &peer.api, "/v1/transactions?register=orders", &headers, "a").await.json();
+    for (register, body, cause) in
+        [("orders", "b", "another body"), ("orders", "longer", "another body"), ("invoices", "a", "'orders'")]
+    {
+        let path = format!("/v1/transactions?register={register}");
+        let refused = http(Method::POST, &peer.api, &path, &headers, body).await;
+        assert!(refused.code == 422 && refused.text().contains(cause), "{}", refused.text());
+        assert_eq!(refused.json()["firstTransaction"], first["id"]);
+
+        let request = sorcha_proto::v1::SubmitRequest {
+            register: register.to_owned(),
+            body: body.into(),
+            idempotency_key: "4711".to_owned(),
+            ..Default::default()
+        };
+        let status = peer.client().await.submit(request).await.expect_err("refused");
+        let id = status.metadata().get("sorcha-first-transaction").and_then(|id| id.to_str().ok());
+        assert_eq!((status.code(), id), (tonic::Code::FailedPrecondition, first["id"].as_str()));
     }
+    assert_eq!(*peer.store.head().borrow(), 1);
 }
 
 #[tokio::test]

@@ -51,10 +51,11 @@ async fn a_final_refusal_affects_only_its_own_submission() {
         json!({ "body": "", "headers": { "a b": "" } }),
         json!({ "body": "", "register": "orders", "private": true }),
         json!({ "body": "YQ==", "key": "first" }),
+        json!({ "body": "Yg==", "key": "first" }),
         json!({ "body": "", "headers": null }),
     ];
     let response = post(&peer, "", &submissions).await;
-    assert_eq!(statuses(&response), [201, 400, 400, 400, 409, 200, 201]);
+    assert_eq!(statuses(&response), [201, 400, 400, 400, 409, 200, 422, 201]);
     assert_eq!(column(&response.json()["results"], "field")[1..5], ["body", "key", "header", "register"]);
     let page = get(&peer.api, "/v1/transactions").await.json();
     assert_eq!(column(&page["transactions"], "headers"), [json!({ "a": "1" }), Value::Null]);

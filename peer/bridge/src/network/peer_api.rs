@@ -12,6 +12,7 @@ use futures::stream;
 use serde::Serialize;
 use sorcha_client::Client;
 use sorcha_config::API_DEFAULT;
+use sorcha_client::client::is_key_reused;
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{
@@ -115,7 +116,7 @@ impl PeerApi {
     /// Publishes a body. With `is_private` the peer refuses a label that is no private register.
     ///
     /// The answer says whether the idempotency key was used before, in which case the peer drops the body. An
-    /// empty key turns that off.
+    /// empty key turns that off. A key names an event, whose body may differ between attempts.
     pub(crate) async fn publish(
         &self,
         label: &str,
@@ -180,6 +181,9 @@ impl PeerApi {
                     if status.code() == Code::ResourceExhausted && began.elapsed() < BUSY_WAIT_MAX =>
                 {
                     tokio::time::sleep(BUSY_PAUSE).await;
+                }
+                Err(status) if is_key_reused(&status) => {
+                    return Ok(SubmitResponse { duplicate: true, ..SubmitResponse::default() });
                 }
                 answer => return answer?.ok_or(PeerError::Ended),
             }

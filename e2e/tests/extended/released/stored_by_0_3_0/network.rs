@@ -91,7 +91,7 @@ fn each_store_opens_whole() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Repeats each idempotency key, at the port for applications if one is given.
+/// Reuses each idempotency key for another body, at the port for applications if one is given.
 fn check_keys(peer: &Solo, port: Option<&Rest>, transactions: &Value, keys: &Value) -> anyhow::Result<()> {
     for (key, index) in keys.as_object().context("transactions by key")? {
         let transaction = look_up(transactions, index);
@@ -100,7 +100,7 @@ fn check_keys(peer: &Solo, port: Option<&Rest>, transactions: &Value, keys: &Val
             Some(port) => port.submit(&path, key, b"again")?.body,
             None => plain::request(&peer.api(), "POST", &path, Some(key), b"again", SOON)?.json(),
         };
-        assert_includes(&answer, &json!({ "id": transaction["id"], "duplicate": true }), key);
+        assert_includes(&answer, &json!({ "status": 422, "firstTransaction": transaction["id"] }), key);
     }
     Ok(())
 }

@@ -44,7 +44,7 @@ pub(super) fn routes() -> Vec<Route> {
             .binary_body()
             .schema::<BulkSummary>()
             .parameters(&[REGISTER, ACK, WAIT, HEADER, PRIVATE, IDEMPOTENCY_KEY, TIME])
-            .errors(&[408, 409, 413, 415, 429, 507])
+            .errors(&[408, 409, 413, 415, 422, 429, 507])
             .example("curl --header 'Content-Type: application/x-ndjson' --data-binary @FILE 'http://HOST/v1/ingest?register=R'"),
     ]
 }

@@ -50,13 +50,13 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::post("/v1/transactions", "submit", Permission::Application, submit_any)
             .summary("Submit a transaction")
-            .description("The body of the request becomes the body of the transaction. The response comes when the transaction is durable at this peer, which then sends it to all others. With `ack=N` the response comes when N other peers hold it durably too, or after `wait` with status 202; the transaction is accepted in both cases. A retry with the same Idempotency-Key within `retention.idempotencyKeys`, by default 24 h, returns 200 and the id of the first transaction, with `otherRegister` if that is in another register.")
+            .description("The body of the request becomes the body of the transaction. The response comes when the transaction is durable at this peer, which then sends it to all others. With `ack=N` the response comes when N other peers hold it durably too, or after `wait` with status 202; the transaction is accepted in both cases. A retry with the same Idempotency-Key within `retention.idempotencyKeys`, by default 24 h, returns 200 and the id of the first transaction. The same key with another body or register is refused with 422.")
             .responds(201, JSON)
             .also_responds(OTHER_SUCCESSES)
             .binary_body()
             .schema::<v1::SubmitResponse>()
             .parameters(SUBMISSION)
-            .errors(&[408, 409, 413, 429, 507])
+            .errors(&[408, 409, 413, 422, 429, 507])
             .example("curl --data-binary @FILE 'http://HOST/v1/transactions?register=R'"),
         Route::post("/v1/private-transactions", "submitPrivate", Permission::Application, submit_private)
             .summary("Submit a transaction only if the register is private")
@@ -66,7 +66,7 @@ pub(super) fn routes() -> Vec<Route> {
             .binary_body()
             .schema::<v1::SubmitResponse>()
             .parameters(SUBMISSION)
-            .errors(&[408, 409, 413, 429, 507])
+            .errors(&[408, 409, 413, 422, 429, 507])
             .example("curl --data-binary @FILE 'http://HOST/v1/private-transactions?register=example.org/orders'"),
     ]
 }
