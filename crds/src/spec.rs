@@ -153,9 +153,9 @@ pub struct SorchaPeerNetworkSpec {
     #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
     pub hold: Option<Vec<String>>,
 
-    /// The names of open registers. You normally do not need to list them. List an open register if its name has the form
-    /// `<trust domain>/<name>`, because peers would otherwise treat it as private. If you set `onlyListedRegisters`, list every open
-    /// register that applications submit to. Changing this field restarts all peers. Limits: at most 256 entries. Default: none.
+    /// Open registers that the peers always accept submissions to. You must list an open register that has the short name of a private
+    /// register, or whose name has the form `<trust domain>/<name>`. If you set `onlyListedRegisters`, list every open register that
+    /// applications submit to. Changing this field restarts all peers. Limits: at most 256 entries. Default: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
     pub open_registers: Vec<String>,

@@ -80,6 +80,17 @@ pub fn run_register_command(peer: &Solo, args: &[&str]) -> anyhow::Result<String
     Ok(peer.cli(&[&["register"], args].concat())?.ok()?.text())
 }
 
+/// Creates an open register, which peers that belong to a private register need before its first transaction.
+/// Releases before 0.5.0 lack the method, and need no creation.
+pub fn create_open(peers: &[&Solo], name: &str) -> anyhow::Result<()> {
+    let body = serde_json::json!({ "name": name }).to_string();
+    for peer in peers {
+        let answer = plain::request(&peer.api(), "POST", "/v1/open-registers", None, body.as_bytes(), SOON)?;
+        ensure!(matches!(answer.code, 204 | 404 | 405), "{name} at {}: {answer:?}", peer.uri());
+    }
+    Ok(())
+}
+
 /// The sum of all series of a metric.
 pub fn metric_sum(peer: &Solo, name: &str) -> anyhow::Result<u64> {
     let text = plain::request(&peer.admin(), "GET", "/metrics", None, &[], SOON)?.body;

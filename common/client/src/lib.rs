@@ -22,6 +22,7 @@ pub mod links;
 pub mod members;
 mod meter;
 pub mod name_hints;
+pub mod open_registers;
 pub mod outbox;
 mod outbox_files;
 pub mod participation;

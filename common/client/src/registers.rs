@@ -21,6 +21,7 @@ use crate::client::{Client, PeerConnector};
 use crate::erasures::{self, EraseArgs};
 use crate::ids::TypedId;
 use crate::name_hints::{explain_refusal, warn_of_partial_names};
+use crate::open_registers::{self, CreateOpenArgs};
 use crate::participation::{self, ParticipationVerb};
 use crate::register_effects::{confirm_change, list_added_peers};
 pub use crate::register_list::{LIST_BYTES_MAX, ListArgs};
@@ -52,6 +53,9 @@ pub enum RegisterVerb {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
+    /// Create an open register, which every peer can read. This is needed only on a peer that belongs to a
+    /// private register
+    CreateOpen(CreateOpenArgs),
     /// Add members to a private register. New members receive all its transactions, including earlier ones
     Add {
         /// Name of the register
@@ -153,7 +157,7 @@ impl RegisterVerb {
     /// The name of the private register that must exist, as it was typed.
     fn register(&self) -> Option<&str> {
         match self {
-            Self::Create { .. } => None,
+            Self::Create { .. } | Self::CreateOpen(_) => None,
             Self::Add { name, .. }
             | Self::Remove { name, .. }
             | Self::Set { name, .. }
@@ -240,6 +244,10 @@ async fn run(
             async || ca.as_deref().map(sorcha_pki::files::read_authority).transpose().map_err(Failure::usage);
         return erasures::erase(connector, args, authority, console).await;
     }
+    if let RegisterVerb::CreateOpen(args) = &verb {
+        open_registers::create(connector, args).await?;
+        return open_registers::print_created(args, connector.output(), console);
+    }
     if let RegisterVerb::Participation(verb) = &verb {
         return participation::run(connector, verb, console).await;
     }
@@ -251,7 +259,7 @@ async fn run(
             Change::Recover(RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force }),
             confirm,
         ),
-        RegisterVerb::Erase { .. } | RegisterVerb::Participation(_) => unreachable!("handled above"),
+        RegisterVerb::CreateOpen(_) | RegisterVerb::Erase { .. } | RegisterVerb::Participation(_) => unreachable!("handled above"),
         RegisterVerb::Read(verb) => return read_with(&client, connector.output(), &verb, console).await,
         RegisterVerb::Create { name, members, writers, owners, retention_age, confirm } => {
             let request = CreateRegisterRequest {
@@ -300,13 +308,8 @@ async fn run(
     }
     if is_new {
         let name = escape::text(&register.name);
-        let short = name.split_once('/').map_or("", |(_, short)| short);
         let submit = console.verb(&connector.options(), &format!("submit --private --register {name}"));
         writeln!(console.out, "\nSubmit with the full name: {submit}")?;
-        writeln!(
-            console.out,
-            "The label '{short}' alone stays an open register, which every peer can read."
-        )?;
     }
     Ok(())
 }

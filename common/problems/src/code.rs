@@ -100,7 +100,6 @@ codes! {
     RegisterNotShared,        Warning,  60,  0, "The members of a private register do not all exchange its transactions.";
     RegisterConflict,         Warning,   0,  0, "The name or the ownership of a private register is in dispute.";
     RegisterChangeBlocked,    Warning,  60,  0, "The members of a private register cannot be changed, or a change does not finish.";
-    RegisterNameOpen,         Warning,   0,  0, "A program publishes to an open register that has the short name of a private one.";
     BackupFails,              Warning,   0,  0, "A backup fails or is overdue.";
     BackupNotWhole,           Warning,   0,  0, "A backup or a restore lacks data, or a backup holds data that it should not.";
     LocalProblem,             Warning,   0,  0, "A peer has a problem that it shows only to its own administrator.";

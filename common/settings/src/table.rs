@@ -266,9 +266,9 @@ section! {
         /// none. The peer refuses submissions and subscriptions for any other open register. This setting
         /// does not affect private registers.
         hold: Vec<String> = with_default("registers.hold", register_labels_or_all(), "*"),
-        /// Names of registers that are intentionally open. List an open register here if its name looks like
-        /// that of a private register, such as `example.org/news`. Otherwise, the peer may treat the name as
-        /// a mistyped private register and refuse the submission.
+        /// Open registers that this peer always accepts submissions to. You must list an open register that
+        /// has the short name of a private register, or whose name begins with a trust domain, such as
+        /// `example.org/news`.
         open: Vec<String> = with_default("registers.open", register_labels(), ""),
         /// Accept submissions only to private registers and to the open registers in `registers.open`.
         only_listed: bool = with_default("registers.onlyListed", boolean(), "false"),

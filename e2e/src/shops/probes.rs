@@ -63,9 +63,19 @@ pub fn await_connected(tills: &[Office]) -> anyhow::Result<()> {
     })
 }
 
-/// Creates [`PRIVATE_REGISTER`], and waits until a first order in it has reached the member.
+/// Creates [`OPEN_REGISTER`] at one peer. Releases before 0.5.0 lack the method, and need no creation.
+pub fn create_open_register(machine: &Office) -> anyhow::Result<()> {
+    let body = serde_json::json!({ "name": OPEN_REGISTER }).to_string();
+    let answer = connect(machine)?.send("POST", "/v1/open-registers", "", body.as_bytes())?;
+    ensure!(matches!(answer.code, 204 | 404 | 405), "{}: {answer:?}", machine.name);
+    Ok(())
+}
+
+/// Creates [`PRIVATE_REGISTER`], and waits until a first order in it has reached the member. Both peers also
+/// get [`OPEN_REGISTER`].
 pub fn create_private_register(owner: &Office, member: &Office) -> anyhow::Result<()> {
     wait::until("the owner knows the member", SOON, || find_peer(owner, member).ok())?;
+    [owner, member].into_iter().try_for_each(create_open_register)?;
     owner.cli(&["register", "create", "orders", "--members", &member.name])?.ok()?;
     deliver_order(owner, [member], PRIVATE_REGISTER, SOON).map(drop)
 }

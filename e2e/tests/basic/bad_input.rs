@@ -189,6 +189,7 @@ fn a_disk_that_another_program_has_filled_is_freed_without_more_room() -> anyhow
         );
     };
     let running = solo.start()?;
+    solo.cli(&["register", "create-open", "load"])?.ok()?;
     solo.cli(&["register", "create", "scans"])?.ok()?;
     let name = solo.cli(&["register", "show", "scans", "-o", "json"])?.ok()?.json()?["name"].clone();
     let body = vec![7; 400_000];

@@ -57,6 +57,7 @@ fn only_the_members_of_the_manifest_get_a_register() -> anyhow::Result<()> {
     assert!(order(&network, "office-2", "after its removal").is_err());
 
     // An open transaction that is published later arrives, and the private one has not.
+    network.cli("office-0", &["register", "create-open", ""])?.ok()?;
     let open = network.submit("office-0", "open")?;
     for (peer, private) in [("office-2", &second), ("peers-0", &first), ("peers-0", &second)] {
         await_stored(&network, peer, &open)?;

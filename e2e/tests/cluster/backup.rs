@@ -96,6 +96,7 @@ fn back_up(network: &ClusterNetwork, server: &S3Server) -> anyhow::Result<Lost> 
     figure(TEST, &format!("with a wrong key: {message}"))?;
     apply_credentials(network, server, s3::SECRET_KEY)?;
 
+    plugin(network, &["register", "create-open", ""])?;
     let peers = network.peers(3);
     let mut ids = Vec::new();
     for number in 0..SUBMITTED {

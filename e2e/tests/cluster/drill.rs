@@ -77,6 +77,7 @@ fn spec_with(shop: &Shop<'_>, replicas: u32) -> Value {
     let mut spec = spec();
     spec["replicas"] = replicas.into();
     spec["applications"] = json!([shop.application(&["orders"])]);
+    spec["openRegisters"] = json!(["orders"]);
     spec["backup"]["keySecret"] = "backup-key".into();
     spec
 }

@@ -48,6 +48,7 @@ impl Disaster {
         self.network.apply(&json!({
             "replicas": 2,
             "storage": {"className": name},
+            "openRegisters": ["orders"],
             "registers": [{"name": "customers", "members": [format!("{name}-peers-*")]}],
         }))?;
         self.network.await_ready()?;
@@ -149,6 +150,7 @@ fn a_recreated_network_returns_to_its_old_volumes_despite_an_interruption() -> a
         "-p",
         r#"{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}"#,
     ])?;
+    plugin(network, &["register", "create-open", ""])?;
     network.submit("recreated-peers-0", "after the loss")?;
     let new_authority = network.kubectl(&["get", "secret", "recreated-ca", "-o", "jsonpath={.data}"])?;
     let refusal = disaster.recover("-f ca.json --yes", 4)?;

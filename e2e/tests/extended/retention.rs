@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde_json::Value;
 use sorcha_e2e::client::{
-    SOON, await_answer, await_answer_within, await_register, get, items, run_register_command, submit, text,
+    create_open, SOON, await_answer, await_answer_within, await_register, get, items, run_register_command, submit, text,
 };
 use sorcha_e2e::peers::{await_linked, bootstrap, configure, network, start_linked};
 
@@ -29,6 +29,7 @@ fn a_peer_that_missed_the_last_transactions_warns_until_it_restarts_and_a_newcom
     let [origin, holder, away] = &network(["origin", "holder", "away"])?;
     configure(&[origin, holder, away], RETENTION)?;
     let [_origin_runs, _holder_runs, away_runs] = start_linked([origin, holder, away])?;
+    create_open(&[origin], OPEN)?;
     run_register_command(
         origin,
         &["create", "orders", "--members", "holder,away", "--retention-age", "60s"],

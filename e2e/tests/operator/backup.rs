@@ -166,6 +166,7 @@ fn back_up(space: &Space<'_>, spec: &Value, server: &S3Server) -> anyhow::Result
         let output = cli(space, SOURCE, &["submit", "--private", "--register", ORDERS, "--text", text])?;
         anyhow::Ok(output.ok()?.text().trim().to_owned())
     };
+    programs::run(&mut plugin::command(space, &["register", "create-open", ""]))?.ok()?;
     let ids = [submit(space, SOURCE, "open")?, submit_private("kept")?, submit_private("erased")?];
     await_all_held(space, "a-peers-1", &ids)?;
     ensure!(read_on(space, &["--count", "1"])?.contains("open"));

@@ -32,6 +32,7 @@ fn write_history(space: &Space<'_>, delivery: &str) -> anyhow::Result<History> {
     let private =
         ["submit", "--private", "--register", "sorcha.local/customers", "--text", "Ann", "--ack", "1"];
     let private = cli(space, "a-peers-1", &private)?.ok()?.text().trim().to_owned();
+    cli(space, "a-peers-0", &["register", "create-open", ""])?.ok()?;
     let ids = vec![submit(space, "a-peers-0", "order")?, private];
     let root = read_root(space)?;
     let file = directory(space).join("old.crt");

@@ -1,5 +1,5 @@
-//! `register`: shows, leaves and rejoins private registers, and erases bodies in those that the operator
-//! declares.
+//! `register`: shows, leaves and rejoins private registers, erases bodies in those that the operator
+//! declares, and creates open registers.
 
 use clap::Subcommand;
 use k8s_openapi::api::core::v1::Secret;
@@ -7,6 +7,7 @@ use kube::{Api, ResourceExt as _};
 use sorcha_cli::{Console, Failure};
 use sorcha_client::erasures::{self, EraseArgs};
 use sorcha_client::name_hints::explain_refusal;
+use sorcha_client::open_registers::{self, CreateOpenArgs};
 use sorcha_client::participation::{self, ParticipationVerb};
 use sorcha_client::registers::{self, RegisterReadVerb};
 use sorcha_operator_plan::names;
@@ -21,6 +22,9 @@ pub(super) enum RegisterVerb {
     /// The subcommands that change nothing.
     #[command(flatten)]
     Read(RegisterReadVerb),
+    /// Create an open register, which every peer can read, on all peers of the network. This is needed only if
+    /// the peers belong to a private register
+    CreateOpen(CreateOpenArgs),
     /// Permanently erase the bodies of transactions at all members of a private register. You need permission
     /// to read the Secret `NETWORK-ca`, where NETWORK is the name of your network
     Erase(EraseArgs),
@@ -35,6 +39,7 @@ pub(super) async fn run(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let peer = match verb {
+        RegisterVerb::CreateOpen(args) => return create_open(cluster, args, console).await,
         RegisterVerb::Participation(ParticipationVerb::Leave { name, .. }) => {
             cluster.required_peer(&format!("register leave {name}")).await?
         }
@@ -44,11 +49,13 @@ pub(super) async fn run(
         RegisterVerb::Read(_) | RegisterVerb::Erase(_) => cluster.selected_peer().await?,
     };
     let name = match verb {
+        RegisterVerb::CreateOpen(_) => None,
         RegisterVerb::Participation(verb) => Some(verb.register()),
         RegisterVerb::Read(verb) => verb.register(),
         RegisterVerb::Erase(args) => Some(args.register.as_str()),
     };
     let result = match verb {
+        RegisterVerb::CreateOpen(_) => unreachable!("handled above"),
         RegisterVerb::Participation(verb) => participation::run(&peer, verb, console).await,
         RegisterVerb::Read(verb) => registers::read(&peer, verb, console).await,
         RegisterVerb::Erase(args) => {
@@ -56,6 +63,16 @@ pub(super) async fn run(
         }
     };
     explain_refusal(&peer, name, result, console).await
+}
+
+/// Creates the register on every peer, because an application may submit its first transaction to any of them.
+async fn create_open(cluster: &Cluster, args: &CreateOpenArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+    let mut first_failure = None;
+    for (_, connection) in cluster.all_peers().await? {
+        let created = open_registers::create(&connection, args).await;
+        first_failure = first_failure.or(created.err());
+    }
+    first_failure.map_or_else(|| open_registers::print_created(args, cluster.global.output, console), Err)
 }
 
 /// The root that signs now, with its key. The operator holds that key also if an issuer of cert-manager has

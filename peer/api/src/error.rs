@@ -190,8 +190,6 @@ impl From<SubmitRefused> for ApiError {
             }
             SubmitRefused::Undeclared { .. }
             | SubmitRefused::NotPrivate { .. }
-            | SubmitRefused::NearPrivate { .. }
-            | SubmitRefused::MayBePrivate { .. }
             | SubmitRefused::NotListed { .. }
             | SubmitRefused::NotHeld { .. } => {
                 Self { field: Some("register"), ..Self::new(ErrorKind::Conflict, message) }

@@ -77,6 +77,7 @@ const METHODS: [&str; 53] = [
     "PreviewRegisterChange",
     "Erase",
     "ListErasures",
+    "CreateOpenRegister",
 ];
 /// A body that the test peer refuses as busy: accepted transactions would fill the store.
 const REFUSED_BODY: &[u8] = b"busy";

@@ -74,9 +74,6 @@ pub struct ProtocolConfig {
     /// Labels (names of open registers) under which an earlier version of this peer published. They stay open
     /// until a private register of that name is declared.
     pub kept_labels: BTreeSet<String>,
-    /// Labels that look like a private register's name, and under which this peer published in earlier runs.
-    /// The peer accepts submissions to them without first reaching the network.
-    pub used_labels: BTreeSet<String>,
     /// How this peer links to others if neither can be dialled. `None`: it announces no support for that,
     /// like older versions.
     pub traversal: Option<TraversalConfig>,
@@ -112,7 +109,6 @@ impl Default for ProtocolConfig {
             holds: OpenRegisters::All,
             trust_domains: Vec::new(),
             kept_labels: BTreeSet::new(),
-            used_labels: BTreeSet::new(),
             // It needs a driver that reports the addresses of links.
             traversal: None,
         }

@@ -53,7 +53,7 @@ use crate::context::{Context, Signal, StoreStatus};
 use crate::dissemination::Dissemination;
 use crate::durability::{Durability, WantedHolders};
 use crate::erasures::{ErasureSource, Erasures};
-use crate::event::{DialError, EvidenceKind, Input, Output, Privacy, Wake};
+use crate::event::{Input, Output, Privacy, Wake};
 use crate::links::{ClockWatch, Heartbeats, Links, PendingPings};
 use crate::membership::Membership;
 use crate::registers::{self, DeclarationSource, Registers};
@@ -136,11 +136,6 @@ impl Peer {
         signals::deliver(self);
         // Subsystems queue evidence of other peers' misbehaviour. Enough evidence against a peer bans it.
         for evidence in std::mem::take(&mut self.context.evidence) {
-            // The signer may belong to a trust domain whose private registers this peer cannot see. For a
-            // while, submissions to new names that look private are therefore refused.
-            if evidence.kind == EvidenceKind::UntrustedSigner {
-                self.submissions.domain_knowledge().note_untrusted(now.time);
-            }
             if let Some(ban) = trust::score_evidence(evidence, &mut self.context) {
                 BanEnforcer::of(self).ban(ban);
             }
@@ -214,7 +209,7 @@ impl Peer {
                 participation::change(self, token, register, change);
             }
             Input::CheckCopies { register, is_new } => participation::check_copies(self, register, is_new),
-            Input::TrustDomains { domains } => submissions.set_trust_domains(domains, ctx),
+            Input::TrustDomains { domains } => ctx.config.trust_domains = domains,
             Input::Removals { removed_at } => {
                 for id in ctx.registers.set_removals(removed_at, &ctx.uri) {
                     ctx.signal(Signal::RegisterChanged { id, removed: Vec::new() });
@@ -270,12 +265,6 @@ impl Peer {
             Input::LinkUp(up) => link_events::open_link(self, up),
             Input::LinkDown { link, reason } => link_events::end_link(self, link, reason),
             Input::DialFailed { op, error } => {
-                // The address of a forgotten peer may belong to another network by now.
-                if matches!(error, DialError::Untrusted(_))
-                    && !membership.connector.dial_scheduler.is_to_forgotten(op)
-                {
-                    submissions.domain_knowledge().note_untrusted(ctx.now.time);
-                }
                 traversal.dial_failed(op, &error, links, ctx);
                 let Membership { connector, directory, gossip, .. } = membership;
                 connector.dial_failed(op, error, directory, gossip, links, ctx);
@@ -355,7 +344,6 @@ impl Peer {
             Timer::Holders => durability.ask_for_holders(links, ctx),
             Timer::ConfirmStored => dissemination.confirm_stored(links, ctx),
             Timer::FlowControl => submissions.start_delayed(links.count_backlog(ctx), ctx),
-            Timer::UndecidedSubmissions => submissions.start_undecided(links.count_backlog(ctx), ctx),
             Timer::Quarantine => verdicts::recheck_periodically(self),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => {

@@ -541,6 +541,11 @@ impl Store {
             .read(|| by_position::read_filtered(&self.shared, position, end_max, limit, filter, with_numbers))
     }
 
+    /// Whether the store has a transaction of this open register, or remembers that retention has removed one.
+    pub fn has_open_register(&self, name: &str) -> Result<bool, StoreFault> {
+        self.shared.read(|| summaries::has_open_register(&self.shared, name))
+    }
+
     /// Calls `visit` with the name of each open register in which this peer has published, until `visit`
     /// breaks. Transactions that retention has removed count too. A name may be visited several times.
     pub fn visit_own_open_registers(

@@ -65,6 +65,11 @@ impl PrivateNames {
         self.0.read().get(name).into_iter().flatten().map(|register| register.full_name.clone()).collect()
     }
 
+    /// Whether this peer knows no private register.
+    pub fn is_empty(&self) -> bool {
+        self.0.read().is_empty()
+    }
+
     /// All full names.
     pub fn list(&self) -> Vec<String> {
         self.0.read().values().flatten().map(|register| register.full_name.clone()).collect()

@@ -16,7 +16,7 @@ use tonic::Code;
 
 use super::args::SubmitArgs;
 use super::input::Input;
-use super::readers::{confirm_readers, doubt_bare_label, doubt_new_label};
+use super::readers::{confirm_readers, doubt_new_label};
 use super::records::RecordReader;
 use super::second_copy::Samples;
 use super::upload::{Upload, UploadPlan};
@@ -233,9 +233,6 @@ async fn confirm(
     if survey.has_several_registers {
         let action = format!("publish {transactions} to their original registers");
         return args.confirm.confirm(console, &Effect::new(action).with_doubts(doubts));
-    }
-    if survey.private == 0 {
-        doubts.extend(doubt_bare_label(client, register).await?);
     }
     // The register of an exported line was not typed.
     let is_typed = !args.import || args.register.is_some();

@@ -4,7 +4,7 @@
 use sorcha_cli::confirm::{Decision, Effect};
 use sorcha_cli::text::count;
 use sorcha_cli::{Console, Failure, escape};
-use sorcha_proto::v1::{CheckLabelsRequest, ListRegistersRequest, RegisterInfo};
+use sorcha_proto::v1::{ListRegistersRequest, RegisterInfo};
 
 use super::args::SubmitArgs;
 use crate::client::Client;
@@ -47,29 +47,6 @@ pub(super) async fn confirm_readers(
         ),
     };
     args.confirm.confirm(console, &Effect::new(action).with_doubts(doubts))
-}
-
-/// The warning if `label` is the name of a private register without its trust domain, and is not listed in
-/// `registers.open`.
-pub(super) async fn doubt_bare_label(client: &Client, label: &str) -> Result<Option<String>, Failure> {
-    let short_name = label.trim_matches(|letter: char| !letter.is_alphanumeric());
-    if label.contains('/') {
-        return Ok(None);
-    }
-    let Some(register) = list_private_registers(client, short_name).await?.into_iter().next() else {
-        return Ok(None);
-    };
-    // The peer has no warning about a listed label. It has none either if the caller may not read the label,
-    // but then warns in its answer.
-    let request = CheckLabelsRequest { registers: vec![label.to_owned()], ..CheckLabelsRequest::default() };
-    let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
-    if checked.is_ok_and(|answer| answer.into_inner().warnings.is_empty()) {
-        return Ok(None);
-    }
-    Ok(Some(format!(
-        "'{label}' is an open register, which every peer can read; for the private one write --register {}",
-        register.name
-    )))
 }
 
 /// The warning if the transactions would begin a new open register, although the peer has one that was

@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 use super::args::SubmitArgs;
 use super::call::{PART_BYTES, answer_timeout, check_copies};
-use super::readers::{confirm_readers, doubt_bare_label};
+use super::readers::confirm_readers;
 use crate::client::{Client, PeerConnector};
 use crate::headers;
 
@@ -58,9 +58,7 @@ pub(super) async fn submit_one(
         headers::check_support(&client).await?;
     }
     let register = args.register_name();
-    let doubt = if args.private { None } else { doubt_bare_label(&client, register).await? };
-    let has_warned = doubt.is_some();
-    let doubts = doubt_export(&client, &mut source).await?.into_iter().chain(doubt).collect();
+    let doubts = doubt_export(&client, &mut source).await?.into_iter().collect();
     if confirm_readers(&client, args, register, "1 transaction", doubts, console).await?.is_dry_run() {
         return Ok(());
     }
@@ -88,12 +86,8 @@ pub(super) async fn submit_one(
     };
     bar.finish_and_clear();
     let submitted = answered?;
-    // A bare label was warned of above, in a way that peers before 0.2.0 support too.
-    let is_repeated = |part: &&str| has_warned && part.contains("is an open register");
-    let warning =
-        submitted.warning.split("; ").filter(|part| !is_repeated(part)).collect::<Vec<_>>().join("; ");
-    if !warning.is_empty() {
-        console.warn(&warning);
+    if !submitted.warning.is_empty() {
+        console.warn(&submitted.warning);
     }
     let id = hex::encode(&submitted.id);
     let key = &args.idempotency_key;

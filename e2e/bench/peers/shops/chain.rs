@@ -12,7 +12,7 @@ use sorcha_e2e::lab::{LineBytes, Ports, Shape, ShapedLine, ShapedNetwork};
 use sorcha_e2e::office::Office;
 use sorcha_e2e::plain::Connection;
 use sorcha_e2e::random::noise;
-use sorcha_e2e::shops::{OPEN_REGISTER, PRIVATE_REGISTER, Setup, await_connected, deliver_order};
+use sorcha_e2e::shops::{OPEN_REGISTER, PRIVATE_REGISTER, Setup, await_connected, create_open_register, deliver_order};
 
 use super::cases::run_side_by_side;
 use crate::figures::quantile;
@@ -97,6 +97,7 @@ fn measure_network(setup: &Setup, count: usize, length: Duration) -> Result<Figu
     await_connected(&tills)?;
     let names: Vec<&str> = tills.iter().map(|till| till.name.as_str()).collect();
     office.cli(&["register", "create", "orders", "--members", &names.join(",")])?.ok()?;
+    tills.iter().try_for_each(create_open_register)?;
     deliver_order(&office, &tills, PRIVATE_REGISTER, SOON)?;
     let shops: Vec<Shop> = tills.into_iter().zip(lines).map(|(till, line)| Shop { till, line }).collect();
     sleep(SETTLING_TIME);

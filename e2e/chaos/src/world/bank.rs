@@ -36,6 +36,7 @@ impl BankNetwork {
                 "replicas": replicas,
                 "tls": {"trustDomain": name},
                 "retention": {"age": age, "idempotencyKeys": format!("{}s", IDEMPOTENCY_KEYS.as_secs())},
+                "openRegisters": [Register::Prices.full_name()],
                 // Adding the first register later would restart the peers.
                 "registers": [
                     {"name": Register::Quotes.name(), "members": members, "writers": members, "retention": {"age": age}},

@@ -23,7 +23,7 @@ use super::events::read_log_tail;
 use super::layout::Layout;
 use super::line::Line;
 use super::supervised::SupervisedPeer;
-use crate::cast::{Firm, IDEMPOTENCY_KEYS, Peer, RETENTION};
+use crate::cast::{Firm, IDEMPOTENCY_KEYS, Peer, RETENTION, Register};
 use crate::journal::{Event, Impairment, Journal};
 
 /// How long a request, or the start of a peer, may hold up the harness. It is the default timeout of the
@@ -86,6 +86,7 @@ impl Machine {
             variables.extend([
                 ("SORCHA_SITE", site.to_owned()),
                 ("SORCHA_ZONE", site.to_owned()),
+                ("SORCHA_REGISTERS_OPEN", Register::Prices.full_name()),
                 ("SORCHA_NAT_PORT_MAPPING", "false".to_owned()),
                 ("SORCHA_RETENTION_IDEMPOTENCY_KEYS", format!("{}s", IDEMPOTENCY_KEYS.as_secs())),
             ]);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde_json::Value;
 use sorcha_e2e::client::{
-    await_answer, await_answer_within, await_count, items, request, run_register_command, submit, text,
+    create_open, await_answer, await_answer_within, await_count, items, request, run_register_command, submit, text,
 };
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::start_linked;
@@ -57,10 +57,12 @@ pub(crate) fn await_membership(peer: &Solo, is_member: bool) -> anyhow::Result<V
     await_answer(peer, &format!("/v1/registers/{ORDERS}"), |known| known["isMember"] == is_member)
 }
 
-/// Creates [`ORDERS`], in which all members write, and waits until all know it.
+/// Creates [`ORDERS`], in which all members write, and waits until all know it. The members also get the open
+/// register `news`.
 pub(crate) fn create_orders(owner: &Solo, others: &[&Solo]) -> anyhow::Result<()> {
     let uris: Vec<String> = others.iter().chain([&owner]).map(|peer| peer.uri()).collect();
     run_register_command(owner, &["create", ORDERS, "--members", &uris.join(",")])?;
+    create_open(&[others, &[owner]].concat(), "news")?;
     others.iter().try_for_each(|peer| await_membership(peer, true).map(drop))
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::{await_count, await_register, items, run_register_command, submit, text};
+use sorcha_e2e::client::{create_open, await_count, await_register, items, run_register_command, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
 use sorcha_e2e::programs;
@@ -77,6 +77,7 @@ impl Offices {
         await_register(&laptop, CUSTOMERS, |register| register["isMember"] == true)?;
         let (kiosk, _kiosk_process) = join(&laptop, "kiosk")?;
         await_member(&office, "kiosk", "connected")?;
+        create_open(&[&office, &laptop], "news")?;
         for machine in [&office, &laptop, &kiosk] {
             submit(machine, "news", b"open")?;
         }

@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::{await_answer, run_register_command, submit, text};
+use sorcha_e2e::client::{create_open, await_answer, run_register_command, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::network;
 use sorcha_e2e::worker::Worker;
@@ -22,6 +22,7 @@ fn a_drill_restores_the_private_registers_of_all_peers_and_leaves_nothing_behind
         let register = format!("solo.test/of-{name}");
         run_register_command(peer, &["create", &register, "--members", name])?;
         submit(peer, &register, b"private")?;
+        create_open(&[peer], "news")?;
         submit(peer, "news", b"open")?;
         location.back_up(peer, &[])?;
     }

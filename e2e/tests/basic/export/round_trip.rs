@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde_json::{Value, json};
 use sorcha_e2e::all_released_programs;
-use sorcha_e2e::client::{await_count, run_register_command, submit, text};
+use sorcha_e2e::client::{create_open, await_count, run_register_command, submit, text};
 use sorcha_e2e::peer::Solo;
 
 use super::harness::{
@@ -55,6 +55,7 @@ fn private_lines_reach_only_private_registers_and_erased_ones_stay_erased() -> a
     for name in [WAGES, ARCHIVE] {
         run_register_command(peer, &["create", name, "--members", "office"])?;
     }
+    create_open(&[peer], "news")?;
     submit(peer, "news", b"news")?;
     let erased_before = submit(peer, WAGES, b"erased before")?;
     let erased_after = submit(peer, WAGES, b"erased after")?;

@@ -2,7 +2,7 @@
 //! gives it.
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::client::{SOON, items, run_register_command};
+use sorcha_e2e::client::{create_open, SOON, items, run_register_command};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{Answer, Connection};
 use sorcha_e2e::process::Process;
@@ -52,6 +52,8 @@ fn an_application_writes_orders_and_reads_invoices_and_nothing_else() -> anyhow:
     for name in [ORDERS, INVOICES] {
         run_register_command(peer, &["create", name, "--members", "till"])?;
     }
+    create_open(&[peer], "news-local")?;
+    create_open(&[peer], "salaries")?;
     running.stop()?;
     require_tokens(peer)?;
     let _running = start_with_tokens(peer)?;

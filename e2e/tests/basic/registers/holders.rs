@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use sorcha_e2e::client::{
-    SOON, await_answer, await_register, get, items, run_register_command, submit, try_submit,
+    create_open, SOON, await_answer, await_register, get, items, run_register_command, submit, try_submit,
 };
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::wait;
@@ -19,6 +19,7 @@ fn more_acknowledgements_than_other_members_are_refused_at_once() -> anyhow::Res
     ensure_refused(&refused, 400, "ack=2 cannot be met")?;
     assert_eq!(get(owner, "/v1/status")?["transactions"], 0, "it was not accepted");
     submit(owner, &format!("{ORDERS}&ack=1"), b"for one")?;
+    create_open(&[owner], "news")?;
     submit(owner, "news&ack=2", b"for all").map(drop)
 }
 

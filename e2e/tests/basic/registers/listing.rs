@@ -1,7 +1,7 @@
 //! What a peer lists: its registers, and the members of the network.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{SOON, await_answer, get, items, submit};
+use sorcha_e2e::client::{create_open, SOON, await_answer, get, items, submit};
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::plain::Connection;
 
@@ -29,8 +29,8 @@ fn registers_are_listed_by_name_up_to_a_limit_and_found_by_their_short_name() ->
             items(&answer["registers"]).iter().filter_map(|one| one["name"].as_str()).collect();
         assert_eq!(listed, names[..count]);
     }
-    let output = owner.cli(&["submit", "--register", "shop-79", "--text", "for all"])?.ok()?;
-    ensure!(output.err.contains("--register solo.test/shop-79"), "{output:?}");
+    let output = owner.cli(&["submit", "--register", "shop-79", "--text", "for all"])?;
+    ensure!(output.code == Some(4) && output.err.contains("solo.test/shop-79"), "{output:?}");
     Ok(())
 }
 
@@ -57,6 +57,8 @@ fn neither_a_partial_peer_nor_one_outside_a_private_register_is_behind() -> anyh
     shop.configure(&format!("{}registers: {{hold: [news]}}\n", bootstrap([owner, outsider])))?;
     let _running = start_linked([owner, outsider, shop])?;
     create(owner, ORDERS, &[shop])?;
+    create_open(&[owner], "news")?;
+    create_open(&[owner], "weather")?;
     for register in [ORDERS, "news", "weather"] {
         submit(owner, register, b"text")?;
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use sorcha_e2e::client::{SOON, await_answer_within, get, metric_sum, submit};
+use sorcha_e2e::client::{create_open, SOON, await_answer_within, get, metric_sum, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::plain::Connection;
@@ -185,6 +185,7 @@ fn a_private_register_is_about_as_fast_as_an_open_one() -> anyhow::Result<()> {
     let (rounds, count, percent_min) = quick_or_full((3_usize, 200_usize, 10.0), (5, 10_000, 80.0));
     let peers = network(["peer-0", "peer-1", "peer-2", "peer-3", "peer-4"])?;
     let _running = start_linked(peers.each_ref())?;
+    create_open(&[&peers[0]], "news")?;
     create(&peers[0], ORDERS, &peers.each_ref()[1..])?;
     let mut held = 0;
     // Transactions a second, from the first submission until all peers hold all.
@@ -199,7 +200,7 @@ fn a_private_register_is_about_as_fast_as_an_open_one() -> anyhow::Result<()> {
     for round in 0..rounds {
         // Each goes first in turn, because the stores grow.
         for kind in [round % 2, 1 - round % 2] {
-            rates[kind].push(measure_rate(["orders", ORDERS][kind])?);
+            rates[kind].push(measure_rate(["news", ORDERS][kind])?);
         }
     }
     let [open, private] = rates.map(|mut rates: Vec<f64>| {

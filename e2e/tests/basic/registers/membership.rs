@@ -31,8 +31,8 @@ fn patterns_name_members_and_only_writers_publish_and_only_owners_change() -> an
     let refused = paris.cli(&["register", "add", "orders", "rome"])?;
     ensure!(refused.code != Some(0) && refused.err.contains("is not an owner"), "{refused:?}");
 
-    // The name without its trust domain is an open register. A mistyped full name is refused.
-    await_in_order(rome, "orders", &[submit(berlin, "orders", b"for all")?])?;
+    // The name without its trust domain is refused, and so is a mistyped full name.
+    ensure_refused(&try_submit(berlin, "orders", b"not for all")?, 409, ORDERS)?;
     for mistyped in ["solo.test/oders", "Solo.Test/Orders"] {
         ensure_refused(&try_submit(berlin, mistyped, b"not for all")?, 409, "does not have the member list")?;
     }

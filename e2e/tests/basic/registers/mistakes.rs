@@ -2,11 +2,12 @@
 //! publishes it.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_answer, get, submit, try_submit};
+use sorcha_e2e::client::{run_register_command, await_answer, get, submit, try_submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 
-use crate::registers::harness::{ORDERS, contains_text, create, ensure_refused};
+use crate::registers::applications::{SHOP, require_tokens, send, start_with_tokens};
+use crate::registers::harness::{ORDERS, create, ensure_refused};
 
 const FOUNDED: &str = "founder.test/orders";
 const UNRELATED: &str = "weather.example/today";
@@ -52,9 +53,9 @@ fn a_restored_member_without_the_founders_root_refuses_the_name() -> anyhow::Res
 
     // It reaches no peer, or only one that it does not trust.
     let running = restored.start()?;
-    ensure_refused(&try_submit(restored, FOUNDED, b"secret")?, 409, "may be private")?;
+    ensure_refused(&try_submit(restored, FOUNDED, b"secret")?, 409, "knows no register")?;
     let founder_runs = founder.start()?;
-    ensure_refused(&try_submit(restored, FOUNDED, b"secret")?, 409, "may be private")?;
+    ensure_refused(&try_submit(restored, FOUNDED, b"secret")?, 409, "knows no register")?;
     running.stop()?;
 
     // It reaches only a peer of its own organisation, which is as new as itself.
@@ -84,41 +85,74 @@ fn the_domain_of_a_retired_root_stays_private() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_label_of_another_domain_is_open_and_stays_so_while_the_peer_is_offline() -> anyhow::Result<()> {
+fn a_name_with_a_domain_is_open_only_where_it_was_created() -> anyhow::Result<()> {
     let [one, other] = &network(["one", "other"])?;
-    let [one_runs, other_runs] = start_linked([one, other])?;
-    let answer = try_submit(one, UNRELATED, b"rain")?;
-    let accepted = answer.json();
-    ensure!(answer.code == 201 && accepted["private"] == false, "{answer:?}");
-    ensure!(contains_text(&accepted["warning"], "registers.open"), "{accepted}");
-    other_runs.stop()?;
+    let [one_runs, _other_runs] = start_linked([one, other])?;
+    ensure_refused(&try_submit(one, UNRELATED, b"rain")?, 409, "register create-open")?;
+    run_register_command(one, &["create-open", UNRELATED])?;
+    submit(one, &format!("{UNRELATED}&ack=1"), b"rain")?;
+    ensure_refused(&try_submit(other, UNRELATED, b"secret")?, 409, "register create-open")?;
     one_runs.stop()?;
 
     let _running = one.start()?;
     for label in [UNRELATED, "sensors/7", "news"] {
-        submit(one, label, b"offline")?;
+        submit(one, label, b"text")?;
     }
-    ensure_refused(&try_submit(one, "weather.example/new", b"offline")?, 409, "registers.open")
+    Ok(())
 }
 
 #[test]
-fn a_name_that_is_nearly_private_is_refused_unless_listed_and_a_bare_one_is_warned_of() -> anyhow::Result<()>
-{
-    let peer = &Solo::prepare("owner")?;
-    peer.configure("registers: {open: [polo.test/orders]}\n")?;
-    let _running = peer.start()?;
-    submit(peer, "solo.tset/orders", b"no such private register yet")?;
-    create(peer, ORDERS, &[peer])?;
-    for label in
-        ["solo.tset/orders", "solo/orders", "solo.test.orders", "solo.test%5Corders", "/solo.test/orders"]
-    {
-        ensure_refused(&try_submit(peer, label, b"secret")?, 409, ORDERS)?;
+fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
+    let [owner, outsider] = &network(["owner", "outsider"])?;
+    let [owner_runs, _outsider_runs] = start_linked([owner, outsider])?;
+    create(owner, ORDERS, &[owner])?;
+    for label in ["news", "orders"] {
+        submit(outsider, &format!("{label}&ack=1"), b"open")?;
     }
-    let outcome = |label| try_submit(peer, label, b"text").map(|answer| answer.json());
-    let [private, listed, bare] = [outcome(ORDERS)?, outcome("polo.test/orders")?, outcome("Orders")?];
-    ensure!(private["private"] == true && private["warning"] == "", "{private}");
-    ensure!(listed["private"] == false && listed["warning"] == "", "{listed}");
-    ensure!(bare["private"] == false && contains_text(&bare["warning"], ORDERS), "{bare}");
+    for label in ["orders", "Orders", "solo.tset/orders", "solo/orders", "solo.test.orders", "/solo.test/orders"] {
+        ensure_refused(&try_submit(owner, label, b"secret")?, 409, ORDERS)?;
+    }
+    for label in ["", "oders", "News", "partner.example/orders", "sorcha/wages", "sensors/7"] {
+        let step = format!("`sorcha-peer register create-open '{label}'`");
+        ensure_refused(&try_submit(owner, label, b"secret")?, 409, &step)?;
+    }
+    submit(owner, ORDERS, b"secret")?;
+    let export = owner.cli(&["export", "--register", ORDERS])?.ok()?.out;
+    ensure_refused(&try_submit(owner, "news", &export)?, 409, "--import")?;
+    assert_eq!(get(owner, "/v1/status")?["transactions"], 3);
+
+    for name in ["orders", "solo.test/news", "*"] {
+        let refused = owner.cli(&["register", "create-open", name])?;
+        ensure!(refused.code == Some(4), "{name}: {refused:?}");
+    }
+    for name in ["prices", "sensors/*", "ord*"] {
+        run_register_command(owner, &["create-open", name])?;
+    }
+    owner_runs.stop()?;
+    let _running = owner.start()?;
+    for label in ["news", "prices", "sensors/7", "sorcha/notes", "sorcha/4f2a/dockets"] {
+        submit(owner, label, b"open")?;
+    }
+    ensure_refused(&try_submit(owner, "orders", b"secret")?, 409, ORDERS)
+}
+
+#[test]
+fn the_short_name_of_a_private_register_is_open_if_the_settings_or_the_rights_list_it() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("till")?;
+    let running = peer.start()?;
+    for name in [ORDERS, "solo.test/wages"] {
+        create(peer, name, &[peer])?;
+    }
+    running.stop()?;
+    require_tokens(peer)?;
+    std::fs::write(peer.config_file(), std::fs::read_to_string(peer.config_file())? + "registers: {open: [wages]}\n")?;
+    let applications = "applications:\n- {name: shop, tokenFile: shop.token, write: [orders, a.example/b, '*']}\n";
+    std::fs::write(peer.path().join("applications.yaml"), applications)?;
+    let _running = start_with_tokens(peer)?;
+    for (label, code) in [("wages", 201), ("orders", 201), ("news", 409), ("a.example/b", 409), ("*", 409)] {
+        let answer = send(peer, SHOP, &format!("POST /v1/transactions?register={label}"), "text")?;
+        ensure!(answer.code == code, "{label}: {answer:?}");
+    }
     Ok(())
 }
 

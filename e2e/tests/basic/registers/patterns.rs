@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde_json::json;
 use sorcha_e2e::all_released_programs;
-use sorcha_e2e::client::{get, submit};
+use sorcha_e2e::client::{create_open, get, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::programs::ProgramOutput;
@@ -33,6 +33,7 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
     sell("solo.test/sales.berlin", "berlin")?;
     sell("solo.test/wages", "wages")?;
     submit(office, NOTES, b"notes")?;
+    create_open(&[office], "news")?;
     submit(office, "news", b"news")?;
 
     let with_cursor = ["--cursor", "books", "--register-pattern", SALES];

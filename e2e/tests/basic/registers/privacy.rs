@@ -1,7 +1,7 @@
 //! Three organisations with the registers AB, BC and ABC: members get everything, and C gets nothing of AB.
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::client::{await_answer, get, items, metric_sum, submit, try_submit};
+use sorcha_e2e::client::{create_open, await_answer, get, items, metric_sum, submit, try_submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, start_linked};
 use sorcha_e2e::plain;
@@ -75,6 +75,7 @@ fn members_get_everything_and_a_third_organisation_nothing() -> anyhow::Result<(
     let register_id = create(anna, AB, &[bert])?;
     create(bert, BC, &[cleo])?;
     create(anna, ABC, &[bert, cleo])?;
+    create_open(&[anna, bert, cleo], OPEN)?;
     let mut shared = [(BC, vec![bert, cleo]), (ABC, vec![anna, bert, cleo]), (OPEN, vec![anna, bert, cleo])]
         .map(|(name, members)| Shared { name, members, ids: Vec::new() });
     shared.iter_mut().try_for_each(Shared::exchange)?;
@@ -136,6 +137,7 @@ fn a_third_organisation_neither_carries_nor_counts_transactions_waiting_for_a_me
     let register_id = create(anna, AB, &[bert])?;
     bert_runs.stop()?;
     let secret = [submit(anna, AB, &secret_body(0, SIZES[0]))?, submit(anna, AB, &secret_body(1, SIZES[1]))?];
+    create_open(&[anna], OPEN)?;
     await_in_order(cleo, OPEN, &[submit(anna, OPEN, b"not held up")?])?;
     await_answer(anna, "/v1/status", |status| status["outbox"] == 2 && status["registers"]["unlinked"] == 1)?;
     await_shown(cleo, anna, 1)?;

@@ -2,7 +2,7 @@
 //! setting.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{SOON, get, id_of, run_register_command, submit, try_submit};
+use sorcha_e2e::client::{create_open, SOON, get, id_of, run_register_command, submit, try_submit};
 use sorcha_e2e::http_client::call_grpc;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{self, Answer, Connection};
@@ -101,6 +101,7 @@ fn an_application_with_a_private_right_publishes_nothing_open_under_it() -> anyh
     for name in [ORDERS, "solo.test/salaries"] {
         create(peer, name, &[peer])?;
     }
+    create_open(&[peer], "news")?;
     running.stop()?;
     require_tokens(peer)?;
     let rights = "write: ['news*', 'solo.tset/*'], writePrivate: ['*/orders', news-internal]";

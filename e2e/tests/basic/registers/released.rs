@@ -1,7 +1,7 @@
 //! A peer of the released version in a network with private registers and a partial peer.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_answer, get, items, metric_sum, run_register_command, submit, try_submit};
+use sorcha_e2e::client::{create_open, await_answer, get, items, metric_sum, run_register_command, submit, try_submit};
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::released_programs;
@@ -22,6 +22,7 @@ fn a_released_peer_exchanges_open_registers_and_is_sent_nothing_private() -> any
     let register_id = create(owner, PRIVATE, &[member])?;
     run_register_command(owner, &["add", PRIVATE, "old", "--writer"])?;
 
+    create_open(&[owner, member], "news")?;
     let mut secret = Vec::new();
     let mut open = Vec::new();
     for bytes in [200, 200_000] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use sorcha_e2e::client::{
-    SOON, await_answer, await_empty_outbox, await_register, get, items, request, run_register_command,
+    create_open, SOON, await_answer, await_empty_outbox, await_register, get, items, request, run_register_command,
     submit, try_submit,
 };
 use sorcha_e2e::peer::Solo;
@@ -52,6 +52,7 @@ fn all_know_of_a_removal_in_seconds_and_the_removed_member_gets_nothing_later() 
     }
     // Neither pushes nor the reconciliation after a restart bring them.
     removed_runs.stop()?;
+    create_open(&[owner, member], "news")?;
     let open = [submit(owner, "news", b"for all")?, submit(member, "news", b"for all, too")?];
     let _removed_runs = removed.start()?;
     await_in_order(removed, "news", &open)?;
@@ -181,6 +182,7 @@ fn a_revoked_or_denied_peer_is_removed_from_the_members() -> anyhow::Result<()> 
         })?;
     }
     let later = submit(member, &format!("{ORDERS}&ack=1"), b"later")?;
+    create_open(&[member], "news")?;
     let open = submit(member, "news", b"over a link that still works")?;
     for peer in [stolen, denied] {
         wait::until("the open one arrives", SOON, || {

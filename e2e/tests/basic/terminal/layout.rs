@@ -59,6 +59,7 @@ fn tables_fit_a_terminal_and_keep_one_line_for_each_row_in_a_pipe() -> anyhow::R
     let network = Network::start("quickstart", 3)?;
     network.await_linked(3)?;
     network.cli("0", &["register", "create", "wages", "--members", "quickstart-peers-1"])?.ok()?;
+    network.cli("0", &["register", "create-open", ""])?.ok()?;
     let id = network.submit("0", &"some words ".repeat(20))?;
     network.cli("0", &["ban", "192.0.2.7", "--reason", &"a long reason ".repeat(8)])?.ok()?;
     let peer = format!("SORCHA_ENDPOINTS='{}' sorcha-peer --peer 0", network.endpoints_file()?.display());

@@ -63,22 +63,6 @@ fn a_very_short_retention_needs_a_confirmation() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_short_name_of_a_private_register_is_questioned_or_becomes_a_problem() -> anyhow::Result<()> {
-    let peer = &Solo::prepare("owner")?;
-    peer.configure("registers: {open: [news]}\n")?;
-    let _running = peer.start()?;
-    for name in ["wages", "news"] {
-        run_register_command(peer, &["create", name])?;
-    }
-    let screen = answer(peer, "submit --register wages --text Ann", "n")?;
-    ensure!(screen.contains("Continue?") && peer.status()?["transactions"] == 0, "{screen}");
-    let screen = answer(peer, "submit --register news --text listed", "n")?;
-    ensure!(peer.status()?["transactions"] == 1, "{screen}");
-    submit(peer, "wages", b"Ann")?;
-    await_problem(peer, "RegisterNameOpen", true)
-}
-
-#[test]
 fn a_mistyped_member_is_corrected_or_questioned() -> anyhow::Result<()> {
     let [first, second] = &network(["demo-peers-0", "demo-peers-1"])?;
     let _running = start_linked([first, second])?;

@@ -53,6 +53,7 @@ pub(crate) fn private_transactions_are_marked(client: &Client) -> anyhow::Result
     let peer = Solo::prepare("member")?;
     let _running = peer.start()?;
     peer.cli(&["register", "create", "orders", "--members", "member"])?.ok()?;
+    peer.cli(&["register", "create-open", "news"])?.ok()?;
     for register in ["news", "solo.test/orders"] {
         peer.cli(&["submit", "--register", register, "--text", "text"])?.ok()?;
     }

@@ -122,6 +122,7 @@ pub(crate) fn a_private_submission_is_private_or_refused(client: &Client) -> any
     }
     ensure!(stored(&peer)?.is_empty(), "a refused transaction is stored");
 
+    peer.cli(&["register", "create-open", "news"])?.ok()?;
     for (register, is_demanded, is_private) in
         [(ORDERS, true, true), (ORDERS, false, true), ("news", false, false)]
     {
@@ -133,7 +134,7 @@ pub(crate) fn a_private_submission_is_private_or_refused(client: &Client) -> any
     let reused = submit(client, &api, &json!({"register": ORDERS, "private": true, "key": "news-false"}))?;
     ensure!(reused["error"] == "Refused", "the key is that of an open transaction: {reused}");
     let bare = submit(client, &api, &json!({"register": "orders"}))?;
-    ensure!(bare["error"].is_null() && contains(&bare["log"], ORDERS), "the warning is lost: {bare}");
+    ensure!(bare["status"] == 409 && contains(&bare["message"], ORDERS), "{bare}");
     Ok(())
 }
 

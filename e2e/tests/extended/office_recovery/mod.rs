@@ -319,6 +319,7 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
         }
         offices[1].manage(&["promote", "--code-file", &offices[0].recovery_code()?])?.ok()?;
         await_mesh(&offices.iter().collect::<Vec<_>>())?;
+        offices[0].submit(&["--ack", "2", "--wait", "100s"])?;
         offices[0].cli(&["register", "create", "wages", "--members", "paris,shop"])?.ok()?;
         let unused = offices[0].invite("oslo")?;
         for (step, upgraded) in order.into_iter().enumerate() {

@@ -24,6 +24,7 @@ fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_on
     laptop.install(&["join", &office.invite("laptop")?])?;
     shop.install(&["join", &office.invite("shop")?])?;
     shop.await_held(&secret)?;
+    shop.cli(&["register", "create-open", ""])?.ok()?;
     laptop.await_held(&shop.submit(&[])?)?;
     ensure!(!laptop.holds(&secret), "it is served while no owner runs");
 
@@ -79,6 +80,7 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
     let removed = office.manage(&["remove", "owner"])?.ok()?;
     ensure!(removed.err.contains("Its invitation has ended"), "{removed:?}");
     owner.install(&["join", &office.invite("owner")?])?;
+    owner.cli(&["register", "create-open", ""])?.ok()?;
     shop.await_held(&owner.submit(&[])?)?;
     // The shop links to the new machine only once it has applied the removal and the admission.
     await_mesh(&[&office, &owner, &shop])?;
@@ -104,6 +106,7 @@ fn a_readmitted_owner_whose_register_was_claimed_is_advised_to_consent_and_nothi
     office.cli(&["register", "recover", "staff"])?.ok().context("the claim follows the removal at once")?;
     let steps = office.manage(&["readmit", "shop"])?.ok()?.err;
     ensure!(steps.contains("on shop: sorcha-peer register recover acme/staff --owner office"), "{steps}");
+    office.cli(&["register", "create-open", ""])?.ok()?;
     shop.await_held(&office.submit(&[])?)?;
     office.cli(&["register", "add", "staff", "shop", "--writer"])?.ok()?;
     let show = || Ok(shop.cli(&["register", "show", "staff"])?.ok()?.text());

@@ -374,6 +374,15 @@ impl Node for NodeService {
         Ok(Response::new(registers::get(&context, &request.into_inner().name).await?))
     }
 
+    async fn create_open_register(
+        &self,
+        request: Request<v1::CreateOpenRegisterRequest>,
+    ) -> GrpcResult<v1::CreateOpenRegisterResponse> {
+        let context = self.context(&request);
+        registers::open::create(&context, request.into_inner().name).await?;
+        Ok(Response::new(v1::CreateOpenRegisterResponse {}))
+    }
+
     async fn create_register(
         &self,
         request: Request<v1::CreateRegisterRequest>,

@@ -57,6 +57,7 @@ const METHODS: &[(&str, Permission)] = &[
     ("ListBans", Permission::Admin),
     ("Ban", Permission::Admin),
     ("Unban", Permission::Admin),
+    ("CreateOpenRegister", Permission::Admin),
     ("CreateRegister", Permission::Admin),
     ("AddToRegister", Permission::Admin),
     ("RemoveFromRegister", Permission::Admin),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::DistrustCause;
 use sorcha_peer_core::view::{DuplicateView, OutboxView};
-use sorcha_peer_node::handle::{ConfigWarning, OpenNamesake};
+use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
 use sorcha_proto::v1;
@@ -60,7 +60,6 @@ pub(super) struct Facts {
     pub(super) cursors: BTreeMap<String, CursorFacts>,
     /// The private registers that need attention.
     pub(super) registers: Vec<RegisterFacts>,
-    pub(super) open_namesakes: Vec<OpenNamesake>,
 }
 
 impl Facts {

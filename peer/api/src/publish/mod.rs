@@ -4,6 +4,7 @@ pub(crate) mod ack_level;
 pub(crate) mod body_budget;
 pub(crate) mod bulk;
 pub(crate) mod holders;
+mod open_rule;
 pub(crate) mod pipeline;
 mod retry;
 pub(crate) mod submit;

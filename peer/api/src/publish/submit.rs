@@ -4,7 +4,6 @@
 //!
 //! If the wait ends first, the response says `pending`; the transaction is accepted in each case.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
@@ -24,8 +23,9 @@ use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::{AckLevel, HolderWaits};
 use crate::publish::body_budget::BufferedBody;
+use crate::publish::open_rule;
 use crate::publish::retry::{self, Comparison};
-use crate::registers::{label_warnings, warnings};
+use crate::registers::warnings;
 use crate::shares::HeldShare;
 use crate::store_reads::read_store;
 
@@ -172,6 +172,10 @@ pub(crate) async fn accept(
         );
         ApiError::new(ErrorKind::Busy, message)
     })?;
+    let objection = match privacy {
+        Privacy::Optional => open_rule::find_objection(context, &register, &body.bytes).await?,
+        Privacy::Required => None,
+    };
     // The keys of different applications must not collide.
     let key = access.submission_key(idempotency_key.clone(), submitted);
     let has_headers = !headers.encoded().is_empty();
@@ -181,19 +185,16 @@ pub(crate) async fn accept(
         headers,
         key,
         holders_wanted: level.holders,
-        privacy,
+        privacy: if objection.is_some() { Privacy::Required } else { privacy },
         series,
     };
     let result = node.transactions().submit_for(new, on_queued).await;
     if matches!(result, Err(SubmitRefused::Busy { .. })) {
         share.note_refusal();
     }
-    let mut accepted = result.map_err(|refused| match refused {
-        // This refusal names a private register, of which a caller without rights to it must not learn.
-        SubmitRefused::NearPrivate { register, private } if !access.may_know(&private) => {
-            SubmitRefused::Undeclared { register }
-        }
-        refused => refused,
+    let mut accepted = result.map_err(|refused| match (refused, objection) {
+        (SubmitRefused::NotPrivate { register }, Some(objection)) => objection.refuse(context, &register),
+        (refused, _) => refused.into(),
     })?;
     let mut warning = None;
     let mut dated_unix_ms = accepted.published_unix_ms;
@@ -215,9 +216,6 @@ pub(crate) async fn accept(
         if privacy == Privacy::Required && !accepted.is_private {
             return Err(refuse_open_duplicate(first));
         }
-    } else if !accepted.is_private {
-        warning = label_warnings::for_submission(context, &register);
-        remember_open_label(node, &register).await;
     }
     if let Some(domain) = level.outside.filter(|_| accepted.is_private)
         && node.registers().is_confined(register.clone(), domain).await.unwrap_or(false)
@@ -237,10 +235,7 @@ pub(crate) async fn accept(
     }
     if context.readiness.is_excluded() {
         let exclusion = "the transaction reaches no other peer while the network refuses this one: `sorcha-peer status` says why";
-        // A warning that a transaction is open must not get lost.
-        let about_label = warning.filter(|_| !accepted.is_private);
-        warning =
-            Some(about_label.map_or_else(|| exclusion.to_owned(), |other| format!("{exclusion}; {other}")));
+        warning = Some(exclusion.to_owned());
     }
     if let Some(application) = access.application() {
         context.metrics.count_submission(&application.name, accepted.duplicate);
@@ -262,14 +257,4 @@ fn refuse_open_duplicate(id: TxId) -> ApiError {
         "the idempotency key belongs to transaction {id}, which is open to every peer: use another key for a private one"
     );
     ApiError { field: Some("idempotencyKey"), ..ApiError::new(ErrorKind::Conflict, message) }
-}
-
-/// Saves the name (label) of a new open register, so that after a restart the peer accepts it before it has
-/// reached another peer.
-async fn remember_open_label(node: &NodeHandle, label: &str) {
-    let labels = &node.registers().settings().own_labels;
-    if labels.add(label) {
-        let labels = Arc::clone(labels);
-        let _saved = tokio::task::spawn_blocking(move || labels.save()).await;
-    }
 }

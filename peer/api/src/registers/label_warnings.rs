@@ -1,4 +1,4 @@
-//! Warns a caller whose open label may be meant as the name of a private register, or as a pattern. A warning
+//! Warns a reader whose open label may be meant as the name of a private register, or as a pattern. A warning
 //! names only private registers that the caller may read or write.
 
 use sorcha_peer_core::label::{Spelling, has_private_form};
@@ -7,31 +7,6 @@ use sorcha_registers::wildcard::matches_pattern;
 use sorcha_text::{excerpt, nearest};
 
 use crate::context::RequestContext;
-
-/// The warning for a transaction that was published under an open label. Also counts it for the
-/// administrator's list of problems.
-pub(crate) fn for_submission(context: &RequestContext, label: &str) -> Option<String> {
-    if context.node.registers().is_listed_as_open(label) {
-        return None;
-    }
-    let shown = || excerpt(label);
-    let names = list_full_names(context, label);
-    if let Some(name) = names.first() {
-        context.node.registers().settings().open_namesakes.count_submission(name, label);
-    }
-    if let Some(name) = names.iter().find(|name| context.access.may_know(name)) {
-        return Some(format!(
-            "'{}' is an open register, which every peer can read: the private one is {name}",
-            shown()
-        ));
-    }
-    has_private_form(label).then(|| {
-        format!(
-            "'{}' looks like a private register but is open, so every peer can read it: if that is intended, list it in registers.open",
-            shown()
-        )
-    })
-}
 
 /// The warning for a subscription with a `*` in a register's name.
 pub(crate) fn for_subscription(context: &RequestContext, open: &SubscribeOpen) -> Option<String> {
@@ -106,11 +81,12 @@ pub(crate) fn for_reader(context: &RequestContext, label: &str) -> Option<String
 }
 
 /// The private register that the caller may know of, and whose name without its trust domain is this label.
-fn find_full_name(context: &RequestContext, label: &str) -> Option<String> {
+pub(crate) fn find_full_name(context: &RequestContext, label: &str) -> Option<String> {
     list_full_names(context, label).into_iter().find(|name| context.access.may_know(name))
 }
 
-fn list_full_names(context: &RequestContext, label: &str) -> Vec<String> {
+/// As [`find_full_name`], whatever the caller may know.
+pub(crate) fn list_full_names(context: &RequestContext, label: &str) -> Vec<String> {
     let short = label.trim_matches(|c: char| !c.is_alphanumeric()).to_ascii_lowercase();
     context.node.store().private_names().with_short_name(&short)
 }

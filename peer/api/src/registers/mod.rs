@@ -6,6 +6,7 @@ pub(crate) mod condition;
 pub(crate) mod erasures;
 mod history;
 pub(crate) mod label_warnings;
+pub(crate) mod open;
 mod preview;
 mod removals;
 pub(crate) mod warnings;

@@ -1,5 +1,5 @@
 //! Lists the open registers for the REST and gRPC handlers. An open register is a free label, so a mistyped
-//! name begins a new register; the list points out names that look alike.
+//! name may begin a new register; the list points out names that look alike.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

@@ -59,8 +59,6 @@ pub(crate) enum Timer {
     ConfirmStored,
     /// Starts submissions that flow control has delayed.
     FlowControl,
-    /// Continues submissions that have waited to learn whether their register is open.
-    UndecidedSubmissions,
     /// Retries failed writes of erasures, and sends summaries and confirmations of erasures to members.
     Erasures,
     /// Removes erased bodies from the disk.
@@ -89,7 +87,6 @@ impl Timer {
             | Self::Bodies
             | Self::Offers
             | Self::FlowControl
-            | Self::UndecidedSubmissions
             | Self::HeldBack => Wake::Gossip,
             Self::SyncPeriodic
             | Self::SyncRound

@@ -1,7 +1,5 @@
-//! Detects register names (*labels*) that look like the name of a private register, `<trust domain>/<name>`.
-//!
-//! Without this check, a mistyped private name would be treated as an open register, and its transactions
-//! would go to every peer.
+//! Recognises register names (*labels*) that have the form of a private register's name,
+//! `<trust domain>/<name>`, and finds the private name that a mistyped label stands for.
 
 /// Stands for a letter or digit outside ASCII, which no private name has.
 const FOREIGN_LETTER: char = '?';

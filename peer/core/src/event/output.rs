@@ -459,24 +459,6 @@ pub enum SubmitRefused {
         /// The submitted name.
         register: String,
     },
-    /// The name looks like a mistyped name of a private register.
-    #[error(
-        "register '{register}' would be open to every peer, but its name resembles the private register {private}: correct the name if it is a typo. If you meant an open register, list it in registers.open"
-    )]
-    NearPrivate {
-        /// The submitted label.
-        register: String,
-        /// The full name that it resembles.
-        private: String,
-    },
-    /// The label has the form of a private name, and this peer may not know all trust domains of the network.
-    #[error(
-        "register '{register}' may be private. This peer cannot tell, because it has reached no other peer or has seen certificates that it does not trust: wait until it connects, and check its root certificates. If the register is open, list it in registers.open"
-    )]
-    MayBePrivate {
-        /// The submitted label.
-        register: String,
-    },
     /// The register is neither private nor listed, see
     /// `registers.onlyListed`.
     #[error(

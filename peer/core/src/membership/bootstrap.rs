@@ -259,12 +259,8 @@ impl Bootstrap {
         self.entries.iter().filter(|entry| entry.dialling).count()
     }
 
-    /// Whether every bootstrap address is this peer's own, so that no other peer is expected.
-    pub(crate) fn is_alone(&self, own: &[Address]) -> bool {
-        self.is_alone_except(&BTreeSet::new(), own)
-    }
-
-    /// As [`Self::is_alone`], but ignores the addresses of these peers.
+    /// Whether every bootstrap address is this peer's own or that of one of `peers`, so that no other peer is
+    /// expected.
     pub(crate) fn is_alone_except(&self, peers: &BTreeSet<PeerId>, own: &[Address]) -> bool {
         self.entries.iter().all(|entry| match &entry.owner {
             AddressOwner::Claimed(peer, _) | AddressOwner::Peer(peer) if peers.contains(peer) => true,
@@ -436,7 +432,7 @@ mod tests {
             assert_eq!(bootstrap.due(now, 9, &[], |_| true).len(), 1);
             let peer = if visits.len() < 3 { me } else { PeerId::of_uri(&visits.len().to_string()) };
             bootstrap.reached(&service, peer, &me, now, &mut rng);
-            assert_eq!(bootstrap.is_alone(&[]), visits.len() < 3);
+            assert_eq!(bootstrap.is_alone_except(&BTreeSet::new(), &[]), visits.len() < 3);
             visits.push(now.since(Time::ZERO).as_secs());
         }
         assert_eq!(visits.len(), 3 + PEERS_MET_MIN);

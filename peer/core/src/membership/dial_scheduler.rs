@@ -148,11 +148,6 @@ impl DialScheduler {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// Whether a pending dial is to a forgotten peer.
-    pub(crate) fn is_to_forgotten(&self, op: OpId) -> bool {
-        matches!(self.operations.get(op), Some(DialPurpose::Forgotten))
-    }
-
     /// Ends a dial and returns its purpose.
     pub(super) fn end(&mut self, op: OpId) -> Option<DialPurpose> {
         let dial = self.operations.end(op)?;
@@ -488,11 +483,6 @@ impl DialScheduler {
     pub(crate) fn is_connecting(&self, links: &Links, ctx: &Context) -> bool {
         ctx.now.time < ctx.began.time + FIRST_DIALS_WAIT
             && self.dialling + links.count_dialled_awaiting_hello() > 0
-    }
-
-    /// Whether no other peer is known or configured.
-    pub(crate) fn is_alone(&self, directory: &Directory, ctx: &Context) -> bool {
-        directory.members.len() == 0 && self.bootstrap.is_alone(&ctx.config.advertise)
     }
 
     /// Emits an event if the state has changed.

@@ -69,9 +69,6 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     HolderTracker { trust: &local.trust, membership, links, ctx }.link_ready(link, hello.record.as_deref());
     membership.link_ready(link, hello, links, ctx);
     local.traversal.link_ready(link, links, ctx);
-    // The first link starts the wait in which other peers tell this peer of their private registers. Until
-    // that wait ends, a submission to a name that looks private is held up.
-    local.submissions.domain_knowledge().note_link(ctx.now.time);
     registers::link_ready(link, &peer, links, ctx);
     // The quarantine holds transactions whose signer is not trusted. Let them be requested again: the remote
     // peer may have signed its transactions again while there was no link to push them over.

@@ -172,13 +172,13 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         Message::RegisterDeclarations { declarations, wanted, refused } => {
             // Note the trust domains of these private registers, so that a submission to a name in such a
             // domain is not published to all peers.
-            local.submissions.domain_knowledge().note_offers(&declarations, ctx);
+            local.submissions.permissions.note_offers(&declarations, ctx);
             // `false`: the sender does not claim to be a witness; see the next message.
             registers.receive(link, declarations, false, links, ctx);
             registers::answer_requests(link, &wanted, &refused, links, ctx);
         }
         Message::WitnessedDeclarations { declarations } => {
-            local.submissions.domain_knowledge().note_offers(&declarations, ctx);
+            local.submissions.permissions.note_offers(&declarations, ctx);
             // `true`: the sender is a witness. It says that the declarations were stored before any removal
             // of their signer was known. That matters because the signer may have been removed as an owner
             // since.

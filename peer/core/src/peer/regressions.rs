@@ -15,7 +15,7 @@ use crate::data::payload::Codings;
 use crate::data::register::{RegisterKind, Scope};
 use crate::durability::DurabilityOperation;
 use crate::event::{
-    DialError, Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind,
+    Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind,
     Verdict,
 };
 use crate::message::{
@@ -252,23 +252,6 @@ fn a_bootstrap_address_whose_peer_takes_no_link_says_why() {
         assert_eq!((seen.peer, seen.failures, &seen.last_error), (None, 1, &error));
         assert_no_dial_for(&mut peer, 10_000);
     }
-}
-
-#[test]
-fn a_stranger_at_the_address_of_a_forgotten_peer_casts_no_doubt_on_open_registers() {
-    let has_doubt_after_dial = |mut peer: Peer| {
-        let op = first_dial(&mut peer).expect("a dial");
-        peer.handle(now_at(200), Input::DialFailed { op, error: DialError::Untrusted("unknown CA".into()) });
-        peer.submissions.domain_knowledge().has_met_untrusted(now_at(200).time)
-    };
-    let config = ProtocolConfig { bootstrap: vec![Address::new("boot:1")], ..ProtocolConfig::default() };
-    assert!(has_doubt_after_dial(peer(config)));
-
-    let mut peer = peer(ProtocolConfig::default());
-    let gone = PeerId::of_uri("spiffe://test/test/gone");
-    peer.membership.connector.dial_scheduler.recheck(gone, Address::new("gone:1"), &mut peer.context);
-    peer.handle(now_at(100), Input::Tick);
-    assert!(!has_doubt_after_dial(peer));
 }
 
 fn pushes(outputs: &[Output]) -> usize {

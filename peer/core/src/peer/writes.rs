@@ -18,12 +18,7 @@ use crate::types::OpId;
 
 /// Accepts a submission, unless it would wait for other peers that are overloaded.
 pub(super) fn submit(local: &mut Peer, submit: Submit, privacy: Privacy) {
-    let Peer { context: ctx, links, membership, durability, submissions, .. } = local;
-    // A name such as `partner.example/orders` may belong to a private register that this peer has not heard
-    // of yet, so the submission may have to wait for other peers. A peer that knows no other peer and expects
-    // none does not wait.
-    submissions.domain_knowledge().is_alone =
-        membership.connector.dial_scheduler.is_alone(&membership.directory, ctx);
+    let Peer { context: ctx, links, durability, submissions, .. } = local;
     let queue = SubmissionQueue {
         wanting_holders: submissions.wanting_holders,
         delay: submissions.longest_delay(ctx),

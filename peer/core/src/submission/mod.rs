@@ -3,10 +3,6 @@
 //! performs the lookup, the signing and the write; `Peer` passes each result back here, and publishes the
 //! stored transaction.
 //!
-//! A register is open (for all peers) or private (for its members). A peer that has just started may not know
-//! which, so a submission to a name that looks private is *undecided*: it first waits a few seconds for other
-//! peers to send their private registers.
-//!
 //! A submission takes the lowest free sequence number when it is signed. If the submission fails, the number
 //! is freed for the next one. A gap remains if no further submission follows before the peer restarts, or if
 //! the store cannot tell whether anything was written.
@@ -14,7 +10,6 @@
 //! *Flow control* delays submissions while the linked peers have too many sent transactions to acknowledge.
 //! An *idempotency key* lets a caller repeat a submission without creating a second transaction.
 
-mod domain_knowledge;
 mod flow_control;
 mod numbers;
 mod permission;
@@ -23,11 +18,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::domain_knowledge::DomainKnowledge;
 use self::flow_control::FlowControl;
 use self::numbers::{Numbering, Numbers};
 use self::permission::Permissions;
-use crate::context::timers::Timer;
 use crate::context::{Context, Operations, Phase};
 use crate::data::envelope::{Envelope, Header, SyncKey};
 use crate::event::{Accepted, Output, Privacy, StoreFault, Submit, SubmitRefused};
@@ -60,15 +53,13 @@ pub(crate) struct Submission {
 #[derive(Debug, Default)]
 pub(crate) struct Submissions {
     /// All submissions under way. Each is stored under the id of the effect that it waits for, or the id with
-    /// which it is queued in `flow_control`, `undecided` or `ordered_lookups`.
+    /// which it is queued in `flow_control` or `ordered_lookups`.
     pub(crate) waiting: Operations<Box<Submission>>,
     /// How many callers of the `waiting` submissions will also wait until other peers have stored the
     /// transaction.
     pub(crate) wanting_holders: usize,
     flow_control: FlowControl,
-    permissions: Permissions,
-    /// The submissions that wait until this peer can tell whether their register is open, in order.
-    undecided: Vec<OpId>,
+    pub(crate) permissions: Permissions,
     /// The submission under way for each idempotency key.
     keys: BTreeMap<String, OpId>,
     /// Submissions with `is_ordered` must be numbered in the order of their arrival, which is the order of
@@ -82,62 +73,16 @@ impl Submissions {
     /// Starts, delays or refuses a submission. `backlog`: the sent transactions that most linked peers have
     /// yet to acknowledge.
     pub(crate) fn submit(&mut self, submit: Submit, privacy: Privacy, backlog: usize, ctx: &mut Context) {
-        if !self.undecided.is_empty() && self.domain_knowledge().wait_until(ctx).is_none() {
-            // The timer of the undecided submissions may fire later than this input, which must not overtake
-            // them.
-            self.start_undecided(backlog, ctx);
-        }
         let token = submit.token;
         match self.admit(submit, privacy, ctx) {
             Err(refused) => ctx.output(Output::SubmitReply { token, result: Err(refused) }),
             Ok(None) => {}
-            Ok(Some(new)) => self.schedule(new, backlog, ctx),
-        }
-    }
-
-    /// Starts an admitted submission, or lets it wait until its register is known to be open or the links
-    /// have room.
-    fn schedule(&mut self, submission: Box<Submission>, backlog: usize, ctx: &mut Context) {
-        let wait_until = self.domain_knowledge().wait_until(ctx).filter(|_| {
-            let checked = self.permissions.check(&submission.submit, submission.privacy, ctx);
-            // Later submissions wait too, so that those of each caller keep their order.
-            !self.undecided.is_empty() || matches!(checked, Err(SubmitRefused::MayBePrivate { .. }))
-        });
-        if wait_until.is_some() {
-            let op = self.wait(submission, ctx);
-            self.undecided.push(op);
-            ctx.wake_at(Timer::UndecidedSubmissions, wait_until);
-        } else if self.flow_control.must_delay(backlog) {
-            let op = self.wait(submission, ctx);
-            self.flow_control.delay(op, ctx);
-        } else {
-            self.start(submission, ctx);
-        }
-    }
-
-    /// Goes on with the submissions that have waited to learn whether their register is open. Runs on
-    /// `Timer::UndecidedSubmissions`.
-    pub(crate) fn start_undecided(&mut self, backlog: usize, ctx: &mut Context) {
-        for op in std::mem::take(&mut self.undecided) {
-            if let Some(submission) = self.take(op) {
-                self.schedule(submission, backlog, ctx);
+            Ok(Some(new)) if self.flow_control.must_delay(backlog) => {
+                let op = self.wait(new, ctx);
+                self.flow_control.delay(op, ctx);
             }
+            Ok(Some(new)) => self.start(new, ctx),
         }
-    }
-
-    /// What this peer knows of the network's trust domains, which decides whether a label such as
-    /// `partner.example/orders` may name a private register. Mutable, because `Peer` records new links,
-    /// untrusted certificates and offered declarations in it.
-    pub(crate) fn domain_knowledge(&mut self) -> &mut DomainKnowledge {
-        &mut self.permissions.domain_knowledge
-    }
-
-    /// Replaces [`ProtocolConfig::trust_domains`](crate::ProtocolConfig::trust_domains).
-    pub(crate) fn set_trust_domains(&mut self, domains: Vec<String>, ctx: &mut Context) {
-        if domains.iter().any(|domain| !ctx.config.trust_domains.contains(domain)) {
-            self.domain_knowledge().note_new_trust_domains(ctx.now.time);
-        }
-        ctx.config.trust_domains = domains;
     }
 
     /// Whether a submission to the register of this name is under way.
@@ -150,9 +95,9 @@ impl Submissions {
         self.flow_control.longest_delay(ctx.now.time)
     }
 
-    /// How many of the waiting submissions are neither delayed nor undecided.
+    /// How many of the waiting submissions are not delayed.
     pub(crate) fn count_started(&self) -> usize {
-        self.waiting.len().saturating_sub(self.flow_control.len() + self.undecided.len())
+        self.waiting.len().saturating_sub(self.flow_control.len())
     }
 
     /// Starts the delayed submissions for which the links have room. Runs on `Timer::FlowControl`.
@@ -208,12 +153,7 @@ impl Submissions {
         if submit.idempotency_key.len() > IDEMPOTENCY_KEY_BYTES_MAX {
             return Err(SubmitRefused::BadKey { bytes: submit.idempotency_key.len() });
         }
-        match self.permissions.check(&submit, privacy, ctx) {
-            Ok(_) => {}
-            // The submission is undecided. `schedule` lets it wait, and it is checked again afterwards.
-            Err(SubmitRefused::MayBePrivate { .. }) if self.domain_knowledge().wait_until(ctx).is_some() => {}
-            Err(refused) => return Err(refused),
-        }
+        self.permissions.check(&submit, privacy, ctx)?;
         let pending = self.waiting.len();
         let busy = SubmitRefused::Busy { pending, retry_after: RETRY_AFTER };
         if let Some(first) = self.keys.get(&submit.idempotency_key).and_then(|op| self.waiting.get_mut(*op)) {

@@ -1,39 +1,52 @@
 //! Decides whether a submitted transaction goes to an open register (any peer may hold it) or a private one
 //! (members only), and whether this peer may publish there.
 //!
-//! A name that looks like a mistyped or unknown private register is refused, because a transaction cannot be
-//! recalled once it has gone to all peers. The name of an open register is called a *label*. The name of a
-//! private register begins with a *trust domain*, as in `partner.example/orders`.
+//! The name of a private register begins with a *trust domain*, as in `partner.example/orders`. The trust
+//! domains of the network are reserved for such names, because a transaction cannot be recalled once it has
+//! gone to all peers. The name of an open register is called a *label*.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use sorcha_registers::trust_domain_of;
 
-use super::domain_knowledge::DomainKnowledge;
 use crate::context::Context;
-use crate::data::label::{self, Spelling};
-use crate::data::register::RegisterId;
+use crate::data::label;
+use crate::data::register::{RegisterId, SignedDeclaration};
 use crate::event::{Privacy, Submit, SubmitRefused};
 
-/// Maximum number of labels in the cache of [`Permissions`]. A full cache is cleared. Guess: more than the
-/// applications of one peer use.
-const DISTINCT_MAX: usize = 1024;
+/// Maximum number of offered trust domains that are remembered. Guess: many times the roots that a peer can
+/// trust.
+const DOMAINS_MAX: usize = 1024;
 
 /// Checks whether submissions may be published in their registers.
 #[derive(Debug, Default)]
 pub(crate) struct Permissions {
-    pub(crate) domain_knowledge: DomainKnowledge,
-    /// A cache of the labels that resemble no private register's name, so that not every submission is
-    /// compared with every name.
-    distinct: BTreeSet<String>,
-    /// The version of the register table for which `distinct` is valid.
-    distinct_version: u64,
+    /// The trust domains of the declarations (signed member lists) that other peers have offered since the
+    /// start, also of those that were refused.
+    offered_domains: BTreeSet<String>,
+    /// The labels of [`ProtocolConfig::kept_labels`](crate::ProtocolConfig::kept_labels) for which a
+    /// declaration was offered.
+    offered_labels: BTreeSet<String>,
 }
 
 impl Permissions {
+    /// Notes the names in declarations from another peer, whose root certificate this peer may lack. They
+    /// need not be verified, because they can only cause refusals.
+    pub(crate) fn note_offers(&mut self, declarations: &[Arc<SignedDeclaration>], ctx: &Context) {
+        for name in declarations.iter().map(|signed| &signed.declaration.name) {
+            if self.offered_domains.len() < DOMAINS_MAX {
+                self.offered_domains.insert(trust_domain_of(name).to_owned());
+            }
+            if ctx.config.kept_labels.contains(name) {
+                self.offered_labels.insert(name.clone());
+            }
+        }
+    }
+
     /// Checks that this peer may publish the submission. Returns the id of its register if that is private.
     pub(super) fn check(
-        &mut self,
+        &self,
         submit: &Submit,
         privacy: Privacy,
         ctx: &Context,
@@ -61,7 +74,7 @@ impl Permissions {
 
     /// Checks that a label may be used as an open register. The caller has found no private register of this
     /// name.
-    fn check_open(&mut self, label: &str, ctx: &Context) -> Result<(), SubmitRefused> {
+    fn check_open(&self, label: &str, ctx: &Context) -> Result<(), SubmitRefused> {
         let config = &ctx.config;
         let register = || label.to_owned();
         if config.registers.open.iter().any(|open| open == label) {
@@ -72,18 +85,11 @@ impl Permissions {
         }
         // A label that an earlier version of this peer has used stays open until a private register of that
         // name is declared.
-        if config.kept_labels.contains(label) && !self.domain_knowledge.was_label_offered(label) {
+        if config.kept_labels.contains(label) && !self.offered_labels.contains(label) {
             return Ok(());
         }
         if label::domain_of(label).is_some_and(|domain| self.is_of_network(&domain, label, ctx)) {
             return Err(SubmitRefused::Undeclared { register: register() });
-        }
-        if let Some(private) = self.find_near_name(label, ctx) {
-            return Err(SubmitRefused::NearPrivate { register: register(), private });
-        }
-        let is_doubtful = label::has_private_form(label) && !config.used_labels.contains(label);
-        if is_doubtful && !self.domain_knowledge.is_informed(ctx.now.time) {
-            return Err(SubmitRefused::MayBePrivate { register: register() });
         }
         Ok(())
     }
@@ -92,24 +98,7 @@ impl Permissions {
     fn is_of_network(&self, domain: &str, label: &str, ctx: &Context) -> bool {
         domain == trust_domain_of(&ctx.uri)
             || ctx.config.trust_domains.iter().any(|trusted| trusted == domain)
-            || self.domain_knowledge.was_domain_offered(domain)
+            || self.offered_domains.contains(domain)
             || ctx.registers.named(&label.trim().to_ascii_lowercase()).is_some()
-    }
-
-    /// The name of a private register that differs from the label only by a typing mistake.
-    fn find_near_name(&mut self, label: &str, ctx: &Context) -> Option<String> {
-        if self.distinct_version != ctx.registers.version || self.distinct.len() >= DISTINCT_MAX {
-            self.distinct.clear();
-            self.distinct_version = ctx.registers.version;
-        }
-        if ctx.registers.is_empty() || self.distinct.contains(label) {
-            return None;
-        }
-        let spelling = Spelling::of(label);
-        let near = ctx.registers.names().find(|name| spelling.is_near(name));
-        if near.is_none() {
-            self.distinct.insert(label.to_owned());
-        }
-        near.map(ToString::to_string)
     }
 }

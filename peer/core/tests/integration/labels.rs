@@ -1,8 +1,6 @@
-//! Tests which names a peer accepts for open registers, and which it refuses because they look like private
-//! registers.
+//! Tests which names the core accepts for open registers, and which labels resemble a private name.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use sorcha_peer_core::config::RegistersSection;
@@ -10,7 +8,7 @@ use sorcha_peer_core::event::{Submit, SubmitRefused};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::label::{Spelling, has_private_form};
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::{Address, Now};
+use sorcha_peer_core::types::Now;
 use sorcha_peer_core::{Identity, Input, Output, Peer, ProtocolConfig, Start};
 
 const ORDERS: &str = "acme.example/orders";
@@ -98,11 +96,10 @@ fn only_a_domain_and_one_name_have_the_form_of_a_private_name() {
     }
 }
 
-/// Submits at a peer that reaches no other, and waits for a minute. Returns the refusal, unless the
-/// transaction is signed.
+/// Submits at a peer that reaches no other. Returns the refusal, unless the transaction is signed.
 fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> Option<SubmitRefused> {
     let identity = Identity { uri: "spiffe://own.example/net/me".to_owned() };
-    let mut now = Now::default();
+    let now = Now::default();
     let mut peer = Peer::new(config.clone(), identity, Start::default(), now);
     let register = label.to_owned();
     let body = Arc::new(Body::new(Bytes::new()));
@@ -119,8 +116,6 @@ fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> 
             is_ordered: false,
         }),
     );
-    now.time = now.time + Duration::from_secs(60);
-    peer.handle(now, Input::Tick);
     let outcome = std::iter::from_fn(|| peer.poll_output()).find_map(|output| match output {
         Output::Sign { .. } => Some(None),
         Output::SubmitReply { result, .. } => Some(result.err()),
@@ -130,26 +125,22 @@ fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> 
 }
 
 #[test]
-fn a_peer_that_has_not_reached_its_network_refuses_only_new_labels_of_private_form() {
-    let alone = ProtocolConfig {
+fn the_trust_domains_of_the_network_are_reserved_for_private_registers() {
+    let config = ProtocolConfig {
         registers: RegistersSection {
             open: vec!["listed.example/news".to_owned()],
             ..RegistersSection::default()
         },
         kept_labels: ["own.example/kept".to_owned()].into(),
-        used_labels: ["used.example/news".to_owned(), "partner.example/news".to_owned()].into(),
         trust_domains: vec!["partner.example".to_owned()],
         ..ProtocolConfig::default()
     };
-    assert_eq!(refusal(&alone, ORDERS, Input::Submit), None);
-    let offline = ProtocolConfig { bootstrap: vec![Address::new("192.0.2.1:7450")], ..alone };
-    assert!(matches!(refusal(&offline, ORDERS, Input::Submit), Some(SubmitRefused::MayBePrivate { .. })));
     for label in ["partner.example/news", "\"own.example/new\""] {
-        assert!(matches!(refusal(&offline, label, Input::Submit), Some(SubmitRefused::Undeclared { .. })));
+        assert!(matches!(refusal(&config, label, Input::Submit), Some(SubmitRefused::Undeclared { .. })));
     }
-    for label in ["", "orders", "sensors/7", "listed.example/news", "own.example/kept", "used.example/news"] {
-        assert_eq!(refusal(&offline, label, Input::Submit), None, "{label}");
-        let refused = refusal(&offline, label, Input::SubmitPrivate);
+    for label in ["", "orders", "sensors/7", "listed.example/news", "own.example/kept"] {
+        assert_eq!(refusal(&config, label, Input::Submit), None, "{label}");
+        let refused = refusal(&config, label, Input::SubmitPrivate);
         assert!(matches!(refused, Some(SubmitRefused::NotPrivate { .. })), "{label}");
     }
 }

@@ -101,7 +101,6 @@ pub(super) fn register_settings(
     RegisterSettings {
         configured: config.registers.clone(),
         own_labels: Arc::new(own_labels),
-        open_namesakes: Arc::default(),
         tls: Some(Arc::clone(tls)),
     }
 }
@@ -112,7 +111,6 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
     if advertise.is_empty() && specific {
         advertise.push(std::net::SocketAddr::new(config.listen.peer.ip(), port).to_string());
     }
-    let own_labels = registers.own_labels.list();
     let mut core_registers = config.registers.clone();
     // The operator's test must work with `registers.onlyListed` too.
     core_registers.open.push(TEST_REGISTER.to_owned());
@@ -138,8 +136,7 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
         },
         trust_domains: registers.tls.iter().flat_map(|tls| tls.current().trust_domains()).collect(),
         registers: core_registers,
-        kept_labels: own_labels.before_upgrade,
-        used_labels: own_labels.since_upgrade,
+        kept_labels: registers.own_labels.list().before_upgrade,
         traversal: Some(TraversalConfig { punches: punches_holes(config) }),
         ..ProtocolConfig::default()
     }

@@ -1,5 +1,5 @@
-//! The open labels under which this peer has published, which stay open although they may look like the name
-//! of a private register.
+//! The labels (names of open registers) that this peer has used, or that its administrator has created. They
+//! stay open when retention has removed their transactions.
 //!
 //! They are saved in `open-labels.json` in the state directory. The first start without that file finds the
 //! labels of earlier versions in the store. Transactions of other peers never count.
@@ -13,6 +13,7 @@ use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use sorcha_peer_core::label::has_private_form;
 use sorcha_peer_store::Store;
+use sorcha_registers::wildcard::matches_pattern;
 use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 /// The saved labels, in the state directory.
@@ -25,7 +26,7 @@ const POLICY: Policy<SavedLabels> = Policy {
         tracing::warn!(%file, error = %damage.cause, "the file cannot be read, and is rebuilt from the store");
     }),
     on_failed_write: OnFailedWrite::Log(|error| {
-        tracing::warn!("cannot save the list of open registers that this peer has published to: {error}");
+        tracing::warn!("cannot save the list of open registers: {error}");
     }),
 };
 /// Labels of each kind; further ones must be listed in `registers.open`. Guess: far more than people name,
@@ -41,8 +42,22 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);
 pub struct SavedLabels {
     /// See [`sorcha_peer_core::ProtocolConfig::kept_labels`].
     pub before_upgrade: BTreeSet<String>,
-    /// See [`sorcha_peer_core::ProtocolConfig::used_labels`].
+    /// The labels that were used or created later.
     pub since_upgrade: BTreeSet<String>,
+    /// The patterns with `*` that the administrator has created.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub patterns: BTreeSet<String>,
+}
+
+/// Why an open register was not created.
+#[derive(Debug, thiserror::Error)]
+pub enum LabelError {
+    /// The list has its maximum length.
+    #[error("this peer has {LABELS_MAX} open registers in its list, which is the limit: create a pattern, such as 'sensors/*'")]
+    Full,
+    /// The file was not written, for this reason.
+    #[error("the list of open registers cannot be saved: {0}")]
+    Unsaved(String),
 }
 
 /// The labels and their file. The default has neither.
@@ -62,7 +77,7 @@ impl OwnLabels {
             saved.unwrap_or_else(|| SavedLabels { before_upgrade: search(store), ..SavedLabels::default() });
         let own = Self { labels: RwLock::new(labels), file: Some(file) };
         if is_new {
-            own.save();
+            let _logged = own.save();
         }
         own
     }
@@ -72,28 +87,45 @@ impl OwnLabels {
         self.labels.read().clone()
     }
 
-    /// Whether this peer has published under this label.
+    /// Whether exactly this label was used or created.
     pub fn contains(&self, label: &str) -> bool {
         let labels = self.labels.read();
         labels.before_upgrade.contains(label) || labels.since_upgrade.contains(label)
     }
 
-    /// Notes that this peer has published an open transaction. Returns whether [`Self::save`] has something
-    /// new to write.
-    pub fn add(&self, label: &str) -> bool {
-        if !has_private_form(label) || self.contains(label) {
-            return false;
-        }
-        let used = &mut self.labels.write().since_upgrade;
-        used.len() < LABELS_MAX && used.insert(label.to_owned())
+    /// Whether this label was used or created, or matches a created pattern.
+    pub fn matches(&self, label: &str) -> bool {
+        self.contains(label) || self.labels.read().patterns.iter().any(|pattern| matches_pattern(pattern, label))
     }
 
-    /// Writes the file. Blocks the thread.
-    pub fn save(&self) {
-        if let Some(file) = &self.file {
-            let _logged = file.save_latest(|| self.list());
+    /// Saves a label that is in use, if the list has room. Blocks the thread.
+    pub fn remember(&self, label: &str) {
+        let is_added = insert(&mut self.labels.write().since_upgrade, label).is_ok();
+        if is_added {
+            let _logged = self.save();
         }
     }
+
+    /// Saves a new label, or a pattern if it has a `*`. Blocks the thread.
+    pub fn create(&self, name: &str) -> Result<(), LabelError> {
+        let mut labels = self.labels.write();
+        insert(if name.contains('*') { &mut labels.patterns } else { &mut labels.since_upgrade }, name)?;
+        drop(labels);
+        self.save()
+    }
+
+    fn save(&self) -> Result<(), LabelError> {
+        let Some(file) = &self.file else { return Ok(()) };
+        file.save_latest(|| self.list()).map_err(|error| LabelError::Unsaved(error.to_string()))
+    }
+}
+
+fn insert(names: &mut BTreeSet<String>, name: &str) -> Result<(), LabelError> {
+    if names.len() >= LABELS_MAX && !names.contains(name) {
+        return Err(LabelError::Full);
+    }
+    names.insert(name.to_owned());
+    Ok(())
 }
 
 /// The labels of this peer's open transactions in the store. Of too many, those are dropped that look least

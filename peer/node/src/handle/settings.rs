@@ -8,7 +8,6 @@ use sorcha_peer_core::types::PeerId;
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_settings::{LimitsSection, RegistersSection};
 
-use super::open_namesakes::OpenNamesakes;
 use super::own_labels::OwnLabels;
 
 /// The identity of this peer in this run.
@@ -50,10 +49,8 @@ pub struct SubmitSettings {
 pub struct RegisterSettings {
     /// The section `registers` of the configuration.
     pub configured: RegistersSection,
-    /// The open labels under which this peer has published.
+    /// The open registers that this peer has used, or that its administrator has created.
     pub own_labels: Arc<OwnLabels>,
-    /// The open registers under which it has recently published what was probably meant to be private.
-    pub open_namesakes: Arc<OpenNamesakes>,
     /// Signs declarations, and says which trust domains are trusted. Without it the peer cannot change
     /// registers.
     pub tls: Option<Arc<TlsState>>,

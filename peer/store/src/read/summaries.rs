@@ -155,6 +155,23 @@ pub(crate) fn count_unacknowledged(
     matcher.count_unacknowledged(&view, &acknowledged)
 }
 
+/// Whether the store has a transaction of this open register, or remembers that retention has removed one.
+pub(crate) fn has_open_register(shared: &Shared, name: &str) -> Result<bool, StoreError> {
+    let contents = shared.contents.lock();
+    if contents.state.removed.has_open_register(name) {
+        return Ok(true);
+    }
+    let view = contents.view.clone();
+    drop(contents);
+    let register = RegisterKey { is_private: false, id: RegisterId::of_open(name) };
+    for part in view.parts().iter().rev() {
+        if !part.table().labels_of(register)?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Calls `visit` with the name of each open register in which `origin` has published, until `visit` breaks.
 /// Transactions that retention has removed count too. A name may be visited several times.
 pub(crate) fn visit_open_registers_of(

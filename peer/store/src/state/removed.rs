@@ -183,6 +183,11 @@ impl Removed {
         own.map(|key| key.register.clone()).collect()
     }
 
+    /// Whether a transaction of this open register is known to have been removed.
+    pub(crate) fn has_open_register(&self, name: &str) -> bool {
+        self.last_positions.keys().any(|key| !key.is_private && key.register == name)
+    }
+
     /// Whether a transaction that matches a filter may have been removed at or after `from`.
     ///
     /// A name in the filter means the private register if `is_private_name` says so, and otherwise the open

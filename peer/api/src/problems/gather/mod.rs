@@ -92,7 +92,6 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
         cursors,
         registers,
         restore_silence: node.transactions().running_restore().silence(),
-        open_namesakes: node.registers().settings().open_namesakes.list(),
     })
 }
 

@@ -1,8 +1,7 @@
 //! Problems of private registers. A register has at most one problem about its members, and all of these
 //! problems are private.
 
-use sorcha_peer_node::handle::OpenNamesake;
-use sorcha_problems::wording::{count, sentence};
+use sorcha_problems::wording::sentence;
 use sorcha_problems::{Code, Command, Problem};
 use sorcha_proto::v1::status::State;
 use sorcha_registers::trust_domain_of;
@@ -16,20 +15,7 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
     }
     let held = facts.registers.iter().filter_map(|register| describe(facts, register));
     let refused = facts.status.refused_registers.iter().filter_map(|line| describe_refusal(facts, line));
-    let open = facts.open_namesakes.iter().map(|namesake| describe_namesake(facts, namesake));
-    held.chain(refused).chain(open).map(|problem| problem.private_if(true)).collect()
-}
-
-fn describe_namesake(facts: &Facts, namesake: &OpenNamesake) -> Problem {
-    let OpenNamesake { private_name, label, transactions } = namesake;
-    let message = format!(
-        "{} has published {} in the open register '{label}', which every peer can read. The private register is {private_name}.",
-        facts.status.name,
-        count(*transactions, "transaction")
-    );
-    Problem::new(Code::RegisterNameOpen, private_name, message).with_step(
-        "Make the program submit to the full name, with the option private. If the open register is intended, list it in registers.open.",
-    )
+    held.chain(refused).map(|problem| problem.private_if(true)).collect()
 }
 
 fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::view::{DuplicateView, OutboxRoute, OutboxView};
-use sorcha_peer_node::handle::{ConfigWarning, OpenNamesake};
+use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::telemetry::readiness::Exclusion;
 use sorcha_peer_store::DiskSpace;
 use sorcha_problems::{Code, Severity, public_forms};
@@ -205,7 +205,6 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::RegisterNotShared, SECRET, |it| add_register(it, RegisterCondition::Unlinked), recover),
     (Code::RegisterNotShared, SECRET, |it| it.status.refused_registers.push(format!("{SECRET}: too many")), recover),
     (Code::RegisterNotShared, SECRET, mistype_writer, recover),
-    (Code::RegisterNameOpen, SECRET, |it| it.open_namesakes.push(OpenNamesake { private_name: SECRET.into(), ..OpenNamesake::default() }), recover),
     (Code::RegisterConflict, SECRET, |it| add_register(it, RegisterCondition::Claimed), |it| it.registers.clear()),
     (Code::RegisterChangeBlocked, SECRET, |it| add_register(it, RegisterCondition::NoOwner), |it| it.registers.clear()),
     (Code::BackupFails, "s3://safe", |it| add_backup(it).fault = SECRET.into(), |it| add_backup(it).fault.clear()),

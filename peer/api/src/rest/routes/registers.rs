@@ -1,6 +1,7 @@
 //! Routes for registers, with the JSON bodies of those that change a private one.
 
 use axum::Json;
+use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use sorcha_peer_store::OPEN_REGISTERS_MAX;
@@ -54,9 +55,16 @@ pub(super) fn routes() -> Vec<Route> {
             .schema::<v1::OpenRegisters>()
             .parameters(&[SEARCH, SORT, OFFSET, OPEN_LIMIT])
             .example("curl 'http://HOST/v1/open-registers?sort=bytes&limit=10'"),
+        Route::post("/v1/open-registers", "createOpenRegister", Permission::Admin, create_open_register)
+            .summary("Create an open register")
+            .description("The body is JSON: {name}. A peer that belongs to a private register accepts submissions only to open registers that exist. Other peers learn of the register with its first transaction.")
+            .json_body::<CreateOpenBody>()
+            .responds(204, "")
+            .errors(&[400, 408, 409])
+            .example(r#"curl --json '{"name": "news"}' http://HOST/v1/open-registers"#),
         Route::post("/v1/registers", "createRegister", Permission::Admin, create_register)
             .summary("Create a private register")
-            .description("The body is JSON: {name, members, writers, owners, retentionAge}; only `name` is required. This peer becomes a member and an owner. Submit with the full `name` of the response: the name without the trust domain refers to an open register.")
+            .description("The body is JSON: {name, members, writers, owners, retentionAge}; only `name` is required. This peer becomes a member and an owner. Submit with the full `name` of the response.")
             .json_body::<CreateBody>()
             .schema::<v1::RegisterInfo>()
             .errors(&[400, 408, 409])
@@ -143,6 +151,22 @@ async fn list_open_registers(context: RequestContext, query: Query) -> JsonResul
         limit: query.number(&OPEN_LIMIT) as u32,
     };
     Ok(Json(open_registers::list(&context, request).await?))
+}
+
+/// A new open register.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct CreateOpenBody {
+    /// Name of the register, or a pattern such as `sensors/*`.
+    name: String,
+}
+
+async fn create_open_register(
+    context: RequestContext,
+    JsonBody(body): JsonBody<CreateOpenBody>,
+) -> Result<StatusCode, ApiError> {
+    registers::open::create(&context, body.name).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn get_register(

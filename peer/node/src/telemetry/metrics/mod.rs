@@ -299,8 +299,6 @@ impl Metrics {
             | SubmitRefused::BadKey { .. } => "invalid",
             SubmitRefused::Undeclared { .. }
             | SubmitRefused::NotPrivate { .. }
-            | SubmitRefused::NearPrivate { .. }
-            | SubmitRefused::MayBePrivate { .. }
             | SubmitRefused::NotListed { .. } => "undeclared",
             SubmitRefused::NotAWriter { .. } | SubmitRefused::Withdrawn(_) => "not_a_writer",
             SubmitRefused::TooFewHolders { .. } => "too_few_holders",

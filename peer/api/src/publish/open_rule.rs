@@ -1,0 +1,136 @@
+//! Decides whether a submission may go to an open register, which every peer can read.
+//!
+//! A peer that belongs to a private register creates no open register by a mere submission, because a slip
+//! in the name would publish private data for good. No peer does so for a name of the form
+//! `partner.example/orders`, because a peer with an empty disk cannot know that the name is private.
+
+use std::sync::Arc;
+
+use sorcha_content::export_line::{ExportKind, detect_export};
+use sorcha_peer_core::event::SubmitRefused;
+use sorcha_peer_core::label::{Spelling, has_private_form};
+use sorcha_peer_node::assembly::TEST_REGISTER;
+use sorcha_text::excerpt;
+
+use crate::context::RequestContext;
+use crate::error::{ApiError, ErrorKind};
+use crate::registers::label_warnings::{find_full_name, list_full_names};
+use crate::store_reads::read_store;
+
+/// Why a submission may go only to a private register.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Objection {
+    /// No open register of this name exists.
+    Unknown,
+    /// The name is that of a private register without its trust domain.
+    ShortName,
+    /// The body is an export of a private register.
+    PrivateExport,
+}
+
+/// The objection to publishing a submission in an open register. The core enforces it, because only the core
+/// knows whether the name is private when it signs.
+pub(super) async fn find_objection(
+    context: &RequestContext,
+    label: &str,
+    body: &[u8],
+) -> Result<Option<Objection>, ApiError> {
+    let private_names = context.node.store().private_names();
+    if private_names.founded(label).is_some() {
+        return Ok(Some(Objection::Unknown));
+    }
+    let is_member = !private_names.is_empty();
+    if is_member && detect_export(body) == Some(ExportKind::Private) {
+        return Ok(Some(Objection::PrivateExport));
+    }
+    let registers = context.node.registers();
+    let settings = registers.settings();
+    // With `registers.onlyListed`, the core refuses every name that is not listed.
+    if registers.is_listed_as_open(label) || settings.configured.only_listed {
+        return Ok(None);
+    }
+    if has_private_form(label) {
+        // Rights name private registers too, and any peer can publish an open transaction under such a name.
+        return Ok((!settings.own_labels.contains(label)).then_some(Objection::Unknown));
+    }
+    if !is_member || is_named_by_rights(context, label) || is_built_in(label) {
+        return Ok(None);
+    }
+    if !list_full_names(context, label).is_empty() {
+        return Ok(Some(Objection::ShortName));
+    }
+    let is_held = registers.is_partial() && settings.configured.hold.iter().any(|held| held == label);
+    let exists = is_held || settings.own_labels.matches(label) || find_in_store(context, label).await?;
+    Ok((!exists).then_some(Objection::Unknown))
+}
+
+/// Whether the caller's `write` rights spell out this name.
+fn is_named_by_rights(context: &RequestContext, label: &str) -> bool {
+    let mut rights = context.access.application().into_iter().flat_map(|application| &application.write);
+    !label.contains('*') && rights.any(|right| right == label)
+}
+
+/// Whether the operator's test or `sorcha-bridge` publishes under this name (docs/internals/bridge.md).
+fn is_built_in(label: &str) -> bool {
+    let Some(rest) = label.strip_prefix("sorcha/") else { return label == TEST_REGISTER };
+    match rest.split_once('/') {
+        Some((_, topic)) => matches!(topic, "dockets" | "outcomes" | "submissions" | "requests"),
+        None => matches!(rest, "notes" | "heartbeats"),
+    }
+}
+
+/// Whether the store has or had a transaction of this open register. Saves the name if so, because the store
+/// remembers only so many registers whose transactions have expired.
+async fn find_in_store(context: &RequestContext, label: &str) -> Result<bool, ApiError> {
+    let labels = Arc::clone(&context.node.registers().settings().own_labels);
+    let label = label.to_owned();
+    let search = read_store(context.node.store(), move |store| {
+        let is_found = store.has_open_register(&label)?;
+        if is_found {
+            labels.remember(&label);
+        }
+        Ok(is_found)
+    });
+    search.await
+}
+
+impl Objection {
+    /// The refusal of a submission whose register has turned out not to be private. It names only private
+    /// registers that the caller may know of.
+    pub(super) fn refuse(self, context: &RequestContext, label: &str) -> ApiError {
+        let shown = excerpt(label);
+        let message = match self {
+            Self::PrivateExport => format!(
+                "the body is an export of a private register, and every peer can read register '{shown}': publish the export with `sorcha-peer submit --import`"
+            ),
+            _ if context.node.registers().is_private_name(label) => {
+                return SubmitRefused::Undeclared { register: label.to_owned() }.into();
+            }
+            Self::ShortName => match find_full_name(context, label) {
+                Some(name) => format!(
+                    "'{shown}' would be an open register, which every peer can read: submit to the private register {name}. If you meant an open register, list it in registers.open"
+                ),
+                None => format!(
+                    "'{shown}' would be an open register, which every peer can read: if you meant that, list it in registers.open"
+                ),
+            },
+            Self::Unknown => describe_unknown(context, label),
+        };
+        ApiError { field: Some("register"), ..ApiError::new(ErrorKind::Conflict, message) }
+    }
+}
+
+/// The core has checked the length and the characters of `label`.
+fn describe_unknown(context: &RequestContext, label: &str) -> String {
+    let spelling = Spelling::of(label);
+    let names = context.node.store().private_names().list();
+    let advice = match names.iter().find(|name| spelling.is_near(name) && context.access.may_know(name)) {
+        Some(name) => format!("did you mean {name}?"),
+        None if label.is_empty() => "name a register in the submission.".to_owned(),
+        None => "check the name.".to_owned(),
+    };
+    let quoted = label.replace('\'', r"'\''");
+    format!(
+        "this peer knows no register '{label}': {advice} To create an open register, which every peer can read, run `sorcha-peer register create-open '{quoted}'`"
+    )
+}
