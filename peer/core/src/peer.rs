@@ -208,6 +208,7 @@ impl Peer {
             Input::ChangeParticipation { token, register, change } => {
                 participation::change(self, token, register, change);
             }
+            Input::Leaving { register, is_leaving } => ctx.copy_checks.set_leaving(register, is_leaving),
             Input::CheckCopies { register, is_new } => participation::check_copies(self, register, is_new),
             Input::TrustDomains { domains } => ctx.config.trust_domains = domains,
             Input::Removals { removed_at } => {

@@ -83,6 +83,31 @@ fn a_member_is_told_of_its_only_copies_and_gets_the_others_back_without_a_restar
 }
 
 #[test]
+fn of_the_last_two_members_that_leave_at_once_one_keeps_its_copy() -> anyhow::Result<()> {
+    let [first, second] = &network(["first", "second"])?;
+    let _running = start_linked([first, second])?;
+    create_orders(first, &[second])?;
+    run_register_command(first, &["add", ORDERS, "second", "--owner"])?;
+    let path = format!("/v1/registers/{ORDERS}");
+    await_answer(second, &path, |known| items(&known["owners"]).len() == 2)?;
+    submit(first, &format!("{ORDERS}&ack=1"), b"deal")?;
+    await_answer(first, "/v1/status", |status| status["outbox"] == 0)?;
+
+    let together = std::sync::Barrier::new(2);
+    let leave = |api: String| {
+        together.wait();
+        plain::request(&api, "POST", &format!("{path}/leave"), None, b"{}", SOON).map(|answer| answer.code)
+    };
+    let [first_api, second_api] = [first.api(), second.api()];
+    let codes = std::thread::scope(|scope| {
+        let other = scope.spawn(|| leave(second_api));
+        anyhow::Ok([leave(first_api)?, other.join().expect("no panic")?])
+    })?;
+    ensure!(codes.contains(&409), "both have left: {codes:?}");
+    await_count(if codes[0] == 409 { first } else { second }, 1)
+}
+
+#[test]
 fn a_restore_brings_back_a_register_that_was_left_only_on_request() -> anyhow::Result<()> {
     let [peer] = &network(["peer"])?;
     let location = Location::directory()?;

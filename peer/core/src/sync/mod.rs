@@ -507,7 +507,8 @@ impl Reconciliation {
         let Some(session) = links.get(link) else { return false };
         let compared = scope::shared_with(session, opening.scope.kind(), ctx);
         let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
-        if self.is_paused(session, opening.scope.kind(), ctx.now.time) {
+        let is_leaving = opening.scope == Scope::Private && ctx.copy_checks.is_leaving_any(&compared.1);
+        if is_leaving || self.is_paused(session, opening.scope.kind(), ctx.now.time) {
             return false;
         }
         let is_started =

@@ -143,6 +143,11 @@ impl RegisterHandle {
         self.queue.handle(Input::CompareRegister(id)).await
     }
 
+    /// See [`Input::Leaving`].
+    pub(crate) async fn set_leaving(&self, register: RegisterId, is_leaving: bool) -> Result<(), Stopped> {
+        self.queue.handle(Input::Leaving { register, is_leaving }).await
+    }
+
     /// See [`Input::CheckCopies`].
     pub(crate) async fn check_copies(&self, register: RegisterId, is_new: bool) -> Result<(), Stopped> {
         self.queue.handle(Input::CheckCopies { register, is_new }).await

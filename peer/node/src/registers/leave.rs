@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::change::RegisterError;
 use super::editor::not_found;
-use crate::handle::{Admission, NameGuard, NodeHandle};
+use crate::handle::{Admission, NodeHandle};
 
 /// How long the linked members get to show or to fetch their copies (guess: several reconciliations, and
 /// within a command's timeout).
@@ -26,16 +26,33 @@ pub async fn leave_register(
     node: &NodeHandle,
     request: LeaveRegisterRequest,
 ) -> Result<LeftRegister, RegisterError> {
+    let guard = node.registers().lock(&request.name).await;
+    let view = read_view(node, &request.name).await?;
+    // A task of its own holds the lock and withdraws the announcement, also if the caller goes away.
+    let node = node.clone();
+    let leaving = tokio::spawn(async move {
+        node.registers().set_leaving(view.id, !request.dry_run).await?;
+        let result = check_and_leave(&node, &view, request).await;
+        node.registers().set_leaving(view.id, false).await?;
+        drop(guard);
+        result
+    });
+    leaving.await.map_err(|_| RegisterError::Stopped)?
+}
+
+async fn check_and_leave(
+    node: &NodeHandle,
+    view: &RegisterView,
+    request: LeaveRegisterRequest,
+) -> Result<LeftRegister, RegisterError> {
     let LeaveRegisterRequest { name, force, dry_run } = request;
-    let guard = node.registers().lock(&name).await;
-    let view = read_view(node, &name).await?;
     let counts =
         node.store().count_private(&[view.id]).map_err(|fault| RegisterError::Failed(fault.to_string()))?;
     let transactions = counts.iter().sum();
     let mut risks = Vec::new();
     if view.participation != Participation::Left {
-        risks.extend(find_loss(node, &view, transactions).await?);
-        risks.extend(find_duty(&view, &node.identity().uri).map(str::to_owned));
+        risks.extend(find_loss(node, view, transactions).await?);
+        risks.extend(find_duty(view, &node.identity().uri).map(str::to_owned));
     }
     if !dry_run {
         if !force && !risks.is_empty() {
@@ -45,7 +62,7 @@ pub async fn leave_register(
             )));
         }
         let change = if force { ParticipationChange::ForceLeave } else { ParticipationChange::Leave };
-        apply(node, view.id, change, guard).await?;
+        apply(node, view.id, change).await?;
     }
     Ok(LeftRegister { name, transactions, risks })
 }
@@ -53,27 +70,23 @@ pub async fn leave_register(
 /// Takes part again in the register with this full name, and waits until that is durable.
 pub async fn rejoin_register(node: &NodeHandle, name: &str) -> Result<(), RegisterError> {
     let guard = node.registers().lock(name).await;
-    apply(node, read_view(node, name).await?.id, ParticipationChange::Rejoin, guard).await
+    let id = read_view(node, name).await?.id;
+    // A task of its own holds the lock until the core has answered, also if the caller goes away.
+    let node = node.clone();
+    let rejoining = tokio::spawn(async move {
+        let result = apply(&node, id, ParticipationChange::Rejoin).await;
+        drop(guard);
+        result
+    });
+    rejoining.await.map_err(|_| RegisterError::Stopped)?
 }
 
 async fn read_view(node: &NodeHandle, name: &str) -> Result<RegisterView, RegisterError> {
     node.registers().find(name.to_owned()).await?.ok_or_else(|| not_found(name))
 }
 
-async fn apply(
-    node: &NodeHandle,
-    id: RegisterId,
-    change: ParticipationChange,
-    guard: NameGuard,
-) -> Result<(), RegisterError> {
-    // A task of its own holds the lock until the core has answered, also if the caller goes away.
-    let node = node.clone();
-    let changing = tokio::spawn(async move {
-        let result = node.registers().admit(Admission::Participation(id, change)).await;
-        drop(guard);
-        result
-    });
-    changing.await.map_err(|_| RegisterError::Stopped)??.map_err(RegisterError::NotReady)
+async fn apply(node: &NodeHandle, id: RegisterId, change: ParticipationChange) -> Result<(), RegisterError> {
+    node.registers().admit(Admission::Participation(id, change)).await?.map_err(RegisterError::NotReady)
 }
 
 /// Says which transactions may have no other copy, after a comparison with the linked members.
