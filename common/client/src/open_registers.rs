@@ -22,7 +22,11 @@ pub async fn create(connector: &impl PeerConnector, args: &CreateOpenArgs) -> Re
 }
 
 /// Says that the register is created.
-pub fn print_created(args: &CreateOpenArgs, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
+pub fn print_created(
+    args: &CreateOpenArgs,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     if format != Format::Table {
         return console.value(format, &serde_json::json!({ "name": args.name }));
     }

@@ -259,7 +259,9 @@ async fn run(
             Change::Recover(RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force }),
             confirm,
         ),
-        RegisterVerb::CreateOpen(_) | RegisterVerb::Erase { .. } | RegisterVerb::Participation(_) => unreachable!("handled above"),
+        RegisterVerb::CreateOpen(_) | RegisterVerb::Erase { .. } | RegisterVerb::Participation(_) => {
+            unreachable!("handled above")
+        }
         RegisterVerb::Read(verb) => return read_with(&client, connector.output(), &verb, console).await,
         RegisterVerb::Create { name, members, writers, owners, retention_age, confirm } => {
             let request = CreateRegisterRequest {

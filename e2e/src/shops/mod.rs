@@ -14,6 +14,6 @@ mod probes;
 
 pub use network::{Nat, Setup, ShopNetwork};
 pub use probes::{
-    OPEN_REGISTER, PRIVATE_REGISTER, await_connected, await_path, check_no_penalties,
-    create_open_register, create_private_register, deliver_order, find_peer, list_peers,
+    OPEN_REGISTER, PRIVATE_REGISTER, await_connected, await_path, check_no_penalties, create_open_register,
+    create_private_register, deliver_order, find_peer, list_peers,
 };

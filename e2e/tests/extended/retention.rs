@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde_json::Value;
 use sorcha_e2e::client::{
-    create_open, SOON, await_answer, await_answer_within, await_register, get, items, run_register_command, submit, text,
+    SOON, await_answer, await_answer_within, await_register, create_open, get, items, run_register_command,
+    submit, text,
 };
 use sorcha_e2e::peers::{await_linked, bootstrap, configure, network, start_linked};
 

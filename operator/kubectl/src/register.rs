@@ -22,8 +22,8 @@ pub(super) enum RegisterVerb {
     /// The subcommands that change nothing.
     #[command(flatten)]
     Read(RegisterReadVerb),
-    /// Create an open register, which every peer can read, on all peers of the network. This is needed only if
-    /// the peers belong to a private register
+    /// Create an open register, which every peer can read, on all peers of the network. This is needed only
+    /// if the peers belong to a private register
     CreateOpen(CreateOpenArgs),
     /// Permanently erase the bodies of transactions at all members of a private register. You need permission
     /// to read the Secret `NETWORK-ca`, where NETWORK is the name of your network
@@ -65,8 +65,12 @@ pub(super) async fn run(
     explain_refusal(&peer, name, result, console).await
 }
 
-/// Creates the register on every peer, because an application may submit its first transaction to any of them.
-async fn create_open(cluster: &Cluster, args: &CreateOpenArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+/// Creates the register on every peer, because any of them may get the first transaction.
+async fn create_open(
+    cluster: &Cluster,
+    args: &CreateOpenArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
     let mut first_failure = None;
     for (_, connection) in cluster.all_peers().await? {
         let created = open_registers::create(&connection, args).await;

@@ -115,7 +115,15 @@ impl ApiError {
             ErrorKind::StoreFull | ErrorKind::Unavailable => Some(RETRY_LATER),
             _ => None,
         };
-        Self { kind, message: message.into(), field: None, retry_after, peer: None, is_in_use: false, first_transaction: None }
+        Self {
+            kind,
+            message: message.into(),
+            field: None,
+            retry_after,
+            peer: None,
+            is_in_use: false,
+            first_transaction: None,
+        }
     }
 
     /// A field's value is wrong.

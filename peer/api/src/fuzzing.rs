@@ -23,7 +23,7 @@ use crate::{grpc, rest};
 pub use crate::ingest::fuzzing::count_ingested;
 
 /// Methods of `Node`, without the streams of submissions. Inputs select them by index, so add to the end.
-const METHODS: [&str; 53] = [
+const METHODS: [&str; 54] = [
     "Submit",
     "Subscribe",
     "Take",

@@ -541,7 +541,7 @@ impl Store {
             .read(|| by_position::read_filtered(&self.shared, position, end_max, limit, filter, with_numbers))
     }
 
-    /// Whether the store has a transaction of this open register, or remembers that retention has removed one.
+    /// Whether the store has a transaction of this open register, or remembers having removed one.
     pub fn has_open_register(&self, name: &str) -> Result<bool, StoreFault> {
         self.shared.read(|| summaries::has_open_register(&self.shared, name))
     }

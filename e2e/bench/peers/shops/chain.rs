@@ -12,7 +12,9 @@ use sorcha_e2e::lab::{LineBytes, Ports, Shape, ShapedLine, ShapedNetwork};
 use sorcha_e2e::office::Office;
 use sorcha_e2e::plain::Connection;
 use sorcha_e2e::random::noise;
-use sorcha_e2e::shops::{OPEN_REGISTER, PRIVATE_REGISTER, Setup, await_connected, create_open_register, deliver_order};
+use sorcha_e2e::shops::{
+    OPEN_REGISTER, PRIVATE_REGISTER, Setup, await_connected, create_open_register, deliver_order,
+};
 
 use super::cases::run_side_by_side;
 use crate::figures::quantile;

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde_json::Value;
 use sorcha_e2e::client::{
-    create_open, await_answer, await_answer_within, await_count, items, request, run_register_command, submit, text,
+    await_answer, await_answer_within, await_count, create_open, items, request, run_register_command,
+    submit, text,
 };
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::start_linked;

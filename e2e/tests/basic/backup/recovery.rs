@@ -5,7 +5,9 @@ use std::fs;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::{create_open, await_count, await_register, items, run_register_command, submit, text};
+use sorcha_e2e::client::{
+    await_count, await_register, create_open, items, run_register_command, submit, text,
+};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
 use sorcha_e2e::programs;

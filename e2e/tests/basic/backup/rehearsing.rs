@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::{create_open, await_answer, run_register_command, submit, text};
+use sorcha_e2e::client::{await_answer, create_open, run_register_command, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::network;
 use sorcha_e2e::worker::Worker;

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde_json::{Value, json};
 use sorcha_e2e::all_released_programs;
-use sorcha_e2e::client::{create_open, await_count, run_register_command, submit, text};
+use sorcha_e2e::client::{await_count, create_open, run_register_command, submit, text};
 use sorcha_e2e::peer::Solo;
 
 use super::harness::{

@@ -2,7 +2,7 @@
 //! gives it.
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::client::{create_open, SOON, items, run_register_command};
+use sorcha_e2e::client::{SOON, create_open, items, run_register_command};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{Answer, Connection};
 use sorcha_e2e::process::Process;

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use sorcha_e2e::client::{
-    create_open, SOON, await_answer, await_register, get, items, run_register_command, submit, try_submit,
+    SOON, await_answer, await_register, create_open, get, items, run_register_command, submit, try_submit,
 };
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::wait;

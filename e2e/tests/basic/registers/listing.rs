@@ -1,7 +1,7 @@
 //! What a peer lists: its registers, and the members of the network.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{create_open, SOON, await_answer, get, items, submit};
+use sorcha_e2e::client::{SOON, await_answer, create_open, get, items, submit};
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::plain::Connection;
 

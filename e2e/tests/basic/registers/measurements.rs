@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use sorcha_e2e::client::{create_open, SOON, await_answer_within, get, metric_sum, submit};
+use sorcha_e2e::client::{SOON, await_answer_within, create_open, get, metric_sum, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::plain::Connection;

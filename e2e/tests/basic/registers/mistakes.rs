@@ -2,7 +2,7 @@
 //! publishes it.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{run_register_command, await_answer, get, submit, try_submit};
+use sorcha_e2e::client::{await_answer, get, run_register_command, submit, try_submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 
@@ -109,7 +109,9 @@ fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
     for label in ["news", "orders"] {
         submit(outsider, &format!("{label}&ack=1"), b"open")?;
     }
-    for label in ["orders", "Orders", "solo.tset/orders", "solo/orders", "solo.test.orders", "/solo.test/orders"] {
+    for label in
+        ["orders", "Orders", "solo.tset/orders", "solo/orders", "solo.test.orders", "/solo.test/orders"]
+    {
         ensure_refused(&try_submit(owner, label, b"secret")?, 409, ORDERS)?;
     }
     for label in ["", "oders", "News", "partner.example/orders", "sorcha/wages", "sensors/7"] {
@@ -137,7 +139,8 @@ fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_short_name_of_a_private_register_is_open_if_the_settings_or_the_rights_list_it() -> anyhow::Result<()> {
+fn the_short_name_of_a_private_register_is_open_if_the_settings_or_the_rights_list_it() -> anyhow::Result<()>
+{
     let peer = &Solo::prepare("till")?;
     let running = peer.start()?;
     for name in [ORDERS, "solo.test/wages"] {
@@ -145,8 +148,12 @@ fn the_short_name_of_a_private_register_is_open_if_the_settings_or_the_rights_li
     }
     running.stop()?;
     require_tokens(peer)?;
-    std::fs::write(peer.config_file(), std::fs::read_to_string(peer.config_file())? + "registers: {open: [wages]}\n")?;
-    let applications = "applications:\n- {name: shop, tokenFile: shop.token, write: [orders, a.example/b, '*']}\n";
+    std::fs::write(
+        peer.config_file(),
+        std::fs::read_to_string(peer.config_file())? + "registers: {open: [wages]}\n",
+    )?;
+    let applications =
+        "applications:\n- {name: shop, tokenFile: shop.token, write: [orders, a.example/b, '*']}\n";
     std::fs::write(peer.path().join("applications.yaml"), applications)?;
     let _running = start_with_tokens(peer)?;
     for (label, code) in [("wages", 201), ("orders", 201), ("news", 409), ("a.example/b", 409), ("*", 409)] {

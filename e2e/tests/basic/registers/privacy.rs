@@ -1,7 +1,7 @@
 //! Three organisations with the registers AB, BC and ABC: members get everything, and C gets nothing of AB.
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::client::{create_open, await_answer, get, items, metric_sum, submit, try_submit};
+use sorcha_e2e::client::{await_answer, create_open, get, items, metric_sum, submit, try_submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, start_linked};
 use sorcha_e2e::plain;

@@ -2,7 +2,7 @@
 //! setting.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{create_open, SOON, get, id_of, run_register_command, submit, try_submit};
+use sorcha_e2e::client::{SOON, create_open, get, id_of, run_register_command, submit, try_submit};
 use sorcha_e2e::http_client::call_grpc;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{self, Answer, Connection};

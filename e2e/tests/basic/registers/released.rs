@@ -1,7 +1,9 @@
 //! A peer of the released version in a network with private registers and a partial peer.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{create_open, await_answer, get, items, metric_sum, run_register_command, submit, try_submit};
+use sorcha_e2e::client::{
+    await_answer, create_open, get, items, metric_sum, run_register_command, submit, try_submit,
+};
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::released_programs;

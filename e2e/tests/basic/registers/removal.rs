@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use sorcha_e2e::client::{
-    create_open, SOON, await_answer, await_empty_outbox, await_register, get, items, request, run_register_command,
-    submit, try_submit,
+    SOON, await_answer, await_empty_outbox, await_register, create_open, get, items, request,
+    run_register_command, submit, try_submit,
 };
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};

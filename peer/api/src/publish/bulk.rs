@@ -132,7 +132,8 @@ pub(crate) async fn submit_all(
             destination.level.wait = Duration::ZERO;
         }
         let Some(error) = refusal else { continue };
-        if summary.accepted() == 0 || error.kind != ErrorKind::Busy || progressed_at.elapsed() > BUSY_WAIT_MAX {
+        if summary.accepted() == 0 || error.kind != ErrorKind::Busy || progressed_at.elapsed() > BUSY_WAIT_MAX
+        {
             return Err(summary.qualify(error));
         }
         tokio::time::sleep(error.retry_after.unwrap_or_default()).await;

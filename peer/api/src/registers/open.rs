@@ -21,7 +21,9 @@ pub(crate) async fn create(context: &RequestContext, name: String) -> Result<(),
         return Err(ApiError::invalid("name", message));
     }
     if name.starts_with('*') {
-        let message = format!("'{shown}' would match mistyped names too: begin the pattern with text, as in 'sensors/*'");
+        let message = format!(
+            "'{shown}' would match mistyped names too: begin the pattern with text, as in 'sensors/*'"
+        );
         return Err(ApiError::invalid("name", message));
     }
     let registers = context.node.registers();

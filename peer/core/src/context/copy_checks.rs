@@ -3,8 +3,8 @@
 //! Each comparison of stores with another member (a round of reconciliation) shows which transactions that
 //! member lacks. A transaction that all of these members lack has no other known copy.
 //!
-//! A peer that is about to leave answers no round about the register. If two members leave at the same moment,
-//! the later one to begin therefore finds no copy at the other.
+//! A peer that is about to leave answers no round about the register. If two members leave at the same
+//! moment, the later one to begin therefore finds no copy at the other.
 //!
 //! Submissions continue during a check, and the check may miss those that are stored after its first round
 //! began. The outbox (this peer's undelivered transactions) covers them: without `--force`, leaving is also
@@ -75,12 +75,16 @@ impl CopyChecks {
     /// Whether the check of one of these sorted registers waits for its first round. Reconciliation then
     /// compares everything, instead of skipping what earlier rounds have compared.
     pub(crate) fn awaits_any(&self, registers: &[RegisterId]) -> bool {
-        self.checks.iter().any(|(id, check)| check.sole_copies.is_none() && registers.binary_search(id).is_ok())
+        self.checks
+            .iter()
+            .any(|(id, check)| check.sole_copies.is_none() && registers.binary_search(id).is_ok())
     }
 
     /// Whether the register has a check that has not found another copy of every transaction yet.
     pub(crate) fn is_unsettled(&self, register: &RegisterId) -> bool {
-        self.checks.get(register).is_some_and(|check| check.sole_copies.as_ref().is_none_or(|ids| !ids.is_empty()))
+        self.checks
+            .get(register)
+            .is_some_and(|check| check.sole_copies.as_ref().is_none_or(|ids| !ids.is_empty()))
     }
 
     /// The transactions without another known copy, or `None` if no member has been compared

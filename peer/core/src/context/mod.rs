@@ -434,10 +434,6 @@ impl<P> Operations<P> {
         self.0.remove(&op)
     }
 
-    pub(crate) fn get(&self, op: OpId) -> Option<&P> {
-        self.0.get(&op)
-    }
-
     pub(crate) fn get_mut(&mut self, op: OpId) -> Option<&mut P> {
         self.0.get_mut(&op)
     }

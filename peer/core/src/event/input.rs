@@ -148,10 +148,7 @@ pub enum Input {
     },
     /// This peer is about to leave a private register, or no longer is. Meanwhile it answers no round of
     /// reconciliation that covers the register, so that no member relies on this peer's copy.
-    Leaving {
-        register: RegisterId,
-        is_leaving: bool,
-    },
+    Leaving { register: RegisterId, is_leaving: bool },
     /// Compare a private register with all linked members, to find the transactions that only this peer
     /// holds. The result appears in [`RegisterView::uncovered`](crate::view::RegisterView::uncovered).
     CheckCopies {

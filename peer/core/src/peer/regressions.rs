@@ -15,8 +15,7 @@ use crate::data::payload::Codings;
 use crate::data::register::{RegisterKind, Scope};
 use crate::durability::DurabilityOperation;
 use crate::event::{
-    Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind,
-    Verdict,
+    Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind, Verdict,
 };
 use crate::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, LinkPeer, Message, Missing, Push, Sync, SyncBound, SyncContent,

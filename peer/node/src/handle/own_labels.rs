@@ -53,7 +53,9 @@ pub struct SavedLabels {
 #[derive(Debug, thiserror::Error)]
 pub enum LabelError {
     /// The list has its maximum length.
-    #[error("this peer has {LABELS_MAX} open registers in its list, which is the limit: create a pattern, such as 'sensors/*'")]
+    #[error(
+        "this peer has {LABELS_MAX} open registers in its list, which is the limit: create a pattern, such as 'sensors/*'"
+    )]
     Full,
     /// The file was not written, for this reason.
     #[error("the list of open registers cannot be saved: {0}")]
@@ -95,7 +97,8 @@ impl OwnLabels {
 
     /// Whether this label was used or created, or matches a created pattern.
     pub fn matches(&self, label: &str) -> bool {
-        self.contains(label) || self.labels.read().patterns.iter().any(|pattern| matches_pattern(pattern, label))
+        self.contains(label)
+            || self.labels.read().patterns.iter().any(|pattern| matches_pattern(pattern, label))
     }
 
     /// Saves a label that is in use, if the list has room. Blocks the thread.

@@ -155,7 +155,7 @@ pub(crate) fn count_unacknowledged(
     matcher.count_unacknowledged(&view, &acknowledged)
 }
 
-/// Whether the store has a transaction of this open register, or remembers that retention has removed one.
+/// Whether the store has a transaction of this open register, or remembers having removed one.
 pub(crate) fn has_open_register(shared: &Shared, name: &str) -> Result<bool, StoreError> {
     let contents = shared.contents.lock();
     if contents.state.removed.has_open_register(name) {
