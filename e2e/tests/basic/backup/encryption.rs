@@ -2,7 +2,7 @@
 //! it.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{items, submit};
+use sorcha_e2e::client::{create_open, items, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::released::Release;
 use sorcha_e2e::worker::Worker;
@@ -42,6 +42,7 @@ fn a_key_encrypts_an_existing_backup_and_can_be_replaced() -> anyhow::Result<()>
     let peer = &Solo::prepare("owner")?;
     let running = peer.start()?;
     create_orders(peer, &[])?;
+    create_open(&[peer], FORECASTS)?;
     submit(peer, ORDERS, &marked_body(1, 200_000))?;
     let warnings = location.run(peer, "write", &[])?.ok()?.err;
     ensure!(warnings.contains("holds private registers and is not encrypted"), "{warnings}");
@@ -119,6 +120,7 @@ fn a_released_writer_continues_a_directory_only_until_it_is_encrypted() -> anyho
     location.back_up(peer, &[])?;
     run_released("verify")?.ok()?;
     create_orders(peer, &[])?;
+    create_open(&[peer], FORECASTS)?;
     submit(peer, ORDERS, &marked_body(2, 200))?;
     run_released("write")?.ok()?;
     assert_eq!(location.ensure_whole()?, 2);

@@ -137,7 +137,7 @@ async fn describe_loss(
             count => format!(", and {count} in `sorcha-peer outbox list` never reached a member"),
         };
         return Ok(Some(format!(
-            "it cannot compare the register with another member, so it may hold the only copy of its transactions ({transactions}{unsent})"
+            "it cannot compare the register with another member that stays, so it may hold the only copy of its transactions ({transactions}{unsent})"
         )));
     }
     let store = node.store().clone();
