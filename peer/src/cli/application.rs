@@ -6,6 +6,7 @@
 
 mod add;
 mod list;
+mod permissions;
 mod secrets;
 
 use std::collections::BTreeSet;
@@ -24,6 +25,7 @@ use sorcha_pki::{certificates_from_pem, describe};
 use sorcha_text::{parse_host_port, read_text_file};
 
 use self::list::{FAILOVER_KEY_FILE, Peers, add_peers, read_token_hashes, set_token_hashes};
+use self::permissions::PermissionArgs;
 use self::secrets::{SECRET_MODE, default_secrets, hash_token, random_text};
 
 /// The port of a serving peer that is named without one.
@@ -64,10 +66,11 @@ pub(super) struct InitArgs {
     /// files [default: DIR-secrets]
     #[arg(long, value_name = "DIR")]
     secrets: Option<PathBuf>,
-    /// Name of the first application, which may read and write all registers until you edit applications.yaml
-    /// [default: app]
+    /// Name of the first application, which needs --read, --write or --write-private [default: app]
     #[arg(long, value_name = "NAME", value_parser = parse_application)]
     application: Option<String>,
+    #[command(flatten)]
+    permissions: PermissionArgs,
     #[command(flatten)]
     confirm: ConfirmArgs,
 }
@@ -117,15 +120,15 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let is_first_run = !list_path.exists();
     let name = args.application.as_deref().unwrap_or(APPLICATION_DEFAULT);
     let token = random_text();
-    let list = match (is_first_run, &args.application) {
-        (true, _) => first_list(name, &token),
-        (false, None) => read_text_file(&list_path).map_err(Failure::usage)?,
-        (false, Some(name)) => {
-            let list = list_path.display();
-            return Err(Failure::Usage(format!(
-                "{list} exists: add application '{name}' to it with `sorcha-peer application add`"
-            )));
-        }
+    let list = if is_first_run {
+        first_list(name, &args.permissions.to_fields(name, &token)?)
+    } else if args.application.is_none() && args.permissions.is_empty() {
+        read_text_file(&list_path).map_err(Failure::usage)?
+    } else {
+        return Err(Failure::Usage(format!(
+            "{} exists: add application '{name}' to it with `sorcha-peer application add`, or edit its permissions there",
+            list_path.display()
+        )));
     };
     let (new_list, peers) = add_peers(&list, &args.serving_peer)
         .map_err(|error| Failure::Usage(format!("{}: {error}", list_path.display())))?;
@@ -139,6 +142,9 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
             secrets.display()
         )
     });
+    for warning in args.permissions.list_warnings() {
+        console.warn(&warning);
+    }
     let effect =
         Effect::new(format!("write a certificate for {} to {}", hosts.join(", "), directory.display()));
     if args.confirm.confirm(console, &effect.with_doubts(doubt))?.is_dry_run() {
@@ -277,11 +283,11 @@ fn retire_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failu
     )?)
 }
 
-fn first_list(application: &str, token: &str) -> String {
-    let digest = hash_token(token);
+fn first_list(application: &str, fields: &[String]) -> String {
+    let fields = fields.join("\n  ");
     format!(
         "# The same at all serving peers; changes count within a second. `sorcha-peer application add` adds an application.\n\
-         applications:\n- name: \"{application}\"\n  tokenSha256: \"{digest}\"\n  write: [\"*\"]\n  read: [\"*\"]\n"
+         applications:\n- name: \"{application}\"\n  {fields}\n"
     )
 }
 
@@ -334,7 +340,9 @@ mod tests {
     use super::*;
 
     fn run(directory: &Path, peers: &[&str]) -> Result<String, String> {
+        let read = Vec::from_iter((!directory.join(APPLICATIONS_FILE).exists()).then(|| "orders".to_owned()));
         let args = InitArgs {
+            permissions: PermissionArgs { read, ..PermissionArgs::default() },
             directory: directory.to_owned(),
             serving_peer: peers.iter().map(|peer| parse_serving_peer(peer)).collect::<Result<_, _>>()?,
             host: Vec::new(),

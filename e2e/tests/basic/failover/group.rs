@@ -32,7 +32,7 @@ impl Group {
         let peers = peers::network(["p-0", "p-1", "p-2"])?;
         let ports = ports::free_ports()?;
         let mut init = programs::command("sorcha-peer");
-        init.args(["application", "init"]).arg(peers[0].path().join("applications"));
+        init.args(["application", "init", "--read=*", "--write=*"]).arg(peers[0].path().join("applications"));
         for (index, port) in ports.iter().enumerate().take(count) {
             init.args(["--serving-peer", &format!("p-{index}=127.0.0.1:{port}")]);
         }

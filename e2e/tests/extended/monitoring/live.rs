@@ -72,8 +72,16 @@ fn an_application_fills_its_dashboard_and_a_parked_transaction_is_reported() -> 
     let directory = solo.path().join("applications");
     let secrets = solo.path().join("applications-secrets");
     let serving = format!("office=127.0.0.1:{port}");
-    programs::peer(&["application", "init", &directory.to_string_lossy(), "--serving-peer", &serving])?
-        .ok()?;
+    programs::peer(&[
+        "application",
+        "init",
+        &directory.to_string_lossy(),
+        "--serving-peer",
+        &serving,
+        "--read=*",
+        "--write=*",
+    ])?
+    .ok()?;
     solo.set_environment(vec![
         ("SORCHA_LISTEN_APPLICATIONS".into(), format!("127.0.0.1:{port}")),
         ("SORCHA_LISTEN_APPLICATIONS_DIRECTORY".into(), directory.to_string_lossy().into_owned()),

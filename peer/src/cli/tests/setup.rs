@@ -36,7 +36,12 @@ async fn one_command_adds_an_application_with_its_token() {
     let path = |name: &str| directory.path().join(name).display().to_string();
     let [apps, list, token] = ["apps", "apps/applications.yaml", "apps-secrets/till.token"].map(path);
     let read = |path: &str| std::fs::read_to_string(path).expect("written");
-    offline(&["application", "init", &apps, "--serving-peer", "a=a.test"], 0, "wrote").await;
+    let init = ["application", "init", &apps, "--serving-peer", "a=a.test", "--read", "prices"];
+    offline(&init[..5], 2, "application 'app' has no permissions").await;
+    offline(&init, 0, "wrote").await;
+    assert!(read(&list).contains("\n  read: [\"prices\"]\nfailover:") && !read(&list).contains('*'));
+    offline(&init, 2, "edit its permissions there").await;
+    offline(&init[..3], 0, "wrote").await;
     let add = ["application", "add", &apps, "--application", "till", "--write", "orders,news-*"];
     offline(&add[..5], 2, "--read").await;
     offline(&[&add[..], &["--dry-run"]].concat(), 0, "would let application 'till' submit to orders, news-*")
