@@ -1,6 +1,6 @@
 //! The Debian package from installation to purge, under dpkg and systemd.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
@@ -8,7 +8,7 @@ use sorcha_e2e::lab::Lab;
 use sorcha_e2e::released::{Release, Released};
 use sorcha_e2e::{programs, skip};
 
-use crate::packages::machine::{Machine, lacks, package};
+use crate::packages::machine::{Disk, Machine, lacks, package};
 
 /// Builds `$0/released.deb` as the release did, from its packaging files below `$0`, its program `$1` and its
 /// version `$2`.
@@ -58,6 +58,68 @@ fn expect_service(machine: &Machine, wanted: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Tries an upgrade that must be aborted and leave the peer running. Returns what it prints.
+fn expect_abort(machine: &Machine, package: &Path) -> anyhow::Result<String> {
+    let describe = || {
+        machine.shell("systemctl show --property MainPID sorcha-peer; dpkg-query --show --showformat '${Version} ${Status}' sorcha-peer")
+    };
+    let before = describe()?;
+    machine.copy_in(package, "package.deb")?;
+    let refused = machine.run(&["dpkg", "--install", "package.deb"])?;
+    ensure!(refused.code == Some(1) && describe()? == before, "{before}: {refused:?}");
+    Ok(refused.err)
+}
+
+/// Runs the commands that the first attempt to upgrade prints.
+fn create_token_as_told(machine: &Machine, package: &Path) -> anyhow::Result<()> {
+    let printed = expect_abort(machine, package)?;
+    ensure!(printed.contains("SORCHA_TOKEN_FILE"), "{printed}");
+    let commands: Vec<&str> =
+        printed.lines().filter_map(|line| line.strip_prefix("sorcha-peer:     ")).collect();
+    machine.shell(&commands.join("\n")).map(drop)
+}
+
+#[test]
+fn an_upgrade_waits_until_the_peer_can_start_and_applications_have_a_token() -> anyhow::Result<()> {
+    const AS_TILL: &str = "setpriv --reuid till --regid till --init-groups";
+    let programs = match find_programs(Release::Fifth) {
+        Ok(programs) => programs,
+        Err(reason) => skip!("packages::checked_upgrade", reason),
+    };
+    let (_sources, released) = released_package(programs)?;
+    let current = package("sorcha-peer_")?;
+    let lab = Lab::new()?;
+    let host = lab.public.host()?;
+    let disk = Disk::new()?;
+    let machine = Machine::from_disk(&host, &disk)?;
+    machine.install(&released)?;
+    machine.shell("useradd till; sorcha-peer init acme --name office; echo 'registers: {onlylisted: true}' >>/etc/sorcha/peer.yaml")?;
+    let printed = expect_abort(&machine, &current)?;
+    ensure!(printed.contains("onlylisted") && printed.contains("would not start"), "{printed}");
+    machine.shell("sed -i /onlylisted/d /etc/sorcha/peer.yaml")?;
+
+    create_token_as_told(&machine, &current)?;
+    machine.shell("install -m 400 -o till /var/lib/sorcha/admin.token /etc/sorcha/till.token; systemctl restart sorcha-peer")?;
+    let sell = format!(
+        "SORCHA_TOKEN_FILE=/etc/sorcha/till.token {AS_TILL} sorcha-peer submit --text sale --idempotency-key"
+    );
+    machine.shell(&format!("{sell} 1"))?;
+    without_complaint(machine.install(&current)?)?;
+    drop(machine);
+
+    let machine = Machine::from_disk(&host, &disk)?;
+    machine.await_status("version", env!("CARGO_PKG_VERSION"))?;
+    machine.shell(&format!("{sell} 1; {sell} 2"))?;
+    machine.await_status("transactions", 2)?;
+    let read = format!("{AS_TILL} sorcha-peer tail --no-follow --raw");
+    let refused = machine.run(&["sh", "-c", &read])?;
+    ensure!(refused.out.is_empty() && refused.err.contains("group sorcha"), "{refused:?}");
+    ensure!(machine.shell(&format!("usermod -aG sorcha till; {read}"))?.contains("sale"));
+    let readable = machine.shell("find /var/lib/sorcha -mindepth 1 -maxdepth 1 -perm /077; ls /var/lib/dpkg/info/sorcha-peer*new || true")?;
+    ensure!(readable.starts_with("/var/lib/sorcha/admin.token\nls: "), "{readable}");
+    Ok(())
+}
+
 #[test]
 fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Result<()> {
     for release in [Release::Second, Release::Third, Release::Fourth, Release::Fifth] {
@@ -79,6 +141,7 @@ fn upgrade_remove_reinstall_and_purge(release: Release) -> anyhow::Result<()> {
     machine.install(&released)?;
     machine.shell("sorcha-peer init acme --name office; sorcha-peer submit --text kept")?;
 
+    create_token_as_told(&machine, &current)?;
     without_complaint(machine.install(&current)?)?;
     expect_service(&machine, "active enabled")?;
     machine.await_status("version", env!("CARGO_PKG_VERSION"))?;
@@ -135,18 +198,12 @@ fn an_upgrade_without_room_for_the_import_is_aborted_unless_the_peer_is_stopped(
          install -d -m 700 -o sorcha -g sorcha '{STATE}'; sorcha-peer init acme --name office --state '{STATE}'
          sorcha-peer submit --text kept; fallocate --length 50M /mnt/disk/filler"
     ))?;
-    let main_process = || machine.shell("systemctl show --property MainPID sorcha-peer");
-    let before = main_process()?;
 
-    machine.copy_in(&current, "package.deb")?;
-    let refused = machine.run(&["dpkg", "--install", "package.deb"])?;
-    ensure!(refused.code == Some(1), "{refused:?}");
+    create_token_as_told(&machine, &current)?;
+    let printed = expect_abort(&machine, &current)?;
     for words in ["17 MiB of free space", "4 MiB more", STATE, "--via"] {
-        ensure!(refused.err.contains(words), "{refused:?}");
+        ensure!(printed.contains(words), "{printed}");
     }
-    ensure!(main_process()? == before, "the peer was restarted");
-    let installed = machine.shell("dpkg-query --show --showformat '${Version} ${Status}' sorcha-peer")?;
-    ensure!(installed == "0.1.0 install ok installed", "{installed}");
 
     // The way on, as docs/operating/upgrade.md says.
     machine.shell("systemctl stop sorcha-peer")?;

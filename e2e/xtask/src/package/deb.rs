@@ -34,6 +34,9 @@ pub(super) struct Package<'a> {
     pub(super) depends: &'a str,
     /// Maintainer scripts: name and content.
     pub(super) scripts: &'a [(&'a str, &'a str)],
+    /// The file that `preinst` runs to check an upgrade. dpkg unpacks only the control files before that, so they
+    /// get a copy, as `NAME.new`. dpkg does not keep a control file with a dot in its name.
+    pub(super) checks_upgrade: Option<&'a File>,
     /// Below `/usr`.
     pub(super) files: &'a [File],
 }
@@ -56,6 +59,10 @@ impl Package<'_> {
         let mut control_files: Vec<Entry<'_>> = vec![("control", 0o644, ROOT, control.as_bytes())];
         control_files
             .extend(self.scripts.iter().map(|(name, content)| (*name, 0o755, ROOT, content.as_bytes())));
+        let checker_name = format!("{}.new", self.name);
+        control_files.extend(
+            self.checks_upgrade.map(|file| (checker_name.as_str(), 0o755, ROOT, file.content.as_slice())),
+        );
         let mut package = b"!<arch>\n".to_vec();
         add_member(&mut package, "debian-binary", b"2.0\n");
         add_member(

@@ -168,6 +168,7 @@ fn debian_packages<'a>(peer: &'a [File], operator: &'a [File], bridge: &'a [File
             contents: "This package has the peer, its command line and a systemd service.",
             depends: "passwd",
             scripts: &PEER_SCRIPTS,
+            checks_upgrade: peer.iter().find(|file| file.path == "bin/sorcha-peer"),
             files: peer,
         },
         Package {
@@ -176,6 +177,7 @@ fn debian_packages<'a>(peer: &'a [File], operator: &'a [File], bridge: &'a [File
             contents: "This package runs networks of peers on Kubernetes or on one machine.",
             depends: "",
             scripts: &[],
+            checks_upgrade: None,
             files: operator,
         },
         Package {
@@ -184,6 +186,7 @@ fn debian_packages<'a>(peer: &'a [File], operator: &'a [File], bridge: &'a [File
             contents: "This package shares the registers of Sorcha installations through a peer.",
             depends: "",
             scripts: &[],
+            checks_upgrade: None,
             files: bridge,
         },
     ]
