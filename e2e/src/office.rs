@@ -128,7 +128,14 @@ impl Office {
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = self.program.clone().on(&self.host).command();
         command.args(arguments);
+        // Commands find the token themselves only through /etc/sorcha/peer.yaml.
+        command.envs(self.token_file().map(|file| ("SORCHA_TOKEN_FILE", file)));
         command
+    }
+
+    /// The admin token's file, once the peer has created it.
+    fn token_file(&self) -> Option<String> {
+        Some(self.path("state/admin.token")).filter(|file| std::path::Path::new(file).exists())
     }
 
     /// What the peer has written to `out` or `err`.

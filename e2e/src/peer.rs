@@ -171,7 +171,7 @@ impl Solo {
         Ok(())
     }
 
-    /// Writes the configuration file; `more` is appended verbatim.
+    /// Writes the configuration file; `more` is appended verbatim. Callers need no token.
     pub fn configure(&self, more: &str) -> anyhow::Result<()> {
         let path = self.path().display();
         let domain = &self.trust_domain;
@@ -179,7 +179,7 @@ impl Solo {
         let [peer, api, admin] = [self.peer_address(), self.api(), self.admin()];
         let text = format!(
             "configVersion: 1\nnetworkId: solo\ntrustDomain: {domain}\nname: {name}\n\
-             listen: {{peer: '{peer}', api: '{api}', admin: '{admin}'}}\n\
+             listen: {{peer: '{peer}', api: '{api}', admin: '{admin}', tokenFile: none}}\n\
              tls: {{directory: {path}/tls}}\nstate: {{directory: {path}/state}}\n{more}"
         );
         std::fs::write(self.config_file(), text).context("the configuration file cannot be written")
@@ -192,13 +192,18 @@ impl Solo {
         Ok(std::fs::write(self.config_file(), text.replace("listen: {", &format!("listen: {{{keys}, ")))?)
     }
 
+    /// Sets `listen.tokenFile`, or leaves it at its default, until the next [`Self::configure`].
+    pub fn set_token_file(&self, file: Option<&Path>) -> anyhow::Result<()> {
+        let text = std::fs::read_to_string(self.config_file())?;
+        let setting = file.map(|file| format!(", tokenFile: {}", file.display())).unwrap_or_default();
+        Ok(std::fs::write(self.config_file(), text.replace(", tokenFile: none", &setting))?)
+    }
+
     /// Makes the peer read the files `admin.token` and `applications.yaml` in its directory, until the next
     /// [`Self::configure`].
     pub fn require_tokens(&self) -> anyhow::Result<()> {
-        let path = self.path().display();
-        self.add_to_listen(&format!(
-            "tokenFile: {path}/admin.token, applicationsFile: {path}/applications.yaml"
-        ))
+        self.set_token_file(Some(&self.path().join("admin.token")))?;
+        self.add_to_listen(&format!("applicationsFile: {}/applications.yaml", self.path().display()))
     }
 
     /// Starts the peer; its log goes to `peer.log`.

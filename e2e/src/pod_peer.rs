@@ -42,6 +42,7 @@ pub(crate) fn spawn(at: &Path, pod: &Value, host: Option<&Host>) -> anyhow::Resu
     command
         .args(["run", "--config"])
         .arg(at.join("config/peer.yaml"))
+        .env("KUBERNETES_SERVICE_HOST", "127.0.0.1")
         .env("SORCHA_NAME", name)
         .env("SORCHA_LISTEN_PEER", format!("{address}:7450"))
         .env("SORCHA_LISTEN_API", format!("{address}:7451"))

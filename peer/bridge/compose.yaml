@@ -35,6 +35,7 @@ services:
     command: [run, --config, /var/lib/sorcha/peer.yaml]
     environment:
       SORCHA_LISTEN_API: unix:/run/sorcha/api.sock
+      SORCHA_LISTEN_TOKEN_FILE: none
     ports: ["${SORCHA_PEER_PORT:-7450}:7450"]
     volumes: ["sorcha-peer:/var/lib/sorcha", "sorcha-peer-socket:/run/sorcha"]
     restart: unless-stopped

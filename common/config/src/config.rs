@@ -44,6 +44,9 @@ pub(crate) fn build(
     if config.listen.ipv6 {
         widen_to_ipv6(&mut config.listen);
     }
+    if !raw_values.contains_key("listen.tokenFile") {
+        config.listen.token_file = Some(config.default_token_file());
+    }
     let of_several = check_together(&config).into_iter();
     problems.extend(of_several.map(|(key, message)| Problem::new(key, origin(raw_values, key), message)));
     config.backup.is_key_waived =
@@ -144,7 +147,7 @@ fn check_together(config: &Config) -> Vec<(&'static str, String)> {
             && config.listen.applications_file.is_none()
         {
             let message = format!(
-                "'{api}' would open the local API to other machines without a token: use 127.0.0.1:{}, or unix:/path, or set listen.tokenFile",
+                "'{api}' would open the local API to other machines without a token: use 127.0.0.1:{}, or unix:/path, or remove `listen.tokenFile: none`",
                 api.port()
             );
             found.push(("listen.api", message));

@@ -112,7 +112,7 @@ pub fn load(yaml: &str, surroundings: &Surroundings, mode: Mode) -> Result<Loade
     let config = config::build(&raw_values, surroundings, &mut findings.errors, &mut findings.warnings);
     let warnings = findings.judge(mode)?;
     let config = config.expect("without an error there is a configuration");
-    let settings = raw_values::effective_settings(&raw_values, &config.name);
+    let settings = raw_values::effective_settings(&raw_values, &config);
     Ok(LoadedConfig { config, mode, warnings, settings })
 }
 

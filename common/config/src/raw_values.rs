@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use sorcha_settings::{PEER, Program, SettingDefinition, ValueKind};
+use sorcha_settings::{Config, HOST_NAME, OWN_TOKEN, PEER, Program, SettingDefinition, ValueKind};
 use sorcha_text::environment::{clean_value, without_comment};
 use sorcha_text::{YamlKey, YamlNode, YamlValue, excerpt, nearest, read_yaml};
 
@@ -192,14 +192,17 @@ fn meant_variable(program: &Program, variable: &str, value: &str) -> Option<Stri
     program.settings.iter().map(|setting| program.variable(setting)).filter(is_near).min_by_key(distance)
 }
 
-/// Every setting of a peer with its effective value. `name` is the default of the setting `name`.
-pub(crate) fn effective_settings(raw_values: &RawValues, name: &str) -> Vec<Setting> {
+/// Every setting of a peer with its effective value.
+pub(crate) fn effective_settings(raw_values: &RawValues, config: &Config) -> Vec<Setting> {
     let setting = |definition: &SettingDefinition| {
-        let default = if definition.key == "name" { name } else { definition.default };
-        let (value, origin) = raw_values.get(definition.key).map_or_else(
-            || (default.to_owned(), Origin::Nowhere),
-            |raw| (plain(&raw.value), raw.origin.clone()),
-        );
+        let default = match definition.default {
+            HOST_NAME => config.name.clone(),
+            OWN_TOKEN => config.default_token_file().display().to_string(),
+            written => written.to_owned(),
+        };
+        let (value, origin) = raw_values
+            .get(definition.key)
+            .map_or_else(|| (default, Origin::Nowhere), |raw| (plain(&raw.value), raw.origin.clone()));
         Setting { key: definition.key, value, origin }
     };
     PEER.settings.iter().map(setting).collect()

@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use sorcha_settings::{BRIDGE, HOST_NAME, PEER, Program, REQUIRED, SettingDefinition, ValueKind};
+use sorcha_settings::{BRIDGE, HOST_NAME, OWN_TOKEN, PEER, Program, REQUIRED, SettingDefinition, ValueKind};
 
 /// The whole page. `docs/reference/configuration.md` is exactly this (`cargo xtask generate` writes it).
 pub fn reference_markdown() -> String {
@@ -77,7 +77,7 @@ fn write_table(program: &Program, page: &mut String) {
         let or_none = if setting.is_optional() { " or `none`" } else { "" };
         let default = match setting.default {
             "" => "empty".to_owned(),
-            REQUIRED | HOST_NAME => setting.default.trim_matches(['(', ')']).to_owned(),
+            REQUIRED | HOST_NAME | OWN_TOKEN => setting.default.trim_matches(['(', ')']).to_owned(),
             value => format!("`{value}`"),
         };
         let variable = program.variable(setting);

@@ -7,6 +7,8 @@ use crate::value::{self, ValueKind};
 pub const REQUIRED: &str = "(required)";
 /// The default of `name`.
 pub const HOST_NAME: &str = "(the host name)";
+/// The default of `listen.tokenFile`. Loading a configuration replaces it with the path.
+pub const OWN_TOKEN: &str = "(admin.token in the state directory)";
 /// Turns a setting off. A setting with this default is optional.
 pub const NONE: &str = "none";
 /// The value of `proxy.url` that leaves the choice to `HTTPS_PROXY`.
@@ -31,7 +33,7 @@ pub struct SettingDefinition {
 impl SettingDefinition {
     /// Whether [`NONE`] turns it off.
     pub fn is_optional(&self) -> bool {
-        self.default == NONE
+        [NONE, OWN_TOKEN].contains(&self.default)
     }
 
     /// The default in milliseconds, in bytes, or as it is.

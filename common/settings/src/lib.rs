@@ -20,7 +20,7 @@ mod value;
 
 use std::sync::LazyLock;
 
-pub use definition::{ENVIRONMENT, HOST_NAME, NONE, REQUIRED, SettingDefinition};
+pub use definition::{ENVIRONMENT, HOST_NAME, NONE, OWN_TOKEN, REQUIRED, SettingDefinition};
 pub use origin::Origin;
 pub use parser::BRIDGE_REGISTERS_MAX;
 pub use section::{Section, Source};

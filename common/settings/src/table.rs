@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use sorcha_text::IpNetwork;
 
-use crate::definition::ENVIRONMENT;
+use crate::definition::{ENVIRONMENT, NONE, OWN_TOKEN};
 use crate::parser::{
     addresses, addresses_or_services, backup_location, boolean, bytes, choice, choices, collector_url,
     duration, hosts, integer, local_socket, log_filter, network_id, networks, path, peer_name, proxy_url,
@@ -71,6 +71,11 @@ impl Config {
     pub fn uri(&self) -> String {
         format!("spiffe://{}/{}/{}", self.trust_domain, self.network_id, self.name)
     }
+
+    /// Where the peer creates its admin token, unless `listen.tokenFile` says otherwise.
+    pub fn default_token_file(&self) -> PathBuf {
+        self.state.directory.join("admin.token")
+    }
 }
 
 section! {
@@ -78,21 +83,21 @@ section! {
     pub struct ListenSection {
         /// Address on which the peer accepts TLS connections from other peers. Port 0 selects any free port.
         peer: SocketAddr = with_default("listen.peer", socket(), "[::]:7450"),
-        /// Address of the local API (gRPC and REST), for programs on this machine. It must be a loopback
-        /// address or a Unix socket, unless you set `listen.tokenFile`.
+        /// Address of the local API (gRPC and REST), for programs on this machine. With
+        /// `listen.tokenFile: none`, it must be a loopback address or a Unix socket.
         api: ApiAddress = with_default("listen.api", local_socket(), "127.0.0.1:7451"),
         /// Address for metrics, health checks and the dashboard. In a pod, use `[::]:7452` so that Prometheus
         /// and the kubelet can connect.
         admin: SocketAddr = with_default("listen.admin", socket(), "127.0.0.1:7452"),
-        /// File that contains the admin token (at most 4096 bytes). Clients on other machines must send this
-        /// token to use the dashboard or the local API. Clients on this machine do not need it. The dashboard
-        /// and the local API use plain HTTP, so put a TLS proxy in front of them on an untrusted network. The
-        /// peer rereads the file for each request.
-        token_file: Option<PathBuf> = optional("listen.tokenFile", path()),
+        /// File that contains the admin token (at most 4096 bytes), which gives all rights on the local API
+        /// and the dashboard. Every caller needs this token or that of an application. The peer creates the
+        /// default file, and notices a change within a second. `none`, the default in a pod, gives all rights
+        /// to every program on the machine (docs/operating/access.md).
+        token_file: Option<PathBuf> = with_default("listen.tokenFile", path().or_none(), OWN_TOKEN).with_pod_default(NONE),
         /// YAML file that lists the applications allowed to use the local API. Each entry specifies an
         /// application's token and the registers that the application may read and write. With this setting,
-        /// even clients on this machine must send a token. The admin token in `listen.tokenFile` gives full
-        /// access. The peer reloads the file when it changes (docs/operating/access.md).
+        /// every caller needs a token, also in a pod. The peer reloads the file when it changes
+        /// (docs/operating/access.md).
         applications_file: Option<PathBuf> = optional("listen.applicationsFile", path()),
         /// Address of the port for applications, such as `[::]:7453`. This port serves gRPC and REST over
         /// TLS, so applications can use it from other machines. Every client must send the token of an

@@ -50,7 +50,7 @@ func startSorcha(ctx context.Context, program string, cluster *cluster, load *lo
 		name := serverName(server)
 		config := map[string]any{
 			"networkId": network, "trustDomain": domain, "name": name,
-			"listen":    map[string]any{"peer": cluster.serverAddresses[server], "api": cluster.clientAddresses[server], "admin": adminAddress},
+			"listen":    map[string]any{"peer": cluster.serverAddresses[server], "api": cluster.clientAddresses[server], "admin": adminAddress, "tokenFile": "none"},
 			"bootstrap": map[string]any{"addresses": cluster.serverAddresses[:server]},
 			"tls":       map[string]any{"directory": cluster.path("tls", name)},
 			"state":     map[string]any{"directory": cluster.path(name)},

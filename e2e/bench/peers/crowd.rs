@@ -83,7 +83,7 @@ impl Crowd {
                 "configVersion": 1, "networkId": NETWORK, "trustDomain": DOMAIN, "name": name,
                 "listen": {
                     "peer": address(peer), "api": format!("unix:{}", socket(&directory).display()),
-                    "admin": format!("127.0.0.1:{admin}"),
+                    "admin": format!("127.0.0.1:{admin}"), "tokenFile": "none",
                 },
                 "tls": { "directory": directory.join("tls") },
                 "state": { "directory": state_of(&directory) },

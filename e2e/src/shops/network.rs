@@ -67,7 +67,10 @@ impl Default for Setup {
             program: programs::directory().join("sorcha-peer"),
             delay: Duration::ZERO,
             // No router here maps ports, and the requests would count as traffic at rest.
-            environment: vec![("SORCHA_NAT_PORT_MAPPING", "false".to_owned())],
+            environment: vec![
+                ("SORCHA_NAT_PORT_MAPPING", "false".to_owned()),
+                ("SORCHA_LISTEN_TOKEN_FILE", "none".to_owned()),
+            ],
         }
     }
 }

@@ -309,8 +309,8 @@ fn the_configuration_is_checked_with_every_file_that_the_peer_reads() -> anyhow:
     std::fs::write(&denied, b"ban p0 # M\xfcller\nbna p1\n")?;
     std::fs::write(&token, " \n")?;
     let file = solo.config_file();
-    let text = std::fs::read_to_string(&file)?
-        .replace("listen: {", &format!("listen: {{tokenFile: {}, ", token.display()));
+    solo.set_token_file(Some(&token))?;
+    let text = std::fs::read_to_string(&file)?;
     let proxy_section = format!("proxy: {{url: 'http://p:1', credentialsDirectory: {}}}\n", proxy.display());
     std::fs::write(&file, text + &proxy_section)?;
     let check = || programs::peer(&["config", "check", &file.to_string_lossy()]);
@@ -342,7 +342,8 @@ fn the_configuration_is_checked_with_every_file_that_the_peer_reads() -> anyhow:
     std::fs::write(&roots, utf16(&std::fs::read_to_string(&roots)?))?;
     check()?.ok()?;
     let running = solo.start()?;
-    assert_eq!(banned(&solo)?, "p0");
+    let bans = solo.cli(&["bans", "--token-file", &token.to_string_lossy()])?.ok()?.text();
+    assert!(bans.contains("p0"), "{bans}");
     running.stop()?;
     Ok(())
 }

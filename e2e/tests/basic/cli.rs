@@ -192,11 +192,13 @@ fn an_archive_for_helpers_holds_no_secret() -> anyhow::Result<()> {
         "proxy: {{url: 'http://127.0.0.1:9', credentialsDirectory: {}}}\n",
         credentials.display()
     ))?;
-    solo.add_to_listen(&format!("tokenFile: {}", token_file.display()))?;
+    solo.set_token_file(Some(&token_file))?;
+    let with_token = format!("--token-file={}", token_file.display());
     let running = solo.start()?;
-    solo.cli(&["submit", "--text", body, "--idempotency-key", key])?.ok()?;
+    solo.cli(&["submit", "--text", body, "--idempotency-key", key, &with_token])?.ok()?;
     let archive = solo.path().join("bundle.tar.gz");
-    let made = solo.cli(&["bundle", "--admin", &solo.admin(), &archive.to_string_lossy()])?.ok()?;
+    let made =
+        solo.cli(&["bundle", "--admin", &solo.admin(), &with_token, &archive.to_string_lossy()])?.ok()?;
     ensure!(made.text().contains("no keys, tokens or bodies"), "{}", made.text());
     running.stop()?;
 

@@ -33,7 +33,9 @@ pub(crate) fn set_up(machine: &Solo, args: &[&str]) -> anyhow::Result<ProgramOut
         let admin = machine.admin();
         fs::write(
             machine.config_file(),
-            format!("{config}\nlisten: {{peer: '{peer}', api: '{api}', admin: '{admin}'}}\n"),
+            format!(
+                "{config}\nlisten: {{peer: '{peer}', api: '{api}', admin: '{admin}', tokenFile: none}}\n"
+            ),
         )?;
     }
     Ok(output)

@@ -170,9 +170,14 @@ fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() ->
     let kept = std::fs::metadata(root.path().join("var/lib/sorcha/state"))?.uid();
     ensure!(kept == NOBODY, "its state is user {kept}'s");
 
-    let receipt =
-        root.run(&["--api", &api, "submit", "--text", "in an empty root", "-o", "json"])?.ok()?.json()?;
-    let read = root.run(&["--api", &api, "tail", "--from", "earliest", "--count", "1", "-o", "json"])?;
+    let call = |args: &[&str]| {
+        root.run(
+            &[&["--api", &api, "--token-file=/var/lib/sorcha/state/admin.token", "-o", "json"], args]
+                .concat(),
+        )
+    };
+    let receipt = call(&["submit", "--text", "in an empty root"])?.ok()?.json()?;
+    let read = call(&["tail", "--from", "earliest", "--count", "1"])?;
     ensure!(read.ok()?.json()?["id"] == receipt["id"], "another transaction is read");
 
     let ended = process.stop_within(READY)?;

@@ -32,6 +32,7 @@ impl Laptop {
             "configVersion": 1, "networkId": "a", "trustDomain": "sorcha.local", "name": "laptop-1",
             "listen": {
                 "peer": format!("{address}:7450"), "api": format!("{address}:7451"), "admin": format!("{address}:7452"),
+                "tokenFile": "none",
             },
             "bootstrap": { "addresses": [format!("{first}:7450")] },
             "tls": { "directory": directory.join("tls") }, "state": { "directory": directory.join("state") },

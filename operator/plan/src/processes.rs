@@ -150,6 +150,7 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
             .with("listen.peer", address(ports.peer))
             .with("listen.api", address(ports.api))
             .with("listen.admin", address(ports.admin))
+            .with("listen.tokenFile", "none")
             .with("advertise", vec![address(ports.peer)])
             .with("bootstrap.addresses", peer_config::bootstrap(seeds, network))
             .with("tls.directory", text(&directory.join("tls"))?)

@@ -41,14 +41,18 @@ struct ReadinessJson {
 
 const ROOT: &str = "Sorcha peer, admin port
 
-/         the dashboard, for a browser on this machine
+/         the dashboard
 /metrics  metrics for Prometheus
 /healthz  200 while the process lives and its driver answers
 /readyz   200 while the store accepts, submissions are taken, the local API serves and the certificate is valid; JSON with each check
 ";
 
-/// The routes of the admin port, without the dashboard.
-pub(crate) fn routes(state: AdminState) -> Router {
+/// The routes of the admin port, without the dashboard. With `has_applications`, only the administrator sees
+/// the metrics of cursors and applications, which would tell one application about the others.
+pub(crate) fn routes(state: AdminState, has_applications: bool) -> Router {
+    let scrape = move |State(admin), extensions: Extensions| {
+        scrape(admin, !has_applications || Access::of(&extensions).is_full())
+    };
     Router::new()
         .route("/", get(root))
         .route("/metrics", get(scrape))
@@ -72,7 +76,7 @@ async fn root(ConnectInfo(caller): ConnectInfo<Caller>, headers: HeaderMap) -> R
     ROOT.into_response()
 }
 
-async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Response {
+async fn scrape(admin: AdminState, shows_applications: bool) -> Response {
     // The clock is read first, because Prometheus compares its value with the time of the scrape.
     let now = wall_now();
     let status = tokio::time::timeout(DRIVER_TIMEOUT, admin.node.status()).await.ok().and_then(Result::ok);
@@ -88,9 +92,7 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
     let cursors = read_store(admin.node.store(), |store| store.cursor_lags(None)).await;
     // Other metrics report a failed store.
     let mut cursors = cursors.unwrap_or_default();
-    // The names and lags of cursors would tell one application about the others.
-    let is_admin = Access::of(&extensions).is_full();
-    if !is_admin {
+    if !shows_applications {
         cursors.clear();
     }
     let reach = admin.node.network().reach().view();
@@ -113,8 +115,7 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
         certificate: admin.readiness.certificate(),
     };
     let mut text = admin.metrics.render(&snapshot);
-    if !is_admin {
-        // So would the series of each application.
+    if !shows_applications {
         text = text.split_inclusive('\n').filter(|line| !line.contains("{application=")).collect();
     }
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");

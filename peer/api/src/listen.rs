@@ -139,7 +139,7 @@ async fn clear_stale_socket(path: &Path) -> io::Result<()> {
 pub enum Caller {
     /// This machine or pod, through loopback or a Unix socket.
     Local,
-    /// Another machine, with the token, see [`crate::auth`].
+    /// Any machine, with a valid token, see [`crate::auth`].
     Authenticated,
     /// Another machine, without a valid token.
     Unauthenticated,
@@ -211,7 +211,7 @@ impl axum::serve::Listener for Listener {
                 Socket::Tcp(listener) => listener.accept().await.map(|(stream, from)| {
                     // Sends small answers at once. If this fails they are only delayed.
                     let _ = stream.set_nodelay(true);
-                    let is_here = from.ip().to_canonical().is_loopback();
+                    let is_here = stream.local_addr().is_ok_and(|to| is_within_machine(from, to));
                     (Either::Left(stream), if is_here { Caller::Local } else { Caller::Remote })
                 }),
                 Socket::Unix { listener, .. } => {
@@ -234,6 +234,12 @@ impl axum::serve::Listener for Listener {
     fn local_addr(&self) -> io::Result<Caller> {
         Ok(Caller::Local)
     }
+}
+
+/// Whether a connection comes from a program on this machine. The source alone does not tell: Istio's proxy
+/// hands on the requests of other pods from 127.0.0.6, to the pod's address.
+fn is_within_machine(from: SocketAddr, to: SocketAddr) -> bool {
+    [from, to].iter().all(|address| address.ip().to_canonical().is_loopback())
 }
 
 /// A connection, with its permit among `CONNECTIONS_MAX`.
@@ -287,6 +293,15 @@ impl AsyncWrite for Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_connection_is_local_only_from_loopback_to_loopback() {
+        let is_local = |from: &str, to: &str| is_within_machine(from.parse().unwrap(), to.parse().unwrap());
+        assert!(is_local("127.0.0.1:1", "127.0.0.1:7452"));
+        assert!(is_local("[::ffff:127.0.0.1]:1", "[::ffff:127.0.0.1]:7452"));
+        assert!(!is_local("127.0.0.6:1", "10.0.0.5:7452"));
+        assert!(!is_local("10.0.0.6:1", "127.0.0.1:7452"));
+    }
 
     #[tokio::test]
     async fn a_stale_socket_is_replaced_and_a_live_one_is_not() {

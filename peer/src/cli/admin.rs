@@ -26,7 +26,7 @@ pub(super) fn select(options: &GlobalOptions, admin: Option<&str>) -> Result<(St
 pub(super) async fn get(options: &GlobalOptions, address: &str, path: &str) -> Result<Bytes, Failure> {
     let within = options.timeout.unwrap_or(TIMEOUT_DEFAULT);
     let connected = connect(address).await?;
-    let token = read_token(options)?;
+    let token = read_token(options, address)?;
     admin::get(connected, path, token.as_deref(), within).await
 }
 
@@ -42,10 +42,10 @@ pub(super) async fn settings(options: &GlobalOptions) -> Result<Vec<SettingJson>
     })
 }
 
-/// The token for a peer on another machine.
-pub(super) fn read_token(options: &GlobalOptions) -> Result<Option<String>, Failure> {
-    let Some(file) = &options.token_file else { return Ok(None) };
-    let text = sorcha_text::read_text_file(file).map_err(Failure::usage)?;
+/// The token for the admin port at this address.
+pub(super) fn read_token(options: &GlobalOptions, address: &str) -> Result<Option<String>, Failure> {
+    let Some(file) = options.token_file_for(address) else { return Ok(None) };
+    let text = sorcha_text::read_text_file(&file).map_err(Failure::usage)?;
     Ok(Some(sorcha_text::clean_token(&text).to_owned()))
 }
 

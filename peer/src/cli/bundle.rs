@@ -32,13 +32,13 @@ pub(super) async fn bundle(
     } else {
         vec![admin::select(options, args.admin.as_deref())?]
     };
-    let token = admin::read_token(options)?;
     let within = options.timeout.unwrap_or(TIMEOUT_DEFAULT);
     // Created first, so that an invalid name is reported at once. Removed if it stays empty.
     let mut archive = Archive::create(&args.bundle)?;
     archive.add("about.txt", &bundle::about("sorcha-peer", env!("CARGO_PKG_VERSION")))?;
     let mut has_content = false;
     for (name, address) in &peers {
+        let token = admin::read_token(options, address)?;
         let connect = || admin::connect(address);
         has_content |= bundle::collect(&mut archive, name, token.as_deref(), within, connect).await?;
     }

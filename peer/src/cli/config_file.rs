@@ -1,7 +1,7 @@
 //! Reads the configuration file of a peer.
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 use sorcha_cli::Failure;
@@ -34,6 +34,18 @@ pub(super) fn load(file: &Path, name: Option<&str>, mode: Mode) -> Result<Loaded
 /// have to read it.
 pub(super) fn peek(file: &Path) -> Option<Config> {
     file.is_file().then(|| load(file, None, Mode::Lenient))?.ok().map(|loaded| loaded.config)
+}
+
+/// The defaults and what the environment sets, with a placeholder for the peer's identity.
+pub(super) fn without_file() -> Option<Config> {
+    let identity = "networkId: unknown\ntrustDomain: unknown\nname: unknown\n";
+    sorcha_config::load(identity, &surroundings(None), Mode::Lenient).ok().map(|loaded| loaded.config)
+}
+
+/// The file with the admin token of the peer with this configuration, if this user may read it. Without a
+/// token, the peer itself says what to do.
+pub(super) fn readable_token_file(config: &Config) -> Option<PathBuf> {
+    config.listen.token_file.clone().filter(|file| std::fs::File::open(file).is_ok())
 }
 
 /// As [`load`], with the SHA-256 of the file as it was read.

@@ -52,7 +52,7 @@ pub(super) fn run_dev_peer(args: &DevArgs, console: &mut Console<'_>) -> Result<
         "networkId": "dev",
         "trustDomain": args.trust_domain,
         "name": "dev",
-        "listen": {"api": format!("127.0.0.1:{}", args.port.unwrap_or(0))},
+        "listen": {"api": format!("127.0.0.1:{}", args.port.unwrap_or(0)), "tokenFile": "none"},
         "log": {"level": "warn"},
         "shutdown": {"deadline": "2s"},
     });

@@ -12,7 +12,6 @@ use sorcha_config::Config;
 use sorcha_peer_node::driver::Stop;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::members::MemberFiles;
-use sorcha_peer_system::random;
 use sorcha_pki::{SpiffeId, files};
 use sorcha_roster::NetworkKey;
 use sorcha_text::api_address::ApiAddress;
@@ -69,28 +68,19 @@ impl DrillHost for InProcessHost {
     }
 }
 
-/// The peer holds private data. With a file of applications, other users of this machine need its token too.
 fn configure(uri: &SpiffeId, trust: &DrillTrust, directory: &Path) -> Result<Config, Failure> {
-    let write = |file: &Path, text: &str| files::write(file, text.as_bytes(), 0o600).map_err(Failure::failed);
-    let token = directory.join("token");
-    let applications = directory.join("applications.yaml");
-    write(&token, &hex::encode(random::bytes::<32>()))?;
-    write(&applications, "applications: []\n")?;
     let file = json!({
         "networkId": uri.network(),
         "trustDomain": uri.trust_domain(),
         "name": uri.peer(),
         "discovery": {"lan": false},
-        "listen": {
-            "api": "127.0.0.1:0",
-            "tokenFile": token.display().to_string(),
-            "applicationsFile": applications.display().to_string(),
-        },
+        "listen": {"api": "127.0.0.1:0"},
     });
     match trust {
         DrillTrust::RetiredRoots(roots) => {
             let config = prepare_peer(file, directory)?.config;
-            write(&config.tls.directory.join(files::RETIRED_FILE), roots)?;
+            files::write(&config.tls.directory.join(files::RETIRED_FILE), roots.as_bytes(), 0o600)
+                .map_err(Failure::failed)?;
             Ok(config)
         }
         DrillTrust::Recovery { series, key } => {

@@ -14,6 +14,7 @@ use sorcha_consume::ConsumeOptions;
 use sorcha_text::api_address::ApiAddress;
 use sorcha_text::environment::read_variable;
 
+use super::config_file::readable_token_file;
 use super::local_network::{self, LocalNetwork, LocalPeer};
 use super::own_peer;
 
@@ -36,10 +37,10 @@ pub(super) struct GlobalOptions {
     /// 127.0.0.1:7451] [env: SORCHA_API]
     #[arg(long, global = true, value_name = "ADDR", help_heading = PEER_OPTIONS)]
     pub(super) api: Option<String>,
-    /// File that contains an application's token or the peer's admin token (`listen.tokenFile`) [env:
-    /// SORCHA_TOKEN_FILE]
+    /// File that contains an application's token or the peer's admin token [default: that of this machine's
+    /// own peer, which root and the group sorcha can read] [env: SORCHA_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE", help_heading = PEER_OPTIONS)]
-    pub(super) token_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
     /// How long to wait for a response, such as 10s or 500ms. For `tail` and `wait`, this limits the total
     /// running time. For `consume`, it limits one run of the command or one post [default: 10s, no limit for
     /// `tail` and `wait`, 1h for `consume`]
@@ -118,20 +119,24 @@ impl GlobalOptions {
         let api = config.listen.api.to_string();
         options.typed.push(("--api", api.clone()));
         options.api = Some(api);
-        if let (None, Some(file)) = (&self.token_file, &config.listen.token_file) {
+        if let (None, Some(file)) = (&self.token_file, readable_token_file(config)) {
             options.typed.push(("--token-file", file.display().to_string()));
-            options.token_file = Some(file.clone());
+            options.token_file = Some(file);
         }
         options
     }
 
     /// The options of `consume`, which can also use the port for applications.
     pub(super) fn for_consumer(&self) -> Result<ConsumeOptions, Failure> {
-        Ok(ConsumeOptions {
-            api: self.api_text()?,
-            token_file: self.token_file.clone(),
-            timeout: self.timeout,
-        })
+        let api = self.api_text()?;
+        let has_token = read_variable("SORCHA_TOKEN").is_some();
+        let token_file = if has_token { self.token_file.clone() } else { self.token_file_for(&api) };
+        Ok(ConsumeOptions { api, token_file, timeout: self.timeout })
+    }
+
+    /// The file with the token for the local API or the admin port at this address.
+    pub(super) fn token_file_for(&self, address: &str) -> Option<PathBuf> {
+        self.token_file.clone().or_else(|| own_peer::find_token_file(address))
     }
 
     fn api_text(&self) -> Result<String, Failure> {
@@ -173,7 +178,8 @@ impl PeerConnector for GlobalOptions {
     async fn connect(&self) -> Result<Client, Failure> {
         let timeout = self.timeout.unwrap_or(TIMEOUT_DEFAULT);
         let address = self.api_address()?;
-        Client::connect(&address, self.token_file.as_deref(), timeout).await.map_err(|failure| {
+        let token_file = self.token_file_for(&address.to_string());
+        Client::connect(&address, token_file.as_deref(), timeout).await.map_err(|failure| {
             let advice = match (&failure, &self.peer, &self.api) {
                 (Failure::Unreachable(_), Some(_), _) => {
                     "check that `sorcha-operator local` is running; its output says why a peer has stopped"

@@ -1,7 +1,8 @@
-//! Finds the local API of this machine's own peer, and says what to do if that peer does not answer.
+//! Finds the local API and the token of this machine's own peer, and says what to do if that peer does not
+//! answer.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use sorcha_cli::escape::shell_word;
 use sorcha_config::{API_DEFAULT, Config};
@@ -30,6 +31,15 @@ pub(super) fn reaches(address: &str, listen: &str) -> bool {
         (Ok(to), Ok(at)) if to.ip().is_loopback() && at.ip().is_unspecified() => to.port() == at.port(),
         _ => address == listen,
     }
+}
+
+/// The file with the admin token of this machine's own peer, if `address` is one of that peer's ports. No
+/// other server may get the token.
+pub(super) fn find_token_file(address: &str) -> Option<PathBuf> {
+    // A peer in a container may have no file, and a running peer's file may have a mistake.
+    let config = config_file::peek(Path::new(FILE_DEFAULT)).or_else(config_file::without_file)?;
+    let ports = [config.listen.api.to_string(), config.listen.admin.to_string()];
+    ports.iter().any(|listen| reaches(address, listen)).then(|| config_file::readable_token_file(&config))?
 }
 
 /// What to do if no peer listens at the default address.

@@ -60,7 +60,9 @@ pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
         checker.warn(&partners_file, partners::find_faults(&partners_file));
         checker.check_access(&partners_file, Access::Read);
     }
-    if let Some(file) = &config.listen.token_file {
+    // The peer creates the default file.
+    let is_needed = |file: &&PathBuf| file.exists() || **file != config.default_token_file();
+    if let Some(file) = config.listen.token_file.as_ref().filter(is_needed) {
         checker.check(file, Some("listen.tokenFile"), check_token);
     }
     if let Some(file) = &config.listen.applications_file {

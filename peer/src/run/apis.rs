@@ -17,9 +17,9 @@ use sorcha_tasks::spawn_essential;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::backup;
 use super::config_file::ConfigFile;
 use super::error::RunError;
+use super::{admin_token, backup};
 
 /// The sockets of the APIs, and their addresses with the actual ports.
 pub(super) struct ApiListeners {
@@ -39,6 +39,11 @@ pub(super) struct ApiServers {
 
 impl ApiListeners {
     pub(super) async fn bind(config: &Config) -> Result<Self, RunError> {
+        // First, so that a caller that finds a port open finds the token too. A peer with a full disk still
+        // starts.
+        if let Err(error) = admin_token::create(config) {
+            tracing::warn!(%error, "the admin token cannot be created: correct that, and restart the peer");
+        }
         let (local, local_address) = bind("listen.api", &config.listen.api).await?;
         let (admin, admin_address) = bind("listen.admin", &ApiAddress::Tcp(config.listen.admin)).await?;
         let applications = config.listen.applications.zip(config.listen.applications_directory.clone());

@@ -2,6 +2,7 @@
 //! order in which the parts of the peer start and stop.
 
 mod addresses_file;
+mod admin_token;
 mod apis;
 mod backup;
 mod config_file;

@@ -9,9 +9,9 @@ use sorcha_config::proxy::{Credentials, Proxy};
 use sorcha_config::{ApiAddress, ConfigFile, LogFormat, Mode, Surroundings, load, reference_markdown};
 use sorcha_settings::{Compression, NatSection, SETTINGS, TracesSection, TransportKind};
 
-const LEAST: &str = "networkId: net\ntrustDomain: example.org\nname: alice\n";
+pub(crate) const LEAST: &str = "networkId: net\ntrustDomain: example.org\nname: alice\n";
 
-fn surroundings(variables: &[(&str, &str)]) -> Surroundings {
+pub(crate) fn surroundings(variables: &[(&str, &str)]) -> Surroundings {
     let environment =
         variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     Surroundings { environment, host_name: Some("host-1".into()) }
@@ -59,21 +59,6 @@ fn the_least_file_takes_every_default() {
         (vec![TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest], None)
     );
     assert!(config.site.is_empty() && config.advertise.is_empty() && config.bootstrap.addresses.is_empty());
-}
-
-#[test]
-fn lan_discovery_is_off_in_a_pod_unless_it_is_turned_on() {
-    let is_on = |more: &str, variables: &[(&str, &str)]| {
-        let loaded = load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Strict).unwrap();
-        assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
-        loaded.config.discovery.lan
-    };
-    let pod = ("KUBERNETES_SERVICE_HOST", "10.96.0.1");
-    assert!(is_on("", &[]));
-    assert!(!is_on("discovery: {lan: false}", &[]));
-    assert!(!is_on("", &[pod]));
-    assert!(is_on("discovery: {lan: true}", &[pod]));
-    assert!(is_on("", &[pod, ("SORCHA_DISCOVERY_LAN", "true")]));
 }
 
 fn everything() -> ConfigFile {
@@ -342,7 +327,10 @@ fn a_wrong_value_is_refused_with_its_key_its_text_and_the_way_out() {
         "listen: 7450",
         "listen: 7450 is a whole number, but this must be a group of the fields peer, api, admin, tokenFile, applicationsFile, applications, applicationsDirectory, ipv6",
     );
-    check("listen: { api: '0.0.0.0:7451' }", "to other machines without a token: use 127.0.0.1:7451");
+    check(
+        "listen: { api: '0.0.0.0:7451', tokenFile: none }",
+        "to other machines without a token: use 127.0.0.1:7451",
+    );
     check("listen: { api: 'unix:api.sock' }", "is not a Unix socket: write unix:/ and an absolute path");
     check("listen: { admin: '127.0.0.1:7451' }", "'127.0.0.1:7451' is used by listen.api already");
     check("listen: { admin: '127.0.0.1:7450' }", "is used by listen.peer already");

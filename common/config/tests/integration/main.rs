@@ -1,4 +1,5 @@
 //! Tests of the peer's configuration, through the public interface of the crate.
 
 mod loading;
+mod pods;
 mod spellings;

@@ -53,7 +53,7 @@ pub fn config(plan: &Plan, node: usize, durable: bool) -> serde_json::Value {
     let directory = plan.directory.join(name(node));
     serde_json::json!({
         "configVersion": 1, "networkId": "rivals", "trustDomain": DOMAIN, "name": name(node),
-        "listen": { "peer": plan.address(node), "api": "127.0.0.1:0", "admin": "127.0.0.1:0" },
+        "listen": { "peer": plan.address(node), "api": "127.0.0.1:0", "admin": "127.0.0.1:0", "tokenFile": "none" },
         "tls": { "directory": directory.join("tls") },
         "state": { "directory": directory.join("state"), "durable": durable },
         "bootstrap": { "addresses": (0..BOOTSTRAP).map(|peer| plan.address(peer)).collect::<Vec<_>>() },

@@ -88,6 +88,7 @@ impl Machine {
                 ("SORCHA_ZONE", site.to_owned()),
                 ("SORCHA_REGISTERS_OPEN", Register::Prices.full_name()),
                 ("SORCHA_NAT_PORT_MAPPING", "false".to_owned()),
+                ("SORCHA_LISTEN_TOKEN_FILE", "none".to_owned()),
                 ("SORCHA_RETENTION_IDEMPOTENCY_KEYS", format!("{}s", IDEMPOTENCY_KEYS.as_secs())),
             ]);
             if is_archive {

@@ -226,6 +226,7 @@ impl World {
     pub(crate) fn start_on_spare(&self, arguments: &[&str]) -> Result<Process> {
         let mut command = commands::on_host(&self.spare, peer_program());
         command.envs(self.clock.variables()).env("SORCHA_NAT_PORT_MAPPING", "false");
+        command.env("SORCHA_LISTEN_TOKEN_FILE", "none");
         Process::spawn(command.args(arguments), &Log::Combined(self.folder().join("spare.log")))
     }
 
@@ -288,7 +289,7 @@ fn create_machines(
 fn create_application(firm: Firm, layout: &Layout, machines: &Machines) -> Result<()> {
     let mut command = programs::command_of(&peer_program());
     command.args(["application", "init", "--application", APPLICATION]).arg(layout.applications(firm));
-    command.arg("--secrets").arg(layout.application_secrets(firm));
+    command.args(["--read=*", "--write=*", "--secrets"]).arg(layout.application_secrets(firm));
     for &peer in firm.serving_peers() {
         command.arg(format!("--serving-peer={peer}={}", machines.get(peer).line.applications_address()));
     }

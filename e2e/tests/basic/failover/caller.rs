@@ -46,9 +46,8 @@ impl Caller {
             let path = first.path().display();
             std::fs::write(first.path().join("admin.token"), "admin")?;
             first.configure("")?;
-            first.add_to_listen(&format!(
-                "tokenFile: {path}/admin.token, applicationsFile: {path}/applications/applications.yaml"
-            ))?;
+            first.set_token_file(Some(&first.path().join("admin.token")))?;
+            first.add_to_listen(&format!("applicationsFile: {path}/applications/applications.yaml"))?;
             vec![Some(first.start()?)]
         } else {
             group.start()?

@@ -6,6 +6,7 @@ mod hand_written;
 mod new_peer;
 mod sudo;
 mod systemd;
+mod tokens;
 
 use std::time::Duration;
 

@@ -147,7 +147,7 @@ impl Member {
 
 fn peer_on(host: &Host, arguments: &[&str]) -> Command {
     let mut command = PeerProgram::current().on(host).command();
-    command.args(arguments);
+    command.args(arguments).env("SORCHA_LISTEN_TOKEN_FILE", "none");
     command
 }
 

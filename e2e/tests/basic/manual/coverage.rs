@@ -7,7 +7,7 @@ use sorcha_e2e::cluster::clone;
 use super::page::{Page, Step};
 
 /// Each entry has a command, the file that covers it, and a text that this file must contain.
-const COVERED_ELSEWHERE: [(&str, &str, &str); 7] = [
+const COVERED_ELSEWHERE: [(&str, &str, &str); 8] = [
     ("cargo xtask up", ".ci/run", "cargo xtask up --check"),
     // This command runs a subset of `--all`.
     ("cargo xtask test", ".ci/run", "cargo xtask test --all --install"),
@@ -17,6 +17,7 @@ const COVERED_ELSEWHERE: [(&str, &str, &str); 7] = [
         "e2e/tests/extended/packages/mod.rs",
         "fn five_offices_are_built_with_the_commands_of_the_start_page",
     ),
+    ("sudo usermod -aG sorcha $USER", "e2e/tests/extended/packages/lifecycle.rs", "usermod -aG sorcha till"),
     ("cargo xtask image", "e2e/tests/extended/image.rs", "fn the_image_of_the_peer_holds_nothing_else"),
     // The cluster tests build and run these two programs, but without `cargo install` and Docker.
     (

@@ -26,6 +26,8 @@ impl Machine {
         terminal.export(&format!(
             "SORCHA_LISTEN_PEER={address} SORCHA_LISTEN_API={api} SORCHA_LISTEN_ADMIN={admin}"
         ));
+        // Commands find the token there, as they would through /etc/sorcha/peer.yaml.
+        terminal.export(&format!("SORCHA_STATE_DIRECTORY={}/state", terminal.path().display()));
         // A test must not ask the developer's router to forward a port.
         terminal.export("SORCHA_NAT_PORT_MAPPING=false");
         Ok(Self { peer: None, terminal, address })

@@ -1,11 +1,14 @@
 //! What a peer's dashboard shows an administrator: problems, registers, and the history in its charts.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
+
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::browser::{Browser, ENTER, TAB};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::ask;
-use sorcha_e2e::{skip, wait};
+use sorcha_e2e::{programs, skip, wait};
 
 use super::{NO_BROWSER, NOTICED, element_contains, filter, page_contains, park_next, problem, submit_to};
 
@@ -111,5 +114,33 @@ fn charts_have_axes_and_show_what_happened_before_the_page_was_opened() -> anyho
     let chart = browser.run("return document.querySelector('.chart').innerText")?;
     let chart = chart.as_str().context("a text")?;
     ensure!(["2/s", "0/s", "4 min ago", "now"].iter().all(|label| chart.contains(label)), "{chart}");
+    Ok(())
+}
+
+#[test]
+fn open_gives_the_browser_the_token_without_showing_it() -> anyhow::Result<()> {
+    let Some(browser) = Browser::start(1280, 900)? else {
+        skip!("dashboard", NO_BROWSER);
+    };
+    let peer = Solo::prepare("alice")?;
+    peer.set_token_file(None)?;
+    let _running = peer.start()?;
+    let opener = peer.path().join("xdg-open");
+    std::fs::write(&opener, "#!/bin/sh\necho \"$1\" >\"$0.argument\"\n")?;
+    std::fs::set_permissions(&opener, Permissions::from_mode(0o755))?;
+    let mut command = programs::command("sorcha-peer");
+    command.envs([("PATH", peer.path()), ("XDG_RUNTIME_DIR", peer.path())]);
+    command.env("SORCHA_STATE_DIRECTORY", peer.state()).env("SORCHA_LISTEN_ADMIN", peer.admin());
+    programs::run(command.args(["dashboard", "--open", "--admin", &peer.admin()]))?.ok()?;
+
+    let read_argument = || {
+        std::fs::read_to_string(opener.with_extension("argument")).ok().filter(|text| text.ends_with('\n'))
+    };
+    let page = wait::until("the opener has run", NOTICED, read_argument)?;
+    assert_eq!(std::fs::metadata(page.trim())?.permissions().mode() & 0o777, 0o600);
+    browser.open(&format!("file://{}", page.trim()))?;
+    browser.until("the peer is shown", NOTICED, "document.body.innerText.includes('alice')")?;
+    assert_eq!(browser.run("return document.URL")?, format!("http://{}/dashboard/", peer.admin()));
+    assert_eq!(browser.run("return fetch('/v1/transactions').then(answer => answer.status)")?, 200);
     Ok(())
 }

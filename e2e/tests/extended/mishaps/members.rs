@@ -25,7 +25,10 @@ fn set_up(name: &str, arguments: &str) -> anyhow::Result<(Solo, String)> {
     let line = format!(r#"sudo sorcha-peer {arguments} --no-start --state "$PWD/state" --advertise {peer}"#);
     let printed = run(&machine, &line)?;
     let config = fs::read_to_string(&file)?;
-    fs::write(file, format!("{config}\nlisten: {{peer: '{peer}', api: '{api}', admin: '{admin}'}}\n"))?;
+    fs::write(
+        file,
+        format!("{config}\nlisten: {{peer: '{peer}', api: '{api}', admin: '{admin}', tokenFile: none}}\n"),
+    )?;
     Ok((machine, printed))
 }
 

@@ -33,6 +33,8 @@ fn the_service_runs_with_any_umask_and_state_directory() -> anyhow::Result<()> {
         machine.shell(&format!(
             "rm -r /etc/sorcha; umask {umask}; sorcha-peer init acme --name office --state '{state}'
              sorcha-peer submit --text hello; sorcha-peer invite berlin; test -s '{state}/store/tail'
+             setpriv --reuid nobody --regid nogroup --groups sorcha test -r '{state}/admin.token'
+             if setpriv --reuid nobody --regid nogroup --clear-groups test -r '{state}/admin.token'; then exit 1; fi
              systemctl stop sorcha-peer; sorcha-peer store repair '{state}'; systemctl start sorcha-peer"
         ))?;
         machine.await_status("transactions", 1)?;

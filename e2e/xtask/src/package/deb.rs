@@ -34,8 +34,8 @@ pub(super) struct Package<'a> {
     pub(super) depends: &'a str,
     /// Maintainer scripts: name and content.
     pub(super) scripts: &'a [(&'a str, &'a str)],
-    /// The file that `preinst` runs to check an upgrade. dpkg unpacks only the control files before that, so they
-    /// get a copy, as `NAME.new`. dpkg does not keep a control file with a dot in its name.
+    /// The file that `preinst` runs to check an upgrade. dpkg unpacks only the control files before that, so
+    /// they get a copy, as `NAME.new`. dpkg does not keep a control file with a dot in its name.
     pub(super) checks_upgrade: Option<&'a File>,
     /// Below `/usr`.
     pub(super) files: &'a [File],

@@ -23,8 +23,7 @@ use crate::auth::quota::{Reservation, Resource};
 use crate::error::{ApiError, ErrorKind};
 use crate::shares::ShareOwner;
 
-/// Which callers may use a REST route or a gRPC method. Without `listen.applicationsFile` every caller of the
-/// local API has all permissions.
+/// Which callers may use a REST route or a gRPC method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission {
     /// Every caller, on this machine also without a token.
@@ -38,12 +37,11 @@ pub(crate) enum Permission {
 /// The rights of a caller.
 #[derive(Debug, Clone)]
 pub(crate) enum Access {
-    /// The caller has the token of `listen.tokenFile`, or the peer has no `listen.applicationsFile`.
+    /// The caller has the token of `listen.tokenFile`, or is on the machine of a peer without tokens.
     Full,
     /// The caller has the token of an application.
     Application(Arc<Grant>),
-    /// The caller has no valid token, and the peer has `listen.applicationsFile`. Only `Permission::Public`
-    /// is granted.
+    /// The caller has no valid token. Only `Permission::Public` is granted.
     Anonymous,
 }
 
@@ -102,14 +100,7 @@ impl Access {
 
     /// The error for a caller that may not do this.
     pub(crate) fn refuse(&self, action: &str) -> ApiError {
-        let Some(Application { name, .. }) = self.application() else {
-            let message = "this peer has listen.applicationsFile, so the request needs a valid token, of an application or of listen.tokenFile: \
-                           send it as `Authorization: Bearer TOKEN` (sorcha-peer --token-file FILE), or as the password in a browser";
-            return ApiError {
-                field: Some("Authorization"),
-                ..ApiError::new(ErrorKind::Unauthenticated, message)
-            };
-        };
+        let Some(Application { name, .. }) = self.application() else { return refuse_anonymous() };
         ApiError::new(ErrorKind::Denied, format!("application '{name}' may not {action}"))
     }
 
@@ -268,6 +259,14 @@ impl Access {
             None => std::future::pending().await,
         }
     }
+}
+
+/// The error for a caller without a valid token.
+pub(crate) fn refuse_anonymous() -> ApiError {
+    let message = "the request needs a valid token. On the peer's machine, use sudo or join the group sorcha. Otherwise name a token's \
+                   file in SORCHA_TOKEN_FILE, send `Authorization: Bearer TOKEN`, or give a browser the token as the password. The \
+                   administrator's token is admin.token in the peer's state directory, unless listen.tokenFile names another file";
+    ApiError { field: Some("Authorization"), ..ApiError::new(ErrorKind::Unauthenticated, message) }
 }
 
 #[cfg(test)]

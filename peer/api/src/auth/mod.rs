@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 pub(crate) mod actor;
+mod admin_token;
 pub(crate) mod application_table;
 pub mod applications;
 mod applications_file;

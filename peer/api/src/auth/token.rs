@@ -1,26 +1,23 @@
-//! Authentication of the APIs: callers on this machine need none, others the token of `listen.tokenFile`.
-//!
-//! The file is read for each request from another machine, so that a new token works at once. With
-//! `listen.applicationsFile`, callers on this machine need a token too, which decides what they may do.
+//! Authentication of the local API and the admin port: finds a caller's rights from its token. Only a peer
+//! with neither `listen.tokenFile` nor `listen.applicationsFile` trusts callers on its own machine.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request};
 use axum::response::Response;
 use base64::Engine as _;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use sha2::{Digest as _, Sha256};
 use sorcha_peer_node::admin_log::AdminLog;
 use sorcha_text::clean_token;
 use sorcha_text::file::decode_text_leniently;
 use tokio::sync::Mutex;
 
-use crate::auth::access::Access;
-use crate::auth::applications::TOKEN_BYTES_MAX;
+use crate::auth::access::{Access, refuse_anonymous};
+use crate::auth::admin_token::AdminToken;
 use crate::auth::applications_file::ApplicationsFile;
 use crate::auth::grant::ApplicationSource;
-use crate::error::{ApiError, ErrorKind};
+use crate::error::ApiError;
 use crate::listen::Caller;
 
 /// The route for standard senders, many of which offer only Basic authentication. Its refusals have no
@@ -30,15 +27,15 @@ pub(crate) const INGEST_PATH: &str = "/v1/ingest";
 /// Authenticates callers.
 #[derive(Debug, Clone, Default)]
 pub struct ApiAuth {
-    token_file: Option<Arc<Path>>,
+    admin_token: Option<Arc<AdminToken>>,
     applications: Option<ApplicationSource>,
     is_open: bool,
 }
 
 impl ApiAuth {
-    /// Accepts the token in this file. Without a file only this machine has access.
+    /// Requires the token in this file. Without a file, callers on this machine have all rights.
     pub fn new(token_file: Option<PathBuf>) -> Self {
-        Self { token_file: token_file.map(Into::into), applications: None, is_open: false }
+        Self { admin_token: token_file.map(|file| Arc::new(AdminToken::new(file))), ..Self::default() }
     }
 
     /// Treats callers on other machines like those on this machine, which need no token. Only for
@@ -62,35 +59,31 @@ impl ApiAuth {
 
     /// The rights that the request's token gives. Applications are checked first, so that a token that is in
     /// both files does not get all rights.
-    async fn find_access(&self, file: &ApplicationSource, headers: &HeaderMap) -> Access {
+    async fn find_access(&self, headers: &HeaderMap) -> Access {
         let Some(presented) = presented_token(headers) else { return Access::Anonymous };
         let presented = decode_text_leniently(&presented);
-        if let Ok(grant) = file.authenticate(clean_token(&presented), &Mutex::new(())).await {
+        let presented = clean_token(&presented);
+        if let Some(file) = &self.applications
+            && let Ok(grant) = file.authenticate(presented, &Mutex::new(())).await
+        {
             return Access::Application(Arc::new(grant));
         }
-        if self.has_token(headers).await { Access::Full } else { Access::Anonymous }
+        match &self.admin_token {
+            Some(token) if token.accepts(presented).await => Access::Full,
+            _ => Access::Anonymous,
+        }
     }
 
-    async fn has_token(&self, headers: &HeaderMap) -> bool {
-        let (Some(file), Some(presented)) = (&self.token_file, presented_token(headers)) else {
-            return false;
-        };
-        let token = match tokio::fs::read(file).await {
-            Ok(token) if token.len() <= TOKEN_BYTES_MAX => token,
-            Ok(_) => {
-                tracing::warn!(file = %file.display(), "listen.tokenFile is too long for a token: requests from other machines are refused");
-                return false;
-            }
-            Err(error) => {
-                tracing::warn!(file = %file.display(), %error, "listen.tokenFile cannot be read: requests from other machines are refused");
-                return false;
-            }
-        };
-        let token = decode_text_leniently(&token);
-        let presented = decode_text_leniently(&presented);
-        let token = clean_token(&token);
-        // Comparing digests takes the same time for every guess.
-        !token.is_empty() && Sha256::digest(token) == Sha256::digest(clean_token(&presented))
+    async fn identify(&self, caller: Caller, headers: &HeaderMap) -> (Caller, Access) {
+        if self.admin_token.is_none() && self.applications.is_none() {
+            let is_trusted = caller == Caller::Local || self.is_open;
+            return if is_trusted { (Caller::Local, Access::Full) } else { (caller, Access::Anonymous) };
+        }
+        match self.find_access(headers).await {
+            Access::Anonymous if caller == Caller::Local => (Caller::Local, Access::Anonymous),
+            Access::Anonymous => (Caller::Unauthenticated, Access::Anonymous),
+            access => (Caller::Authenticated, access),
+        }
     }
 }
 
@@ -119,44 +112,15 @@ pub(crate) fn presented_token(headers: &HeaderMap) -> Option<Vec<u8>> {
 
 /// Checks the token, and sets the [`Caller`] and its rights in the request.
 pub(crate) async fn authenticate(auth: &ApiAuth, request: &mut Request) {
-    let caller = Caller::of(request.extensions());
-    if let Some(file) = &auth.applications {
-        let access = auth.find_access(file, request.headers()).await;
-        let caller = match access {
-            Access::Anonymous if caller == Caller::Local => Caller::Local,
-            Access::Anonymous => Caller::Unauthenticated,
-            Access::Full | Access::Application(..) => Caller::Authenticated,
-        };
-        request.extensions_mut().insert(ConnectInfo(caller));
-        request.extensions_mut().insert(access);
-        return;
-    }
-    if auth.is_open {
-        request.extensions_mut().insert(ConnectInfo(Caller::Local));
-    } else if caller == Caller::Remote && auth.token_file.is_some() {
-        let is_valid = auth.has_token(request.headers()).await;
-        let caller = if is_valid { Caller::Authenticated } else { Caller::Unauthenticated };
-        request.extensions_mut().insert(ConnectInfo(caller));
-    }
-    // Without applications, all callers that a port admits have the same rights. The local API and the
-    // dashboard admit by `Caller`; the metrics are open to every machine.
-    request.extensions_mut().insert(Access::Full);
+    let (caller, access) = auth.identify(Caller::of(request.extensions()), request.headers()).await;
+    request.extensions_mut().insert(ConnectInfo(caller));
+    request.extensions_mut().insert(access);
 }
 
 /// The refusal for a caller that is neither on this machine nor has a token.
 pub(crate) fn refuse_unauthenticated(request: &Request) -> Option<Response> {
     let is_unknown = matches!(Caller::of(request.extensions()), Caller::Unauthenticated | Caller::Remote);
-    is_unknown.then(|| challenge(request.headers()))
-}
-
-/// Refuses a request without a valid token. A browser then asks for a user name, which is ignored, and a
-/// password.
-pub(crate) fn challenge(request: &HeaderMap) -> Response {
-    let message = "requests from another machine need the token in the file that listen.tokenFile names: send it as \
-                    `Authorization: Bearer TOKEN` (sorcha-peer --token-file FILE), or as the password in a browser";
-    let error =
-        ApiError { field: Some("Authorization"), ..ApiError::new(ErrorKind::Unauthenticated, message) };
-    refusal(error, request)
+    is_unknown.then(|| refusal(refuse_anonymous(), request.headers()))
 }
 
 /// The response for an error, which asks for a token if that is what the request lacks.
@@ -174,60 +138,40 @@ pub(crate) fn refusal(error: ApiError, request: &HeaderMap) -> Response {
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn the_token_is_accepted_in_both_schemes_and_reread_from_its_file() {
+    fn require_token(content: &str) -> (ApiAuth, tempfile::NamedTempFile) {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
-        let auth = ApiAuth::new(Some(file.path().to_owned()));
-        let accepts = async |value: &str| {
-            let value = value.parse().expect("a header value");
-            auth.has_token(&HeaderMap::from_iter([(header::AUTHORIZATION, value)])).await
-        };
-        assert!(!accepts("Bearer ").await, "an empty file is no token");
-        std::fs::write(file.path(), "open sesame\n").expect("written");
-        assert!(accepts("Bearer open sesame").await && accepts("Basic YW55Ym9keTpvcGVuIHNlc2FtZQ==").await);
-        for wrong in ["Bearer open", "Bearer", "Basic b3BlbiBzZXNhbWU=", "Basic %", "open sesame"] {
-            assert!(!accepts(wrong).await, "{wrong}");
-        }
-        std::fs::write(file.path(), "\u{feff}Bearer \u{f6}ffne dich\r\n").expect("written");
-        let non_ascii = HeaderValue::from_bytes("Bearer \u{f6}ffne dich".as_bytes()).expect("a header value");
-        assert!(auth.has_token(&HeaderMap::from_iter([(header::AUTHORIZATION, non_ascii)])).await);
-        std::fs::write(file.path(), "another").expect("written");
-        assert!(!accepts("Bearer open sesame").await && accepts("bearer another").await);
-        std::fs::write(file.path(), vec![b'x'; TOKEN_BYTES_MAX + 1]).expect("written");
-        assert!(!accepts(&format!("Bearer {}", "x".repeat(TOKEN_BYTES_MAX + 1))).await);
-        assert!(!ApiAuth::default().has_token(&HeaderMap::new()).await);
+        std::fs::write(file.path(), content).expect("written");
+        (ApiAuth::new(Some(file.path().to_owned())), file)
+    }
+
+    async fn has_all_rights(auth: &ApiAuth, caller: Caller, authorization: &str) -> bool {
+        let value = HeaderValue::from_bytes(authorization.as_bytes()).expect("a header value");
+        auth.identify(caller, &HeaderMap::from_iter([(header::AUTHORIZATION, value)])).await.1.is_full()
     }
 
     #[tokio::test]
-    async fn without_applications_authentication_grants_all_rights() {
+    async fn every_caller_needs_the_token_in_one_of_both_schemes() {
+        let (auth, _file) = require_token("open sesame\n");
         for caller in [Caller::Local, Caller::Remote] {
-            let mut request = Request::new(axum::body::Body::empty());
-            request.extensions_mut().insert(ConnectInfo(caller));
-            authenticate(&ApiAuth::default(), &mut request).await;
-            assert!(Access::of(request.extensions()).is_full(), "{caller:?}");
+            for right in ["Bearer open sesame", "bearer open sesame", "Basic YW55Ym9keTpvcGVuIHNlc2FtZQ=="] {
+                assert!(has_all_rights(&auth, caller, right).await, "{right}");
+            }
+            for wrong in ["", "Bearer open", "Bearer", "Basic b3BlbiBzZXNhbWU=", "Basic %", "open sesame"] {
+                assert!(!has_all_rights(&auth, caller, wrong).await, "{wrong}");
+            }
         }
     }
 
     #[tokio::test]
-    async fn only_other_machines_need_the_token() {
-        use axum::body::Body;
+    async fn a_token_is_read_as_editors_save_it() {
+        let (auth, _file) = require_token("\u{feff}Bearer \u{f6}ffne dich\r\n");
+        assert!(has_all_rights(&auth, Caller::Remote, "Bearer \u{f6}ffne dich").await);
+    }
 
-        let file = tempfile::NamedTempFile::new().expect("a temporary file");
-        std::fs::write(file.path(), "open sesame").expect("written");
-        let answer = async |auth: ApiAuth, caller: Caller, authorization: &str| {
-            let request = Request::builder().header(header::AUTHORIZATION, authorization).body(Body::empty());
-            let mut request = request.expect("a request");
-            request.extensions_mut().insert(ConnectInfo(caller));
-            authenticate(&auth, &mut request).await;
-            let answer = refuse_unauthenticated(&request).unwrap_or_default();
-            (answer.status().as_u16(), answer.headers().contains_key(header::WWW_AUTHENTICATE))
-        };
-        let auth = || ApiAuth::new(Some(file.path().to_owned()));
-        assert_eq!(answer(ApiAuth::default(), Caller::Local, "").await, (200, false));
-        assert_eq!(answer(ApiAuth::open_to_all(), Caller::Remote, "").await, (200, false));
-        assert_eq!(answer(auth(), Caller::Local, "Bearer wrong").await, (200, false));
-        assert_eq!(answer(auth(), Caller::Remote, "Bearer open sesame").await, (200, false));
-        assert_eq!(answer(auth(), Caller::Remote, "Bearer wrong").await, (401, true));
-        assert_eq!(answer(ApiAuth::default(), Caller::Remote, "Bearer open sesame").await, (401, true));
+    #[tokio::test]
+    async fn without_tokens_only_this_machine_has_rights() {
+        assert!(has_all_rights(&ApiAuth::default(), Caller::Local, "").await);
+        assert!(!has_all_rights(&ApiAuth::default(), Caller::Remote, "Bearer open sesame").await);
+        assert!(has_all_rights(&ApiAuth::open_to_all(), Caller::Remote, "").await);
     }
 }

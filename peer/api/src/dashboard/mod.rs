@@ -1,4 +1,4 @@
-//! The dashboard of a peer, on its admin port, for browsers on the same machine.
+//! The dashboard of a peer, on its admin port.
 //!
 //! Its files are part of the program, load nothing from other origins, and read the same APIs as any client.
 
@@ -11,9 +11,10 @@ use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Path, Request};
 use axum::middleware::{self, Next};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use http::{HeaderMap, header};
 use sorcha_config::Setting;
 use sorcha_web::{File, HTML, SCRIPT};
 use tokio::time::Instant;
@@ -63,11 +64,12 @@ pub fn routes(api: LocalApi, settings: &[Setting]) -> Router {
     Router::new()
         .route("/dashboard/", get(async || file("")))
         .route("/dashboard/{name}", get(async |Path(name): Path<String>| file(&name)))
+        .route("/dashboard/open", get(forget_credentials))
         .route("/dashboard/settings", get(async move || Json(settings.to_vec())))
         .route("/dashboard/history", get(async move || Json(history.samples(Instant::now()))))
         .route("/dashboard/problems", get(move || next_steps::list_problems(problems_api.clone())))
         .merge(rest::dashboard_router(api))
-        .route_layer(middleware::from_fn(require_local_or_auth))
+        .route_layer(middleware::from_fn(require_administrator))
 }
 
 fn file(name: &str) -> Response {
@@ -77,27 +79,33 @@ fn file(name: &str) -> Response {
     )
 }
 
-/// Allows this machine, including forwarded ports, and callers with the token. With
-/// `listen.applicationsFile` it allows only the token of `listen.tokenFile`.
-async fn require_local_or_auth(
+/// Ends the address of `sorcha-peer dashboard --open`, which holds the token. The browser keeps the token for
+/// later requests, and a redirect that names the host removes it from the address.
+async fn forget_credentials(headers: HeaderMap) -> Redirect {
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    Redirect::to(&format!("{}/dashboard/", host.map(|host| format!("//{host}")).unwrap_or_default()))
+}
+
+/// Allows the administrator: callers with the token of `listen.tokenFile`, or at a peer without tokens those
+/// on its machine, including forwarded ports.
+async fn require_administrator(
     ConnectInfo(caller): ConnectInfo<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
     let access = Access::of(request.extensions());
-    if !access.is_full() {
-        return token::refusal(access.refuse_administration("the dashboard"), request.headers());
-    }
     let local = BrowserGuard::local(BoundAddress::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))));
     let error = match caller {
-        Caller::Local => local.check(caller, request.uri(), request.headers()).err(),
-        // The port's own guard has checked the origin.
-        Caller::Authenticated => None,
-        Caller::Unauthenticated => return token::challenge(request.headers()),
         Caller::Remote => {
             let message = "the dashboard is open to the peer's own machine only: forward the port (ssh -L 7452:127.0.0.1:7452 HOST, or kubectl port-forward POD 7452) and open http://127.0.0.1:7452, or set listen.tokenFile";
             Some(ApiError::new(ErrorKind::Forbidden, message))
         }
+        _ if !access.is_full() => {
+            return token::refusal(access.refuse_administration("the dashboard"), request.headers());
+        }
+        Caller::Local => local.check(caller, request.uri(), request.headers()).err(),
+        // The port's own guard has checked the origin.
+        Caller::Authenticated | Caller::Unauthenticated => None,
     };
     match error {
         None => next.run(request).await,

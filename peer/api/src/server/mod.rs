@@ -53,7 +53,7 @@ pub async fn serve_admin(
     shutdown: CancellationToken,
 ) -> Result<(), BindError> {
     let guard = BrowserGuard::admin(listener.bound_address().map_err(socket_error)?);
-    let app = admin::routes(state).merge(dashboard);
+    let app = admin::routes(state, auth.has_applications()).merge(dashboard);
     let connections = auth.has_applications().then(|| listener.add_reserve());
     serve(listener, RequestChecks { guard, auth, connections, port: Port::Admin }.protect(app), &shutdown)
         .await

@@ -13,7 +13,7 @@ use sorcha_peer_net::nat::interfaces::{self, AddressScope};
 use sorcha_proto::v1::{ListPeersRequest, PeerInfo};
 use sorcha_settings::ListenSection;
 
-use crate::cli::config_file::is_undialable;
+use crate::cli::config_file::{is_undialable, readable_token_file};
 use crate::cli::nat;
 
 /// Addresses in an invitation.
@@ -143,7 +143,7 @@ pub(super) async fn report_reach(
 /// Addresses for an invitation, the best first. Asks the running peer.
 pub(super) async fn of_peer(config: &Config) -> Result<Vec<String>, Failure> {
     let api = config.listen.api.to_string().parse().map_err(Failure::usage)?;
-    let client = Client::connect(&api, config.listen.token_file.as_deref(), TIMEOUT_DEFAULT).await?;
+    let client = Client::connect(&api, readable_token_file(config).as_deref(), TIMEOUT_DEFAULT).await?;
     let status = client.status().await?;
     let peers = client.answer(client.node().list_peers(ListPeersRequest {})).await?.peers;
 

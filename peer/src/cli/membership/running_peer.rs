@@ -10,10 +10,12 @@ use sorcha_client::registers::LIST_BYTES_MAX;
 use sorcha_config::Config;
 use sorcha_proto::v1::{GetRegisterRequest, ListMembersRequest, ListRegistersRequest, RegisterInfo};
 
+use crate::cli::config_file::readable_token_file;
+
 /// Fails unless the peer of this configuration answers.
 pub(super) async fn connect(config: &Config) -> Result<Client, Failure> {
     let api = config.listen.api.to_string().parse().map_err(Failure::usage)?;
-    let client = Client::connect(&api, config.listen.token_file.as_deref(), TIMEOUT_DEFAULT).await?;
+    let client = Client::connect(&api, readable_token_file(config).as_deref(), TIMEOUT_DEFAULT).await?;
     if client.status().await?.uri == config.uri() {
         Ok(client)
     } else {

@@ -1,5 +1,7 @@
 //! The systemd service that the packages install: prepares what it needs to run a new peer, and starts it.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -29,11 +31,13 @@ const BACKUP_DROP_IN: &str = "backup.conf";
 const SHOW_HOMES: &str = "ProtectHome=read-only\n";
 /// The `StateDirectory=` of the unit.
 pub(in crate::cli) const STATE_DEFAULT: &str = "/var/lib/sorcha";
+/// The `StateDirectoryMode=` of the unit, which lets the group `sorcha` reach the admin token.
+const STATE_MODE: u32 = 0o710;
 /// Describes the service's user to systemd-sysusers(8).
 const USER_DEFINITION: &str = "sorcha-peer.conf";
 /// What a state directory may contain before its first peer: the mark of a mount point, and the remains of a
 /// failed `init` or `join`.
-const ENTRIES_OF_UNUSED_STATE: [&str; 3] = ["lost+found", "members", "tls"];
+const ENTRIES_OF_UNUSED_STATE: [&str; 4] = ["admin.token", "lost+found", "members", "tls"];
 
 /// The installed service.
 #[derive(Debug)]
@@ -88,6 +92,7 @@ impl Service {
         // systemd gives the default directory to that user whatever it holds.
         if (is_unused && !is_owned) || state == Path::new(STATE_DEFAULT) {
             std::os::unix::fs::chown(state, Some(account.user), Some(account.group))?;
+            std::fs::set_permissions(state, Permissions::from_mode(STATE_MODE))?;
         }
         Ok(account.is_denied(Access::Write, state).then(|| {
             format!(
@@ -143,7 +148,10 @@ impl Service {
                 "the service did not start: `systemctl status {UNIT}` says why"
             )));
         }
-        Ok(writeln!(console.out, "The peer runs, and starts with this machine.")?)
+        Ok(writeln!(
+            console.out,
+            "The peer runs, and starts with this machine. To use it without sudo, run `sudo usermod -aG sorcha $USER` and log in again."
+        )?)
     }
 }
 
