@@ -10,6 +10,7 @@ mod cli;
 mod clock;
 mod compression;
 mod consume;
+mod consume_posts;
 mod damaged_store;
 mod dev;
 mod export;

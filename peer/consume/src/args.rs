@@ -18,9 +18,9 @@ pub struct ConsumeArgs {
     /// Consume only transactions in the registers that match, and in those of `--register`. `*` stands for
     /// any text
     #[arg(long = "register-pattern", value_name = "PATTERN")]
-    pub(crate) register_patterns: Vec<String>,
+    pub register_patterns: Vec<String>,
     /// Shell command to run for each transaction, with the body on its standard input. Exit code 0
-    /// acknowledges the transaction
+    /// acknowledges the transaction. Exit code 75 means "try later", and counts no attempt
     #[arg(long, value_name = "COMMAND")]
     pub(crate) exec: Option<String>,
     /// URL to which each transaction is posted as a CloudEvent. A 2xx response acknowledges the transaction

@@ -113,7 +113,12 @@ async fn warn_of_empty_registers(worker: &Worker<'_>, endpoint: &Endpoint) {
     if !endpoint.is_application_port() {
         return;
     }
-    for register in find_empty_registers(endpoint, &worker.args.registers).await {
+    for register in find_empty_registers(endpoint, "register", &worker.args.registers).await {
         worker.warn(&format!("this peer has no transaction in register {register}: check the name"));
+    }
+    for pattern in find_empty_registers(endpoint, "registerPattern", &worker.args.register_patterns).await {
+        worker.warn(&format!(
+            "this peer has no transaction in a register that matches {pattern}: for private registers, begin it with their trust domain"
+        ));
     }
 }

@@ -41,7 +41,9 @@ async fn handle_event(
     ticket: Ticket,
     event: Event,
 ) {
+    let may_begin = worker.await_end_of_pause().await;
     let outcome = match event {
+        _ if !may_begin => Outcome::Returned,
         Event::Transaction(transaction) => {
             handle_transaction(worker, &handlers.transaction, endpoint, transaction).await
         }
@@ -70,6 +72,10 @@ async fn handle_transaction(
             return Outcome::Acknowledged;
         }
         Err(HandlerError::Unavailable(problem)) => return postpone(worker, problem).await,
+        Err(HandlerError::Busy { reason, wait }) => {
+            worker.pause(wait);
+            return postpone(worker, reason).await;
+        }
         Err(HandlerError::Failed(reason)) => reason,
     };
     worker.set_problem(None);
@@ -147,6 +153,10 @@ async fn handle_notice(
     match handler.run(Delivery::Notice { kind, cursor: &worker.args.cursor }, body).await {
         Ok(()) => Outcome::Acknowledged,
         Err(HandlerError::Unavailable(problem)) => postpone(worker, problem).await,
+        Err(HandlerError::Busy { reason, wait }) => {
+            worker.pause(wait);
+            postpone(worker, reason).await
+        }
         Err(HandlerError::Failed(reason)) => {
             worker.abort(Failure::Failed(format!(
                 "the handler of the event '{kind}' has failed: {reason}. The event comes again at the next start"
@@ -156,7 +166,7 @@ async fn handle_notice(
     }
 }
 
-/// Returns an event whose handler could not begin. That says nothing about the event, and must not park it.
+/// Returns an event whose handler is unavailable or busy. That must not park the event.
 async fn postpone(worker: &Worker<'_>, problem: String) -> Outcome {
     worker.warn_rarely(&format!("the worker waits, because {problem}"));
     worker.set_problem(Some(problem));

@@ -1,7 +1,7 @@
 //! The state that the dispatcher and the runner share. Both run on one thread, and hold no borrow while they
 //! wait.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -35,6 +35,8 @@ pub(crate) struct Worker<'a> {
     pub(crate) body_source: RefCell<String>,
     /// Why no handler can begin, and when that was last seen.
     problem: RefCell<Option<(String, Instant)>>,
+    /// No handler begins before this time, because a handler has asked for a pause.
+    paused_until: Cell<Instant>,
     failure: RefCell<Option<Failure>>,
     print_warning: &'a dyn Fn(&str),
     recent_warnings: RefCell<VecDeque<(String, Instant)>>,
@@ -50,6 +52,7 @@ impl<'a> Worker<'a> {
             stopping: CancellationToken::new(),
             body_source: RefCell::default(),
             problem: RefCell::default(),
+            paused_until: Cell::new(Instant::now()),
             failure: RefCell::default(),
             print_warning,
             recent_warnings: RefCell::default(),
@@ -79,10 +82,28 @@ impl<'a> Worker<'a> {
         self.problem.replace(problem.map(|problem| (problem, Instant::now())));
     }
 
+    /// Lets no handler begin for this long, and at least for the backoff.
+    pub(crate) fn pause(&self, wait: Duration) {
+        let until = Instant::now() + wait.max(self.args.backoff);
+        self.paused_until.set(self.paused_until.get().max(until));
+    }
+
+    /// Waits for the end of a pause. Returns `false` if the worker stops meanwhile.
+    pub(crate) async fn await_end_of_pause(&self) -> bool {
+        while Instant::now() < self.paused_until.get() {
+            let sleep = tokio::time::sleep_until(self.paused_until.get());
+            if self.stopping.run_until_cancelled(sleep).await.is_none() {
+                return false;
+            }
+        }
+        true
+    }
+
     /// What the peer shows as the reason why this worker does not work.
     pub(crate) fn problem(&self) -> Option<String> {
         let (problem, seen_at) = self.problem.borrow().clone()?;
-        (seen_at.elapsed() < self.args.backoff + PROBLEM_LIFETIME).then_some(problem)
+        (seen_at.max(self.paused_until.get()).elapsed() < self.args.backoff + PROBLEM_LIFETIME)
+            .then_some(problem)
     }
 
     pub(crate) fn warn(&self, warning: &str) {

@@ -26,6 +26,26 @@ async fn headers_reach_lists_and_batches_and_are_absent_if_there_are_none() {
 }
 
 #[tokio::test]
+async fn a_stated_content_type_becomes_a_header_and_the_default_of_a_tool_does_not() {
+    let peer = TestPeer::start().await;
+    let full = format!("?header=note:{}", "x".repeat(1010));
+    let cases = [
+        ("", "application/json", json!("application/json")),
+        ("?header=content-type:text/csv", "application/json", json!("text/csv")),
+        (full.as_str(), "application/json", json!(null)),
+        ("", "application/x-www-form-urlencoded", json!(null)),
+        ("", "application/octet-stream", json!(null)),
+        ("", "text/plain;charset=UTF-8", json!(null)),
+    ];
+    for (index, (query, stated, kept)) in cases.into_iter().enumerate() {
+        let path = format!("/v1/transactions{query}");
+        assert_eq!(http(Method::POST, &peer.api, &path, &[("content-type", stated)], "{}").await.code, 201);
+        let page = get(&peer.api, "/v1/transactions").await.json();
+        assert_eq!(page["transactions"][index]["headers"]["content-type"], kept, "{stated}");
+    }
+}
+
+#[tokio::test]
 async fn a_submission_with_invalid_headers_is_refused() {
     let peer = TestPeer::start().await;
     let long = format!("a:{}", "x".repeat(1022));

@@ -24,6 +24,8 @@ pub(crate) enum HandlerError {
     Failed(String),
     /// The command cannot be started, or the service accepts no connection.
     Unavailable(String),
+    /// The handler has asked to get no event for now. `wait` is zero if it has named no time.
+    Busy { reason: String, wait: Duration },
 }
 
 impl HandlerError {

@@ -24,6 +24,8 @@ const SHELLS: [&str; 3] = ["sh", "bash", "dash"];
 const SCRIPT_START_BYTES: u64 = 4096;
 /// The shell's exit code for a program that it does not find.
 const NOT_FOUND: i32 = 127;
+/// `EX_TEMPFAIL` of sysexits.h, with which mail filters ask for a later attempt too.
+const TRY_LATER: i32 = 75;
 
 /// A command line for the shell.
 #[derive(Debug)]
@@ -74,6 +76,10 @@ impl ShellCommand {
         };
         match ended {
             Ok(status) if status.success() => Ok(()),
+            Ok(status) if status.code() == Some(TRY_LATER) => Err(HandlerError::Busy {
+                reason: format!("the command has exited with code {TRY_LATER}"),
+                wait: Duration::ZERO,
+            }),
             Ok(status) => Err(HandlerError::Failed(describe_exit(status))),
             Err(error) => Err(HandlerError::Failed(format!("the command's exit code is unknown: {error}"))),
         }

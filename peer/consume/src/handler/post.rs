@@ -9,13 +9,16 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimeParser;
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use serde::de::IgnoredAny;
 use sorcha_cli::Failure;
 use sorcha_text::{error_chain, excerpt, format_time};
 
@@ -35,6 +38,11 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits of reading a response's body, which only explains a failure and frees the connection.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest wait that `Retry-After` causes, so that one wrong value cannot stop a worker for days (guess).
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+const JSON: &str = "application/json";
+/// What curl states for any body, unless its user names a type.
+const FORM: &str = "application/x-www-form-urlencoded";
 
 /// The HTTP headers of a post, by names in lower case. The values are encoded.
 type EventHeaders = BTreeMap<String, String>;
@@ -68,10 +76,11 @@ impl WebService {
     }
 
     pub(super) async fn post(&self, delivery: Delivery<'_>, body: Bytes) -> Result<(), HandlerError> {
+        let headers = build_headers(delivery, &body);
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = self.url.clone();
-        *request.headers_mut() = build_headers(delivery);
+        *request.headers_mut() = headers;
         if let Some(authorization) = &self.authorization {
             request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
         }
@@ -86,10 +95,14 @@ impl WebService {
             }
         })?;
         let status = response.status();
+        let wait = read_retry_after(response.headers(), Timestamp::now()).unwrap_or_default();
         let reading = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
         let text = tokio::time::timeout(RESPONSE_TIMEOUT, reading).await.ok().and_then(Result::ok);
         if status.is_success() {
             return Ok(());
+        }
+        if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
+            return Err(HandlerError::Busy { reason: format!("the service answered {status}"), wait });
         }
         let text = text.map(http_body_util::Collected::to_bytes).unwrap_or_default();
         let text = String::from_utf8_lossy(&text).split_whitespace().collect::<Vec<_>>().join(" ");
@@ -98,6 +111,32 @@ impl WebService {
         let detail =
             if is_private || text.is_empty() { String::new() } else { format!(": {}", excerpt(&text)) };
         Err(HandlerError::Failed(format!("the service answered {status}{detail}")))
+    }
+}
+
+/// The wait that a response asks for, in seconds or as a date (RFC 9110 § 10.2.3).
+fn read_retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
+    let value = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
+    let wait = if let Ok(seconds) = value.parse() {
+        Duration::try_from_secs_f64(seconds).ok()?
+    } else {
+        DateTimeParser::new().parse_timestamp(value).ok()?.duration_since(now).try_into().ok()?
+    };
+    Some(wait.min(RETRY_AFTER_MAX))
+}
+
+/// The type of a post. Web frameworks ignore a body without one, and some still answer with success.
+fn choose_content_type<'a>(stated: Option<&'a str>, body: &[u8]) -> &'a str {
+    let stated = stated.filter(|kind| !kind.trim().is_empty());
+    if let Some(kind) = stated.filter(|kind| *kind != FORM) {
+        return kind;
+    }
+    let Ok(text) = std::str::from_utf8(body) else { return stated.unwrap_or("application/octet-stream") };
+    let text = text.trim_start_matches('\u{feff}').trim_start();
+    if text.starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok() {
+        JSON
+    } else {
+        stated.unwrap_or("text/plain; charset=utf-8")
     }
 }
 
@@ -116,16 +155,17 @@ fn parse_url(text: &str) -> Option<(Uri, Option<HeaderValue>)> {
     Some((Uri::from_parts(parts).ok()?, Some(authorization)))
 }
 
-fn build_headers(delivery: Delivery<'_>) -> HeaderMap {
+fn build_headers(delivery: Delivery<'_>, body: &[u8]) -> HeaderMap {
     let mut headers = match delivery {
         Delivery::Transaction(transaction) => describe_transaction(transaction),
         Delivery::Notice { kind, cursor } => EventHeaders::from([
             ("ce-id".to_owned(), format!("{:016x}{:016x}", random_number(), random_number())),
             ("ce-source".to_owned(), encode(&format!("/v1/cursors/{cursor}"))),
             ("ce-type".to_owned(), format!("org.sorcha.{kind}")),
-            ("content-type".to_owned(), "application/json".to_owned()),
         ]),
     };
+    let content_type = choose_content_type(headers.get("content-type").map(String::as_str), body).to_owned();
+    headers.insert("content-type".to_owned(), content_type);
     headers.insert("ce-specversion".to_owned(), "1.0".to_owned());
     // The peer accepts only names and values that are valid in HTTP.
     let valid = headers.iter().filter_map(|(name, value)| {
@@ -191,7 +231,7 @@ mod tests {
         let headers = given.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let transaction =
             Transaction { id: "9f".to_owned(), origin: "a".to_owned(), headers, ..Transaction::default() };
-        let sent = build_headers(Delivery::Transaction(&transaction));
+        let sent = build_headers(Delivery::Transaction(&transaction), b"{}");
         for (name, expected) in [
             ("ce-id", "9f"),
             ("ce-sorchaeventid", "order%201"),
@@ -201,7 +241,24 @@ mod tests {
         ] {
             assert_eq!(sent[name], expected, "{name}");
         }
-        assert!(!sent.contains_key("authorization") && !sent.contains_key("content-type"));
+        assert!(!sent.contains_key("authorization"));
+        assert_eq!(sent["content-type"], JSON);
+    }
+
+    #[test]
+    fn retry_after_gives_seconds_or_a_date() {
+        let now: Timestamp = "2027-01-06T08:00:00Z".parse().expect("a time");
+        for (value, seconds) in [
+            ("120", Some(120)),
+            ("Wed, 06 Jan 2027 08:00:30 GMT", Some(30)),
+            ("Wed, 06 Jan 2027 07:00:00 GMT", None),
+            ("1799222400", Some(3600)),
+            ("-1", None),
+            ("soon", None),
+        ] {
+            let headers = HeaderMap::from_iter([(header::RETRY_AFTER, HeaderValue::from_static(value))]);
+            assert_eq!(read_retry_after(&headers, now), seconds.map(Duration::from_secs), "{value}");
+        }
     }
 
     #[test]

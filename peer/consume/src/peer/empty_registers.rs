@@ -21,13 +21,18 @@ struct SearchStep {
 }
 
 /// Asks the first peer that accepts a connection. Registers about which it does not answer are left out.
-pub(crate) async fn find_empty_registers<'a>(endpoint: &Endpoint, registers: &'a [String]) -> Vec<&'a str> {
+/// `parameter` says what the names are: `register` or `registerPattern`.
+pub(crate) async fn find_empty_registers<'a>(
+    endpoint: &Endpoint,
+    parameter: &str,
+    names: &'a [String],
+) -> Vec<&'a str> {
     let mut empty = Vec::new();
-    for address in endpoint.addresses.iter().filter(|_| !registers.is_empty()) {
+    for address in endpoint.addresses.iter().filter(|_| !names.is_empty()) {
         let Ok(mut channel) = Channel::open(endpoint, address, TIMEOUT).await else { continue };
-        for register in registers {
-            if is_empty(&mut channel, endpoint, register).await == Some(true) {
-                empty.push(register.as_str());
+        for name in names {
+            if is_empty(&mut channel, endpoint, (parameter, name)).await == Some(true) {
+                empty.push(name.as_str());
             }
         }
         break;
@@ -35,8 +40,8 @@ pub(crate) async fn find_empty_registers<'a>(endpoint: &Endpoint, registers: &'a
     empty
 }
 
-async fn is_empty(channel: &mut Channel, endpoint: &Endpoint, register: &str) -> Option<bool> {
-    let query = serde_urlencoded::to_string([("register", register), ("limit", "1")]).ok()?;
+async fn is_empty(channel: &mut Channel, endpoint: &Endpoint, selection: (&str, &str)) -> Option<bool> {
+    let query = serde_urlencoded::to_string([selection, ("limit", "1")]).ok()?;
     let request = PeerRequest::new(Method::POST, format!("/v1/search?{query}"));
     let answer = channel.send(request, endpoint.authorization(), TIMEOUT).await.ok()?;
     let step: SearchStep = serde_json::from_slice(&answer).ok()?;

@@ -41,6 +41,11 @@ pub(super) const HEADER: Parameter = Parameter::query("header", ValueType::Patte
     .repeated(Headers::COUNT_MAX);
 const SUBMISSION: &[Parameter] = &[REGISTER, ACK, WAIT, HEADER, IDEMPOTENCY_KEY, TIME];
 
+/// The types that curl, `fetch`, .NET and the client libraries send if their caller states none. In lower
+/// case, and without spaces.
+const DEFAULT_CONTENT_TYPES: [&str; 4] =
+    ["", "application/x-www-form-urlencoded", "application/octet-stream", "text/plain;charset=utf-8"];
+
 const OTHER_SUCCESSES: &[(u16, &str)] = &[
     (200, "The idempotency key was known"),
     (202, "Accepted and durable at this peer, but fewer peers than requested held it after `wait`"),
@@ -103,7 +108,7 @@ async fn read_and_submit(
     context.access.check_write(query.text(&REGISTER))?;
     let level = AckLevel::parse(&context.node, query.given(&ACK), query.number(&WAIT))?;
     let key = read_key(headers)?;
-    let attached = parse_headers(query)?;
+    let attached = add_content_type(parse_headers(query)?, headers);
     context.access.admit_submission()?;
     let incoming = api.body_budget.start(&context.access, declared_length(headers))?;
     let register = query.text(&REGISTER).to_owned();
@@ -144,6 +149,15 @@ pub(super) fn parse_headers(query: &Query) -> Result<Headers, ApiError> {
         })
     });
     Ok(Headers::new(pairs.collect::<Result<Vec<_>, _>>()?)?)
+}
+
+/// Adds the type that the request states, unless `given` has one or leaves no room for it.
+fn add_content_type(given: Headers, request: &HeaderMap) -> Headers {
+    let stated = request.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let is_default =
+        |kind: &str| DEFAULT_CONTENT_TYPES.contains(&kind.replace(' ', "").to_ascii_lowercase().as_str());
+    let Some(stated) = stated.filter(|kind| !is_default(kind)) else { return given };
+    Headers::new(given.pairs().chain([("content-type", stated)])).unwrap_or(given)
 }
 
 /// The `Content-Length` of a request.
