@@ -95,8 +95,9 @@ pub struct RestoreArgs {
     /// Do not restore the progress of cursors. Applications then receive the restored transactions again
     #[arg(long)]
     pub(crate) no_cursors: bool,
-    /// Also restore transactions that may have been signed after their certificate was revoked. Revocations
-    /// on this peer still apply, unless the backup lacks them and you add --revoked-only
+    /// Restore although this peer lacks revocations of the backup. Also restore transactions that may have
+    /// been signed after their certificate was revoked. Revocations on this peer still apply, unless the
+    /// backup lacks them and you add --revoked-only
     #[arg(long)]
     pub(crate) ignore_revocations: bool,
     /// Restore only the earlier transactions of signers that this peer has revoked. Peers do not fetch those

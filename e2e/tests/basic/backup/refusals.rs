@@ -120,7 +120,9 @@ fn what_a_backup_held_before_a_revocation_comes_back_and_the_key_stays_revoked()
     std::fs::remove_file(denied)?;
     std::fs::remove_dir_all(first.state())?;
     let _running = first.start()?;
-    let output = after.run(first, "restore", &[])?.ok()?;
-    ensure!(output.err.contains(&format!("add `revoke {}", stolen.uri())), "{}", output.err);
+    let output = after.run(first, "restore", &[])?;
+    ensure_one_message(&output, &[&format!("add `revoke {}", stolen.uri())])?;
+    ensure_delivers(first, &[])?;
+    after.restore(first, &["--ignore-revocations"])?;
     ensure_delivers(first, &[&own, &earlier])
 }

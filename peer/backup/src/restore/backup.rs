@@ -10,7 +10,7 @@ use sorcha_proto::v1::BackupFinding;
 use super::copies::{describe_copies, is_restored};
 use super::outcome::Restored;
 use super::records::{restore_cursors, restore_records};
-use super::revocations::describe_missing_revocations;
+use super::revocations::check_revocations;
 use super::selection::Selection;
 use super::target::RestoreTarget;
 use super::transactions::{PackFault, TransactionSender};
@@ -63,8 +63,15 @@ impl<'a> Backup<'a> {
         }
     }
 
-    /// Restores the members of a network that `init` created. The notes also name the revocations that the
-    /// peer lacks.
+    /// Fails if the peer lacks a revocation of the backup, unless the options ignore those.
+    pub(super) async fn check_revocations(&self, client: &Client, args: &RestoreArgs) -> Result<(), Failure> {
+        if args.ignore_revocations {
+            return Ok(());
+        }
+        check_revocations(&client.describe_target().await?, &self.sources(args))
+    }
+
+    /// Restores the members of a network that `init` created.
     pub(super) async fn restore_access(
         &self,
         client: &Client,
@@ -76,11 +83,7 @@ impl<'a> Backup<'a> {
         let sources = self.sources(args);
         let rosters: Vec<Bytes> =
             sources.iter().map(|source| source.journal.roster.clone()).filter(|it| !it.is_empty()).collect();
-        let mut outcome = restore_members(client, &rosters).await?;
-        if !args.ignore_revocations {
-            outcome.notes.extend(describe_missing_revocations(&client.describe_target().await?, &sources));
-        }
-        Ok(outcome)
+        restore_members(client, &rosters).await
     }
 
     /// Restores into the peer. `on_progress` gets a sentence, first once the declarations are restored.

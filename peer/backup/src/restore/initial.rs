@@ -199,6 +199,7 @@ impl<'a> InitialRestore<'a> {
         backup.check_skipped_series(args)?;
         let notes = backup.restore_access(client, args).await?.notes;
         self.check_roots(&backup, client, report).await?;
+        backup.check_revocations(client, args).await?;
         if args.include_expired {
             for (peer, certificates) in &self.other_peers {
                 peer.connect(certificates).await?.accept_expired().await?;

@@ -33,6 +33,7 @@ pub(crate) async fn restore(
     client.describe_target().await.map_err(|failure| suggest_recovery(failure, &recover))?;
     let backup = Backup::read(&repository).await?;
     backup.check_skipped_series(args)?;
+    backup.check_revocations(&client, args).await?;
     let plan = Box::pin(RollbackPlan::read(&client, &backup, args)).await?;
     if confirm.confirm(console, &plan.describe_effect(&backup))?.is_dry_run() {
         return Ok(());

@@ -4,6 +4,7 @@
 //! A transaction's own date proves nothing, because the thief of a key chooses it. What counts is the series
 //! that holds the transaction.
 
+use sorcha_cli::Failure;
 use sorcha_pki::{Denied, Revoked, SpiffeId, TrustBundle};
 use sorcha_proto::v1::BackupSource;
 
@@ -108,8 +109,9 @@ impl<'a> Revocations<'a> {
     }
 }
 
-/// A warning for each revocation in the backup that the peer does not enforce.
-pub(super) fn describe_missing_revocations(peer: &BackupSource, sources: &[&LoadedSeries]) -> Vec<String> {
+/// Fails if the backup has a revocation that the peer does not enforce. The revoked key could read what is
+/// restored.
+pub(super) fn check_revocations(peer: &BackupSource, sources: &[&LoadedSeries]) -> Result<(), Failure> {
     let enforced = parse_revocations(&peer.revocations, &peer.uri);
     let mut all = Denied { revoked: enforced.clone(), ..Denied::default() };
     for source in sources {
@@ -117,10 +119,13 @@ pub(super) fn describe_missing_revocations(peer: &BackupSource, sources: &[&Load
         all.add_all(&Denied { revoked, ..Denied::default() });
     }
     all.revoked.retain(|uri, before| enforced.get(uri) != Some(&*before));
-    let describe = |line: &str| {
-        format!(
-            "The peer lacks a revocation that the backup has: add `{line}` to the file denied on every peer, or the same to spec.revoked."
-        )
-    };
-    all.to_text().lines().map(describe).collect()
+    if all.revoked.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<String> = all.to_text().lines().map(|line| format!("`{line}`")).collect();
+    Err(Failure::Refused(format!(
+        "nothing was restored, because the peer lacks revocations that the backup has: add {} to the file denied on every peer, or \
+         the same to spec.revoked. If you have lifted them on purpose, restore with --ignore-revocations",
+        lines.join(" and ")
+    )))
 }
