@@ -105,7 +105,7 @@ impl Office {
 
     /// The line that `invite` prints.
     pub fn invite(&self, name: &str) -> anyhow::Result<String> {
-        Ok(self.manage(&["invite", name])?.ok()?.text().trim().to_owned())
+        Ok(self.confirm(&["invite", name])?.ok()?.text().trim().to_owned())
     }
 
     /// A file in its directory.
@@ -159,6 +159,11 @@ impl Office {
     /// A command that reads the configuration.
     pub fn manage(&self, arguments: &[&str]) -> anyhow::Result<ProgramOutput> {
         self.cli(&[arguments, &["--config", &self.path("peer.yaml")]].concat())
+    }
+
+    /// As [`Self::manage`], for an administrator who confirms a command that looks like a mistake.
+    pub fn confirm(&self, arguments: &[&str]) -> anyhow::Result<ProgramOutput> {
+        programs::run_confirmed(self.command(arguments).args(["--config", &self.path("peer.yaml")]))
     }
 
     /// The answer of a command without arguments.

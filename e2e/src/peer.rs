@@ -161,7 +161,7 @@ impl Solo {
         let uri = self.uri();
         programs::run(
             programs::command("sorcha-peer")
-                .args(["cert", "issue", "--uri", &uri, "--ca"])
+                .args(["cert", "issue", "--yes", "--uri", &uri, "--ca"])
                 .arg(self.path().join(ca))
                 .arg("--out")
                 .arg(self.path().join("tls"))

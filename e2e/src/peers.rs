@@ -35,7 +35,7 @@ pub fn certify(clock: &Clock, peers: &[&Solo]) -> anyhow::Result<()> {
     programs::run(program.command().args(create).arg(&ca))?.ok()?;
     for peer in peers {
         let mut issue = program.command();
-        issue.args(["cert", "issue", "--uri", &peer.uri(), "--ca"]).arg(&ca);
+        issue.args(["cert", "issue", "--yes", "--uri", &peer.uri(), "--ca"]).arg(&ca);
         programs::run(issue.arg("--out").arg(peer.path().join("tls")))?.ok()?;
     }
     Ok(())

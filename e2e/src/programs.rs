@@ -84,6 +84,17 @@ pub fn run(command: &mut Command) -> anyhow::Result<ProgramOutput> {
     Ok(command.output().with_context(|| format!("{command:?} could not be started"))?.into())
 }
 
+/// As [`run`], and repeats the command with `--yes` if its refusal asks for that. Early releases lack the
+/// flag, so it cannot be given at once.
+pub fn run_confirmed(command: &mut Command) -> anyhow::Result<ProgramOutput> {
+    let output = run(command)?;
+    if output.code == Some(4) && output.err.contains("add --yes") {
+        run(command.arg("--yes"))
+    } else {
+        Ok(output)
+    }
+}
+
 /// Runs `sorcha-peer` with arguments.
 pub fn peer(args: &[&str]) -> anyhow::Result<ProgramOutput> {
     run(command("sorcha-peer").args(args))

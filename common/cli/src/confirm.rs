@@ -2,7 +2,7 @@
 //! go on.
 //!
 //! A script inherits its terminal, so a question in every run would stop scripts. Commands ask only about
-//! doubtful input.
+//! doubtful input. Without a terminal they refuse such input, unless `--yes` is given.
 
 use std::io::{self, BufRead, IsTerminal as _};
 
@@ -30,7 +30,7 @@ impl Effect {
     }
 }
 
-/// Whether a command goes on. A user who declines ends the command with [`Failure::Refused`] instead.
+/// Whether a command goes on. Doubtful input that is not confirmed ends it with [`Failure::Refused`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use = "a dry run must change nothing"]
 pub enum Decision {
@@ -38,9 +38,6 @@ pub enum Decision {
     DryRun,
     /// The input is not doubtful, or the user has confirmed it.
     Proceed,
-    /// The input is doubtful, and there is no terminal to ask on. The command goes on, and delays the effect
-    /// if it can.
-    Unconfirmed,
 }
 
 impl Decision {
@@ -57,13 +54,13 @@ pub struct ConfirmArgs {
     /// Show the effect, and change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask, even if the input looks like a mistake
+    /// Go on even if the input looks like a mistake
     #[arg(long)]
     pub yes: bool,
 }
 
 impl ConfirmArgs {
-    /// Shows the effect and its doubts, and asks if there is a doubt and a terminal.
+    /// Shows the effect and its doubts, and asks if there is a doubt. Refuses if it cannot ask.
     ///
     /// Only a dry run writes to standard output. Without a terminal and without a doubt, a real run prints
     /// nothing.
@@ -86,6 +83,7 @@ impl ConfirmArgs {
         match effect {
             Ok(effect) => self.confirm(console, &effect),
             Err(failure) if self.dry_run => Err(failure),
+            Err(failure @ Failure::TimedOut(_)) if !self.yes && !can_ask(console) => Err(failure),
             Err(Failure::TimedOut(reason)) => {
                 let doubt = format!("the effect of this command is unknown, because {reason}");
                 self.confirm(console, &Effect::new("make the change anyway").with_doubts([doubt]))
@@ -118,7 +116,10 @@ impl ConfirmArgs {
         }
         match terminal {
             Some(terminal) => ask(console, terminal).map(|()| Decision::Proceed),
-            None => Ok(Decision::Unconfirmed),
+            None => Err(Failure::Refused(
+                "nothing was changed, because the input looks like a mistake: if it is right, add --yes"
+                    .to_owned(),
+            )),
         }
     }
 }
@@ -194,8 +195,10 @@ mod tests {
     }
 
     #[test]
-    fn a_script_is_warned_and_goes_on() {
-        assert_eq!(run(NO_FLAGS, true, None), (Ok(Decision::Unconfirmed), WARNING.to_owned()));
+    fn doubtful_input_needs_the_flag_in_a_script() {
+        assert_eq!(run(NO_FLAGS, true, None), (Err(4), WARNING.to_owned()));
+        let flags = ConfirmArgs { yes: true, ..NO_FLAGS };
+        assert_eq!(run(flags, true, None), (Ok(Decision::Proceed), WARNING.to_owned()));
     }
 
     #[test]

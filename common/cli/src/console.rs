@@ -8,7 +8,7 @@ use clap::{CommandFactory, FromArgMatches, ValueEnum};
 use serde::Serialize;
 
 use crate::table::{self, Column};
-use crate::terminal::Stream;
+use crate::terminal::{OutputKind, Stream};
 use crate::wrap;
 
 /// `--output`.
@@ -98,6 +98,8 @@ pub struct Console<'a> {
     pub out_width: Option<usize>,
     /// The number of columns, if `err` is a terminal.
     pub err_width: Option<usize>,
+    /// What `out` is connected to.
+    pub out_kind: OutputKind,
 }
 
 /// The meaning of a text, which decides its colour.
@@ -136,12 +138,14 @@ impl<'a> Console<'a> {
         let can_move_cursor = !is_dumb_terminal();
         let colour = can_move_cursor && !plain && out.width().is_some();
         let progress = can_move_cursor && err.width().is_some();
-        Self { program, colour, progress, out_width: out.width(), err_width: err.width(), out, err }
+        let out_kind = OutputKind::detect();
+        Self { program, colour, progress, out_width: out.width(), err_width: err.width(), out_kind, out, err }
     }
 
     /// Streams of a test or a caller: no colours, no progress.
     pub fn plain(program: &'static str, out: &'a mut dyn Write, err: &'a mut dyn Write) -> Self {
-        Self { program, out, err, colour: false, progress: false, out_width: None, err_width: None }
+        let out_kind = OutputKind::Other;
+        Self { program, out, err, colour: false, progress: false, out_width: None, err_width: None, out_kind }
     }
 
     /// Parses a command line, runs it, and returns the exit code.

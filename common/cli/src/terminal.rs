@@ -1,7 +1,10 @@
 //! The standard streams, which fit messages to the width of a terminal.
 
 use std::fmt;
+use std::fs::File;
 use std::io::{self, IsTerminal as _, Write};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileTypeExt as _;
 
 use console::Term;
 
@@ -53,4 +56,35 @@ impl<W: Write> Write for Stream<W> {
     fn flush(&mut self) -> io::Result<()> {
         self.inner.flush()
     }
+}
+
+/// What standard output is connected to, which decides when written data is safe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OutputKind {
+    /// A pipe or a socket, whose reader may fail before it has processed the data.
+    Pipe,
+    /// A regular file.
+    File,
+    /// A terminal, another device, or a caller's buffer.
+    Other,
+}
+
+impl OutputKind {
+    /// That of this process.
+    pub(crate) fn detect() -> Self {
+        match duplicate_stdout().and_then(|output| output.metadata()).map(|found| found.file_type()) {
+            Ok(kind) if kind.is_fifo() || kind.is_socket() => Self::Pipe,
+            Ok(kind) if kind.is_file() => Self::File,
+            _ => Self::Other,
+        }
+    }
+
+    /// Makes the flushed output durable, if it goes to a file.
+    pub fn sync(self) -> io::Result<()> {
+        if self == Self::File { duplicate_stdout()?.sync_data() } else { Ok(()) }
+    }
+}
+
+fn duplicate_stdout() -> io::Result<File> {
+    Ok(io::stdout().as_fd().try_clone_to_owned()?.into())
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use sorcha_cli::escape::shell_word;
 use sorcha_cli::{Console, Failure, text};
-use sorcha_proto::v1::{GetRegisterRequest, ListOpenRegistersRequest, OpenRegisters, RegisterInfo};
+use sorcha_proto::v1::{
+    GetRegisterRequest, ListOpenRegistersRequest, ListRegistersRequest, OpenRegisters, SearchRequest,
+};
 use sorcha_text::peer_name;
 
 use crate::client::{Client, PeerConnector};
@@ -34,6 +36,21 @@ pub(crate) async fn list_open(client: &Client, search: &str) -> Option<OpenRegis
 pub(crate) async fn is_private(client: &Client, name: &str) -> bool {
     let request = GetRegisterRequest { name: name.to_owned() };
     client.answer_within(client.timeout(), client.node().get_register(request)).await.is_ok()
+}
+
+/// The full names of the private registers that the caller may know of. `None` if the peer does not say.
+pub(crate) async fn list_private(client: &Client) -> Option<Vec<String>> {
+    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+    let listed = client.answer(node.list_registers(ListRegistersRequest::default())).await.ok()?;
+    Some(listed.registers.into_iter().map(|register| register.name).collect())
+}
+
+/// Searches some registers, for when the peer's list of all is slow or too long. `false` if the peer does not
+/// say.
+pub(crate) async fn has_no_transaction(client: &Client, selection: SearchRequest) -> bool {
+    let request = SearchRequest { limit: 1, ..selection };
+    let answer = client.answer_within(client.timeout(), client.node().search_transactions(request)).await;
+    answer.is_ok_and(|step| step.get_ref().matches.is_empty() && step.get_ref().next == 0)
 }
 
 /// If a command for private registers was refused, and `name` is only an open register, describes that
@@ -101,55 +118,20 @@ pub(crate) async fn complete_member_names(client: &Client, peers: Vec<&mut Strin
     doubts.into_iter().collect()
 }
 
-/// As [`warn_of_partial_names`], for a dry run. `added` has the URIs of the new members.
-pub(crate) async fn warn_of_planned_partial_names(
-    client: &Client,
-    added: &[String],
-    console: &mut Console<'_>,
-) {
+/// A doubt for each new member that was given by the end of a peer's name. `added` has their URIs. The name
+/// is not completed, because it may belong to a peer that joins later.
+pub(crate) async fn doubt_partial_names(client: &Client, added: &[String]) -> Vec<String> {
     if added.is_empty() {
-        return;
+        return Vec::new();
     }
-    let Ok(own_uri) = client.own_uri().await else { return };
+    let Ok(own_uri) = client.own_uri().await else { return Vec::new() };
     let names = list_peer_names(client, &own_uri).await;
-    for member in added {
+    let doubt = |member: &String| {
         let short = peer_name(member, &own_uri);
-        if let Some(full) = complete_name(short, &names) {
-            console.warn(&format!(
-                "no known peer is named {short}, and a member needs its full name. If you meant {full}, write that name"
-            ));
-        }
-    }
-}
-
-/// Warns of new members that were given by the end of a peer's name, with the commands that correct them. A
-/// script's name is not completed, because it may belong to a peer that joins later, and a wrong member would
-/// get the register's history at once.
-pub(crate) async fn warn_of_partial_names(
-    connector: &impl PeerConnector,
-    client: &Client,
-    register: &RegisterInfo,
-    given: &[String],
-    console: &mut Console<'_>,
-) {
-    if given.is_empty() {
-        return;
-    }
-    let Ok(own_uri) = client.own_uri().await else { return };
-    let names = list_peer_names(client, &own_uri).await;
-    for member in &register.members {
-        let short = peer_name(member, &own_uri);
-        let is_given = given.iter().any(|name| name.trim().eq_ignore_ascii_case(short));
-        let Some(full) = complete_name(short, &names).filter(|_| is_given) else { continue };
-        let writer = if register.writers.contains(member) { " --writer" } else { "" };
-        let owner = if register.owners.contains(member) { " --owner" } else { "" };
-        let name = shell_word(&register.name);
-        let remove =
-            console.verb(&connector.options(), &format!("register remove {name} {}", shell_word(short)));
-        let add = console
-            .verb(&connector.options(), &format!("register add {name} {}{writer}{owner}", shell_word(full)));
-        console.warn(&format!(
-            "no known peer is named {short}, and a member needs its full name. If you meant {full}, run {remove} and {add}"
-        ));
-    }
+        let full = complete_name(short, &names)?;
+        Some(format!(
+            "no known peer is named {short}, and a member needs its full name. If you meant {full}, write that name"
+        ))
+    };
+    added.iter().filter_map(doubt).collect()
 }

@@ -7,11 +7,12 @@ use std::path::Path;
 
 use sorcha_cli::Failure;
 use sorcha_cli::escape::shell_word;
-use sorcha_proto::v1::{CheckLabelsRequest, CheckLabelsResponse};
+use sorcha_proto::v1::{CheckLabelsRequest, CheckLabelsResponse, SearchRequest};
+use sorcha_registers::wildcard::matches_pattern;
 use tonic::{Code, Response};
 
 use crate::client::Client;
-use crate::name_hints::{is_private, list_open_briefly};
+use crate::name_hints::{has_no_transaction, is_private, list_open_briefly, list_private};
 
 const QUOTING_ADVICE: &str = "put a pattern in quotes, as in --register-pattern 'sales.*'";
 
@@ -54,6 +55,33 @@ pub(crate) async fn check_patterns(client: &Client, patterns: &[String]) -> Resu
         warnings.extend(doubt_name(client, pattern).await);
     }
     Ok(warnings)
+}
+
+/// Describes the first pattern that matches neither a private register nor a stored transaction.
+pub(crate) async fn find_unmatched_pattern(client: &Client, patterns: &[String]) -> Option<String> {
+    if patterns.is_empty() {
+        return None;
+    }
+    let private = list_private(client).await?;
+    let open = list_open_briefly(client, "").await.filter(|listed| !listed.incomplete);
+    for pattern in
+        patterns.iter().filter(|pattern| !private.iter().any(|name| matches_pattern(pattern, name)))
+    {
+        let is_unmatched = if let Some(open) = &open {
+            !open.open_registers.iter().any(|register| matches_pattern(pattern, &register.name))
+        } else {
+            let selection =
+                SearchRequest { register_patterns: vec![pattern.clone()], ..SearchRequest::default() };
+            has_no_transaction(client, selection).await
+        };
+        if is_unmatched {
+            let pattern = shell_word(pattern);
+            return Some(format!(
+                "no register of this peer matches {pattern}: `register list` shows its registers"
+            ));
+        }
+    }
+    None
 }
 
 /// The warning for the name of a register that the peer does not have, and that looks like a pattern or like

@@ -12,7 +12,7 @@ use sorcha_text::{format_duration, is_doubtful_shortening};
 use tonic::{Code, Response};
 
 use crate::client::Client;
-use crate::name_hints::{complete_member_names, warn_of_planned_partial_names};
+use crate::name_hints::{complete_member_names, doubt_partial_names};
 use crate::register_removals::announce_removal;
 
 /// Peers that an effect names. Guess: a line or two.
@@ -25,9 +25,6 @@ pub(crate) fn shows_effect(flags: ConfirmArgs, console: &Console<'_>) -> bool {
 }
 
 /// Shows the effect and asks, and writes into `change` what the user has agreed to.
-///
-/// A script sends its change unchecked, and gets the peer's warnings in the answer. The peer refuses a
-/// doubtful retention by itself.
 pub(crate) async fn confirm_change(
     client: &Client,
     change: &mut Change,
@@ -38,9 +35,6 @@ pub(crate) async fn confirm_change(
         Change::Remove(request) => announce_removal(client, request, console).await?,
         _ => Vec::new(),
     };
-    if !shows_effect(flags, console) {
-        return Ok(Decision::Proceed);
-    }
     // A guessed member would get the history at once, so a name is completed only if the user is asked about
     // it.
     let mut doubts = if can_ask(console) && !flags.yes {
@@ -48,16 +42,25 @@ pub(crate) async fn confirm_change(
     } else {
         Vec::new()
     };
-    let (preview, is_exact) = match request_preview(client, change).await? {
-        Some(preview) => (preview, true),
-        None => (estimate(client, change).await?, false),
+    let previewed = match request_preview(client, change).await {
+        Ok(Some(preview)) => Ok((preview, true)),
+        Ok(None) => estimate(client, change).await.map(|preview| (preview, false)),
+        Err(failure) => Err(failure),
     };
+    let (preview, is_exact) = match previewed {
+        Ok(previewed) => previewed,
+        // The change itself may wait for a register that this peer is still fetching.
+        Err(failure) if !shows_effect(flags, console) => {
+            return flags.confirm_if_known(console, Err(failure));
+        }
+        Err(failure) => return Err(failure),
+    };
+    doubts.extend(doubt_partial_names(client, &preview.added_members).await);
     // A real run gets these warnings once the change is made.
     if flags.dry_run {
         for warning in &preview.warnings {
             console.warn(warning);
         }
-        warn_of_planned_partial_names(client, &preview.added_members, console).await;
     }
     let action = describe(change, &preview, is_exact, &removals);
     doubts.extend(preview.doubts);
@@ -70,7 +73,7 @@ pub(crate) async fn confirm_change(
 }
 
 /// The peers that get a role, as they were typed.
-pub(crate) fn list_added_peers(change: &mut Change) -> Vec<&mut String> {
+fn list_added_peers(change: &mut Change) -> Vec<&mut String> {
     match change {
         Change::Create(request) => {
             request.members.iter_mut().chain(&mut request.writers).chain(&mut request.owners).collect()
@@ -128,7 +131,7 @@ async fn estimate(client: &Client, change: &mut Change) -> Result<RegisterChange
     Ok(preview)
 }
 
-/// Completes "This would …".
+/// Completes "This would …". The counts are this peer's, and other members may hold more.
 fn describe(change: &Change, preview: &RegisterChangePreview, is_exact: bool, removals: &[String]) -> String {
     let name = &preview.name;
     let added = join_names(&preview.added_members);
@@ -143,8 +146,8 @@ fn describe(change: &Change, preview: &RegisterChangePreview, is_exact: bool, re
             )
         }
         Change::Add(_) => format!(
-            "give {added} access to {} of register {name}, and to all later ones",
-            count(preview.transactions, "transaction")
+            "give {added} access to all past and future transactions of register {name}, of which this peer holds {}",
+            preview.transactions
         ),
         Change::Remove(_) if removals.is_empty() => format!("remove no further role in register {name}"),
         Change::Remove(_) => format!("remove {} from register {name}", join_names(removals)),
@@ -152,7 +155,7 @@ fn describe(change: &Change, preview: &RegisterChangePreview, is_exact: bool, re
             format!("keep the transactions of register {name} for ever")
         }
         Change::Retention(request) => format!(
-            "delete {}{lost} of register {name} at {}, and each other transaction once it is {} old",
+            "delete {}{lost} of register {name} at this peer, and make its {} delete every transaction that is older than {}",
             if is_exact { "" } else { "up to " },
             count(preview.members.into(), "member"),
             format_duration(Duration::from_millis(request.age_ms))

@@ -20,10 +20,10 @@ use sorcha_text::peer_name;
 use crate::client::{Client, PeerConnector};
 use crate::erasures::{self, EraseArgs};
 use crate::ids::TypedId;
-use crate::name_hints::{explain_refusal, warn_of_partial_names};
+use crate::name_hints::explain_refusal;
 use crate::open_registers::{self, CreateOpenArgs};
 use crate::participation::{self, ParticipationVerb};
-use crate::register_effects::{confirm_change, list_added_peers};
+use crate::register_effects::confirm_change;
 pub use crate::register_list::{LIST_BYTES_MAX, ListArgs};
 use crate::register_list::{list, retention};
 use crate::register_removals::print_removals;
@@ -101,8 +101,7 @@ pub enum RegisterVerb {
         /// Name of the register
         name: String,
         /// How long members keep transactions, such as 30d, 6mo or 1y. Use `none` to keep them indefinitely.
-        /// A time that looks like a mistake and deletes transactions needs a confirmation or --yes, and
-        /// otherwise waits for an hour
+        /// A time that looks like a mistake and deletes transactions needs a confirmation or --yes
         #[arg(long, value_name = "TIME", value_parser = parse_age)]
         retention_age: u64,
         /// `--dry-run` and `--yes`.
@@ -293,9 +292,7 @@ async fn run(
     if confirm_change(&client, &mut change, flags, console).await?.is_dry_run() {
         return Ok(());
     }
-    let added: Vec<String> = list_added_peers(&mut change).into_iter().map(|peer| peer.clone()).collect();
     let register = send_change(&client, change).await?;
-    warn_of_partial_names(connector, &client, &register, &added, console).await;
     if connector.output() != Format::Table {
         return console.value(connector.output(), &register);
     }

@@ -5,43 +5,32 @@
 //! command acknowledges each printed position, and the peer stores it under the cursor's name. After a broken
 //! connection the command then subscribes again, and skips what it has printed already.
 
-use std::collections::VecDeque;
-use std::error::Error as _;
 use std::io::Write;
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::Args;
 use serde::Serialize;
 use sorcha_cli::body::BodyWriter;
 use sorcha_cli::confirm::{ConfirmArgs, Effect};
+use sorcha_cli::terminal::OutputKind;
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;
-use sorcha_proto::v1::{
-    SubscribeAck, SubscribeEvent, SubscribeOpen, SubscribeRequest, Transaction, subscribe_request,
-};
+use sorcha_proto::v1::{Gap, OriginGap, SubscribeOpen, Transaction};
 use sorcha_text::peer_name;
-use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio::time::Instant;
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Streaming};
 
 use crate::client::{Client, PeerConnector};
 use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer, refuse_stray_words};
+use crate::tail_subscription::{PrintedTransactions, Subscription};
 use crate::tail_warnings::{
-    ScriptWarning, warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_pipe,
-    warn_of_unknown_registers,
+    ScriptWarning, warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers,
 };
 use crate::{cursor_effects, headers, wait_until};
 
 /// Characters of a body in a line.
 const PREVIEW_CHARS: usize = 60;
-/// Acknowledgements that wait to be sent.
-const ACKS_QUEUED_MAX: usize = 64;
-/// Printed transactions whose acknowledgement is not durable yet; that takes a second or two.
-const UNSETTLED_MAX: usize = 65_536;
 /// First and longest pause between tries to subscribe again. Guess: a peer restarts within a second or two.
 const AGAIN_MIN: Duration = Duration::from_millis(200);
 const AGAIN_MAX: Duration = Duration::from_secs(5);
@@ -54,13 +43,17 @@ const AGAIN_MAX: Duration = Duration::from_secs(5);
 pub struct TailArgs {
     /// Name of a cursor in which the peer saves your progress. The next `tail` with this cursor continues
     /// where this one stopped, even after the peer restarts. Other programs that use the cursor do not get
-    /// the printed transactions
+    /// the printed transactions. Output into a pipe needs --yes, because its reader may lose them
     #[arg(long, value_name = "NAME", default_value = "")]
     pub cursor: String,
     /// Print what is waiting for the cursor, without acknowledging it or disturbing the programs that use the
     /// cursor
     #[arg(long, requires = "cursor", conflicts_with_all = ["from", "lines"])]
     pub peek: bool,
+    /// Report a gap and continue. By default, `tail --cursor` exits with 1 at transactions that were deleted
+    /// before it printed them
+    #[arg(long, requires = "cursor")]
+    pub skip_missed: bool,
     /// Where to start: `earliest`, `latest`, a time (2026-01-31T12:00:00Z), or a duration (15m means 15
     /// minutes ago). A plain number starts after that position in this peer's order of arrival. Ignored if
     /// the cursor already exists
@@ -112,6 +105,17 @@ impl TailArgs {
         match self.lines {
             Some(last) => SubscribeOpen { start: Start::Last.into(), last, ..SubscribeOpen::default() },
             None => self.from.clone(),
+        }
+    }
+
+    fn to_request(&self) -> SubscribeOpen {
+        SubscribeOpen {
+            cursor: self.cursor.clone(),
+            registers: self.registers.clone(),
+            register_patterns: self.register_patterns.clone(),
+            origins: self.origins.clone(),
+            erasures: self.erasures,
+            ..self.start()
         }
     }
 
@@ -171,11 +175,17 @@ pub async fn tail(
             return args.confirm.confirm(console, &Effect::new("only print transactions")).map(drop);
         }
     } else {
+        if console.out_kind == OutputKind::Pipe && !args.confirm.yes && !args.confirm.dry_run {
+            return Err(Failure::Refused(format!(
+                "cursor {} would acknowledge each transaction as it enters the pipe, so a reader that fails would lose \
+                 transactions: use `sorcha-peer consume --exec`, or add --yes to accept that",
+                escape::text(&args.cursor)
+            )));
+        }
         let effect = cursor_effects::describe_reading(&client, &args.cursor).await;
         if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
             return Ok(());
         }
-        warn_of_pipe(console);
         let wanted = [args.registers.as_slice(), args.register_patterns.as_slice()].concat();
         if let Ok(Some(cursor)) = cursor_effects::find_cursor(&client, &args.cursor).await
             && let Some(warning) = cursor_effects::describe_added_register(&cursor, &wanted)
@@ -222,7 +232,7 @@ async fn print_transactions(
     }
     let mut are_names_checked = warn_of_unknown_registers(&client, &args.registers, console).await?;
     let own = client.own_uri().await?;
-    let mut tail = Subscription::open(client, args, end).await?;
+    let mut tail = Subscription::open(client, args.to_request(), console.out_kind, end).await?;
     warn_of_origins(&tail.client, &args.origins, &own, console).await?;
     let mut printed = PrintedTransactions::default();
     while args.count.is_none_or(|count| printed.count < count) {
@@ -259,41 +269,6 @@ async fn print_transactions(
         }
     }
     tail.settle().await
-}
-
-/// Printed transactions that may be delivered again after a reconnect.
-#[derive(Debug, Default)]
-struct PrintedTransactions {
-    /// Number of printed transactions.
-    count: u64,
-    /// Positions and ids whose acknowledgement is not known to be durable.
-    unsettled: VecDeque<(u64, Bytes)>,
-    /// The id of a partly written body, and the number of its written bytes.
-    partial: Option<(Bytes, u64)>,
-    /// Whether the user has been told that bodies are cut.
-    has_warned: bool,
-}
-
-impl PrintedTransactions {
-    fn has(&self, id: &Bytes) -> bool {
-        self.unsettled.iter().any(|(_, printed)| printed == id)
-    }
-
-    fn add(&mut self, position: u64, id: Bytes) {
-        self.count += 1;
-        self.partial = None;
-        if self.unsettled.len() == UNSETTLED_MAX {
-            self.unsettled.pop_front();
-        }
-        self.unsettled.push_back((position, id));
-    }
-
-    /// Forgets transactions up to this position, which will not be delivered again.
-    fn settle(&mut self, position: u64) {
-        while self.unsettled.front().is_some_and(|(printed, _)| *printed <= position) {
-            self.unsettled.pop_front();
-        }
-    }
 }
 
 /// Whether an event was the end of the stored transactions.
@@ -334,40 +309,17 @@ async fn show_next(
             tail.skip(unread).await?;
             tail.acknowledge(position).await?;
         }
-        Event::Gap(gap) if !gap.reason.is_empty() => {
-            let program = console.program;
-            let reason = escape::text(&gap.reason);
-            writeln!(
-                console.err,
-                "{program}: transactions up to position {} were skipped: {reason}",
-                gap.to
-            )?;
-        }
         Event::Gap(gap) => {
-            let text =
-                "are gone: retention deleted them, the disk has lost them, or the peer's store was replaced";
-            writeln!(console.err, "{}: positions {} to {} {text}", console.program, gap.from, gap.to)?;
+            report_missed(&describe_gap(&gap), tail, args, console).await?;
+            // A gap with a reason has no positions of its own, and the next acknowledgement covers it.
+            if gap.reason.is_empty() {
+                tail.acknowledge(gap.to).await?;
+            }
         }
-        Event::OriginGap(gap) => {
-            let program = console.program;
-            let origin = escape::text(&gap.origin);
-            let from = gap.from_sequence;
-            let to = gap.to_sequence;
-            let start = gap.incarnation;
-            let what = if gap.removed {
-                "were removed by retention before this peer returned"
-            } else {
-                "have not arrived yet; later ones follow"
-            };
-            let within = match gap.register.as_str() {
-                "" => String::new(),
-                register => format!(" in register {}", escape::text(register)),
-            };
-            writeln!(
-                console.err,
-                "{program}: numbers {from} to {to} of {origin}{within}, start {start}, {what}"
-            )?;
+        Event::OriginGap(gap) if gap.removed => {
+            report_missed(&describe_origin_gap(&gap), tail, args, console).await?;
         }
+        Event::OriginGap(gap) => writeln!(console.err, "{}: {}", console.program, describe_origin_gap(&gap))?,
         Event::AckDurable(ack) => printed.settle(ack.position),
         Event::CaughtUp(_) => return Ok(Progress::CaughtUp),
         Event::Erasure(erasure) => {
@@ -378,6 +330,45 @@ async fn show_next(
         Event::BodyPart(_) => {}
     }
     Ok(Progress::Delivering)
+}
+
+/// Reports transactions that will never be printed. Fails if a cursor would pass them without
+/// `--skip-missed`.
+async fn report_missed(
+    missed: &str,
+    tail: &mut Subscription,
+    args: &TailArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if tail.named && !args.skip_missed {
+        tail.settle().await?;
+        return Err(Failure::Failed(format!("{missed}. To continue without them, add --skip-missed")));
+    }
+    Ok(writeln!(console.err, "{}: {missed}", console.program)?)
+}
+
+fn describe_gap(gap: &Gap) -> String {
+    if gap.reason.is_empty() {
+        let causes = "retention deleted them, the disk has lost them, or the peer's store was replaced";
+        format!("positions {} to {} are gone: {causes}", gap.from, gap.to)
+    } else {
+        format!("transactions up to position {} were skipped: {}", gap.to, escape::text(&gap.reason))
+    }
+}
+
+fn describe_origin_gap(gap: &OriginGap) -> String {
+    let OriginGap { from_sequence: from, to_sequence: to, incarnation: start, .. } = gap;
+    let origin = escape::text(&gap.origin);
+    let what = if gap.removed {
+        "were removed by retention before this peer returned"
+    } else {
+        "have not arrived yet; later ones follow"
+    };
+    let within = match gap.register.as_str() {
+        "" => String::new(),
+        register => format!(" in register {}", escape::text(register)),
+    };
+    format!("numbers {from} to {to} of {origin}{within}, start {start}, {what}")
 }
 
 /// Subscribes again, retrying with backoff. Returns `None` if the deadline `end` comes first.
@@ -404,7 +395,7 @@ async fn reopen(
             let accepts =
                 if args.register_patterns.is_empty() { Ok(true) } else { accepts_patterns(&client).await };
             let opened = match accepts {
-                Ok(true) => Subscription::open(client, args, end).await.ok(),
+                Ok(true) => Subscription::open(client, args.to_request(), console.out_kind, end).await.ok(),
                 Ok(false) => return Err(refuse_old_peer()),
                 Err(_) => None,
             };
@@ -419,8 +410,7 @@ async fn reopen(
 /// Writes the body of the transaction at this position.
 pub(crate) async fn body(client: Client, position: u64, to: &mut dyn Write) -> Result<(), Failure> {
     let from = after(position.saturating_sub(1));
-    let mut tail =
-        Subscription::open(client.clone(), &TailArgs { from, ..TailArgs::default() }, None).await?;
+    let mut tail = Subscription::open(client.clone(), from, OutputKind::Other, None).await?;
     loop {
         let (part, more) = match client.while_progressing(client.timeout(), tail.next()).await?? {
             Event::Delivery(delivery) if delivery.position == position => {
@@ -463,132 +453,6 @@ fn print(
     let headers = if headers.is_empty() { headers } else { format!("[{headers}]  ") };
     let summary = format!("{time}  {origin}  {register}  {bytes:>9}  {id}");
     console.data_record(&summary, &format!("{headers}{preview}{more}"))
-}
-
-/// An open subscription.
-struct Subscription {
-    client: Client,
-    requests: mpsc::Sender<SubscribeRequest>,
-    events: Streaming<SubscribeEvent>,
-    end: Option<Instant>,
-    named: bool,
-    /// Position of the last acknowledgement that was sent. Positions need not ascend.
-    acknowledged: u64,
-    /// Position of the last acknowledgement that the peer has confirmed as durable.
-    durable: u64,
-    /// The connection has ended, and a new subscription may continue.
-    is_broken: bool,
-}
-
-impl Subscription {
-    async fn open(client: Client, args: &TailArgs, end: Option<Instant>) -> Result<Self, Failure> {
-        let open = SubscribeOpen {
-            cursor: args.cursor.clone(),
-            registers: args.registers.clone(),
-            register_patterns: args.register_patterns.clone(),
-            origins: args.origins.clone(),
-            erasures: args.erasures,
-            ..args.start()
-        };
-        let (requests, queued) = mpsc::channel(ACKS_QUEUED_MAX);
-        let first = SubscribeRequest { request: Some(subscribe_request::Request::Open(open)) };
-        requests.try_send(first).expect("the queue is new");
-        let events = client.answer(client.node().subscribe(ReceiverStream::new(queued))).await?;
-        let named = !args.cursor.is_empty();
-        Ok(Self { client, requests, events, end, named, acknowledged: 0, durable: 0, is_broken: false })
-    }
-
-    async fn next(&mut self) -> Result<Event, Failure> {
-        loop {
-            let message = wait_until(self.end, self.events.message()).await;
-            match message.ok_or_else(|| Failure::TimedOut("no more came in time".to_owned()))? {
-                Ok(Some(SubscribeEvent { event: Some(event) })) => {
-                    if let Event::AckDurable(ack) = &event {
-                        self.durable = ack.position;
-                    }
-                    return Ok(event);
-                }
-                // An unknown event of a later version.
-                Ok(Some(SubscribeEvent { event: None })) => {}
-                Ok(None) => {
-                    self.is_broken = true;
-                    return Err(Failure::Failed("the peer ended the subscription".to_owned()));
-                }
-                Err(status) => {
-                    self.is_broken = status.code() == Code::Unavailable || status.source().is_some();
-                    return Err(self.client.failure(&status));
-                }
-            }
-        }
-    }
-
-    /// Reads the next part of a body. Other events may come in between.
-    async fn part(&mut self) -> Result<(Bytes, bool), Failure> {
-        loop {
-            if let Event::BodyPart(part) = self.next().await? {
-                return Ok((part.body, part.more));
-            }
-        }
-    }
-
-    /// Writes a body, without the bytes that were written before a reconnect.
-    async fn copy(
-        &mut self,
-        transaction: &Transaction,
-        mut more: bool,
-        printed: &mut PrintedTransactions,
-        to: &mut dyn Write,
-    ) -> Result<(), Failure> {
-        let id = &transaction.id;
-        let mut left = printed.partial.take().filter(|(partial, _)| partial == id).map_or(0, |it| it.1);
-        let mut written = left;
-        let mut part = transaction.body.clone();
-        loop {
-            let known = part.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-            to.write_all(&part[known..])?;
-            left -= known as u64;
-            written += (part.len() - known) as u64;
-            printed.partial = Some((id.clone(), written));
-            if !more {
-                return Ok(());
-            }
-            (part, more) = self.part().await?;
-        }
-    }
-
-    async fn skip(&mut self, mut more: bool) -> Result<(), Failure> {
-        while more {
-            (_, more) = self.part().await?;
-        }
-        Ok(())
-    }
-
-    async fn acknowledge(&mut self, position: u64) -> Result<(), Failure> {
-        if self.named {
-            let request = subscribe_request::Request::Ack(SubscribeAck { position });
-            let request = SubscribeRequest { request: Some(request) };
-            match self.requests.send_timeout(request, self.client.timeout()).await {
-                Ok(()) => self.acknowledged = position,
-                Err(SendTimeoutError::Timeout(_)) => return Err(self.client.late()),
-                // The subscription has ended; the next event says why.
-                Err(SendTimeoutError::Closed(_)) => {}
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until all acknowledgements are durable, so that the next command continues after them.
-    async fn settle(&mut self) -> Result<(), Failure> {
-        self.end = Some(Instant::now() + self.client.timeout());
-        while self.durable != self.acknowledged {
-            match self.next().await {
-                Ok(_) => {}
-                Err(Failure::TimedOut(_)) => return Err(self.client.late()),
-                Err(failure) => return Err(failure),
-            }
-        }
-        Ok(())
-    }
 }
 
 fn too_few(printed: u64, count: Option<u64>) -> Failure {

@@ -1,8 +1,6 @@
 //! Warns that `tail` may print less than its user expects: because of a filter, or because it cuts a body.
-//! Also warns that a script behind `tail --cursor` can lose transactions. `export`, `search` and `consume`
-//! share the warnings about registers.
+//! `export`, `search` and `consume` share the warnings about registers.
 
-use std::os::unix::fs::FileTypeExt as _;
 use std::time::Duration;
 
 use sorcha_cli::{Console, Failure, escape};
@@ -10,25 +8,32 @@ use sorcha_proto::v1::{CheckLabelsRequest, SearchRequest};
 
 use crate::client::{Client, PeerConnector};
 use crate::links;
-use crate::name_hints::{complete_name, is_private, list_open_briefly, list_peer_names};
-use crate::patterns::doubt_name;
+use crate::name_hints::{complete_name, has_no_transaction, is_private, list_open_briefly, list_peer_names};
+use crate::patterns::{check_patterns, doubt_name, find_unmatched_pattern};
 use crate::register_list::quote_name;
 
 /// How long the check of names may delay the start of a worker.
 const NAME_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Warns of mistyped registers before a worker waits for their transactions. Errors are left to the worker,
-/// which can also wait for its peer, and use the port for applications.
+/// Warns of mistyped registers and patterns before a worker waits for their transactions. Errors are left to
+/// the worker, which can also wait for its peer, and use the port for applications.
 pub async fn warn_of_mistyped_registers(
     connector: &impl PeerConnector,
     registers: &[String],
+    patterns: &[String],
     console: &mut Console<'_>,
 ) {
-    if registers.is_empty() {
+    if registers.is_empty() && patterns.is_empty() {
         return;
     }
     let checking = async {
         let Ok(client) = connector.connect().await else { return };
+        for warning in check_patterns(&client, patterns).await.unwrap_or_default() {
+            console.warn(&warning);
+        }
+        if let Some(unmatched) = find_unmatched_pattern(&client, patterns).await {
+            console.warn(&unmatched);
+        }
         // The peer warns the worker itself of a `*` in a name.
         let names: Vec<String> = registers.iter().filter(|name| !name.contains('*')).cloned().collect();
         if warn_of_unknown_registers(&client, &names, console).await.is_ok() {
@@ -36,15 +41,6 @@ pub async fn warn_of_mistyped_registers(
         }
     };
     let _timed_out = tokio::time::timeout(NAME_CHECK_TIMEOUT, Box::pin(checking)).await;
-}
-
-/// Warns if a script reads what `tail --cursor` prints. A line is acknowledged once it is in the pipe, even
-/// if the script never processes it.
-pub(crate) fn warn_of_pipe(console: &mut Console<'_>) {
-    let output = std::fs::metadata("/dev/stdout").map(|metadata| metadata.file_type());
-    if output.is_ok_and(|output| output.is_fifo()) {
-        console.warn("--cursor acknowledges each transaction as it enters the pipe, so a script that fails loses transactions: use `sorcha-peer consume --exec`");
-    }
 }
 
 /// Warns of names that may be mistyped, or meant as patterns. A failed call is left to the subscription,
@@ -98,20 +94,31 @@ pub(crate) async fn warn_of_empty_registers(
     for given in registers {
         if names().any(|name| name == given)
             || is_private(client, given).await
-            || !(is_complete || has_no_transaction(client, given).await)
+            || !(is_complete
+                || has_no_transaction(
+                    client,
+                    SearchRequest { registers: vec![given.clone()], ..SearchRequest::default() },
+                )
+                .await)
         {
             continue;
         }
-        let advice = match suggest_register(given, names()) {
-            None if when == ScriptWarning::IfMistyped => continue,
-            _ if given.contains(',') => {
-                "a comma is part of the name, so repeat --register for each register".to_owned()
-            }
-            Some(name) => format!("did you mean {}?", quote_name(name)),
-            None => "`register list` shows its registers".to_owned(),
-        };
-        console.warn(&format!("this peer has no transaction in register {}: {advice}", quote_name(given)));
+        if when == ScriptWarning::Always || suggest_register(given, names()).is_some() {
+            console.warn(&describe_empty_register(given, names()));
+        }
     }
+}
+
+/// Says that the peer holds nothing of a register, and suggests one of `names`.
+pub(crate) fn describe_empty_register<'a>(given: &str, names: impl Iterator<Item = &'a str>) -> String {
+    let advice = match suggest_register(given, names) {
+        _ if given.contains(',') => {
+            "a comma is part of the name, so repeat --register for each register".to_owned()
+        }
+        Some(name) => format!("did you mean {}?", quote_name(name)),
+        None => "`register list` shows its registers".to_owned(),
+    };
+    format!("this peer has no transaction in register {}: {advice}", quote_name(given))
 }
 
 /// The most similar register. A mistyped name begins with every short name, such as the empty one, so a name
@@ -120,14 +127,6 @@ pub(crate) fn suggest_register<'a>(given: &str, names: impl Iterator<Item = &'a 
     let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
     names.sort_by_key(|name| name.len().abs_diff(given.len()));
     sorcha_text::nearest(given, names.into_iter().map(|name| (name, name)))
-}
-
-/// Asks about one register, because the peer's list of all is slow or too long. `false` if it does not say.
-async fn has_no_transaction(client: &Client, register: &str) -> bool {
-    let request =
-        SearchRequest { registers: vec![register.to_owned()], limit: 1, ..SearchRequest::default() };
-    let answer = client.answer_within(client.timeout(), client.node().search_transactions(request)).await;
-    answer.is_ok_and(|step| step.get_ref().matches.is_empty() && step.get_ref().next == 0)
 }
 
 /// Warns of mistyped origins, and of names that a partner's peer has: a name selects only within

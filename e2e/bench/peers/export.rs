@@ -68,7 +68,7 @@ async fn measure_round_trip(place: &Place, crowd: &Crowd, count: u64) -> Result<
 
     let source = crowd.start(SOURCE)?;
     fill(source.client().await?, count).await?;
-    let mut export = run_at(SOURCE, &["export", "--register", REGISTER], &file).await?;
+    let mut export = run_at(SOURCE, &["export", "--register", REGISTER, "--allow-incomplete"], &file).await?;
     export["peerMemoryPeakMiB"] = json!(mib(memory(source.pid())?.1));
     export["fileMiB"] = json!(mib(file.metadata()?.len()));
     drop(source);

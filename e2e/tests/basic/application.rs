@@ -77,6 +77,7 @@ fn a_stream_over_http_delivers_transactions_of_other_peers() -> anyhow::Result<(
         "tail",
         "--cursor",
         "app",
+        "--yes",
         "--origin",
         "streams-peers-1",
         "--count",
@@ -101,7 +102,19 @@ fn a_reader_with_a_cursor_goes_on_when_its_peer_is_restarted_and_prints_nothing_
     let reader = programs::command("sorcha-peer")
         .arg("--endpoints")
         .arg(endpoints)
-        .args(["--peer", "0", "--timeout", "120s", "tail", "--cursor", "billing", "--raw", "--count", "6"])
+        .args([
+            "--peer",
+            "0",
+            "--timeout",
+            "120s",
+            "tail",
+            "--cursor",
+            "billing",
+            "--yes",
+            "--raw",
+            "--count",
+            "6",
+        ])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -65,7 +65,7 @@ fn the_output_of_every_command_matches_the_snapshot() -> anyhow::Result<()> {
     session.at("0", &["holders", &id[..8], "--wanted", "2"])?.ok()?;
     session.at("0", &["outbox", "list"])?.ok()?;
     session.at("0", &["quarantine"])?.ok()?;
-    session.at("1", &["tail", "--cursor", "billing", "--count", "1", "--raw"])?.ok()?;
+    session.at("1", &["tail", "--cursor", "billing", "--yes", "--count", "1", "--raw"])?.ok()?;
     wait::until("the peer notices that the subscriber has gone", SOON, || {
         session.network.cli("1", &["cursors", "list"]).ok().filter(|list| !list.text().contains("yes"))
     })?;

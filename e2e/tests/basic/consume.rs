@@ -238,13 +238,26 @@ fn the_help_of_timeout_names_its_meaning_for_a_worker() -> anyhow::Result<()> {
 }
 
 #[test]
-fn tail_with_a_cursor_warns_if_it_writes_into_a_pipe() -> anyhow::Result<()> {
+fn a_worker_names_a_pattern_that_matches_nothing() -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
     let _running = peer.start()?;
-    let tail = ["--api", &peer.api(), "tail", "--cursor", "billing", "--no-follow"];
-    let piped = programs::peer(&tail)?.ok()?;
-    ensure!(piped.err.contains("use `sorcha-peer consume --exec`"), "{piped:?}");
-    let into_file = Worker::start(programs::command("sorcha-peer").args(tail))?;
-    assert_eq!(into_file.finish(SOON)?.ok()?.err, "");
+    peer.cli(&["register", "create", "sales.berlin"])?.ok()?;
+    for (pattern, advice) in [
+        ("sales.*", "did you mean 'solo.test/sales.*'?"),
+        ("logs.*", "no register of this peer matches 'logs.*'"),
+    ] {
+        await_output(&consume(&peer, "cat", &["--register-pattern", pattern])?, advice)?;
+    }
     Ok(())
+}
+
+#[test]
+fn a_script_that_asks_to_try_later_uses_no_attempt() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(&peer, "orders", b"order")?;
+    let script = r#"echo >> runs; [ "$(wc -l < runs)" -gt 3 ] || exit 75; echo "attempt $SORCHA_ATTEMPT""#;
+    let worker = consume(&peer, script, &["--park-after", "1"])?;
+    await_output(&worker, "attempt 1\n")?;
+    await_answer(&peer, CURSOR, |cursor| cursor["behind"] == 0 && cursor["parked"] == 0).map(drop)
 }

@@ -48,6 +48,7 @@ fn two_dev_peers_serve_private_registers_side_by_side_and_leave_nothing_behind()
             "tail",
             "--cursor",
             "c",
+            "--yes",
             "--register",
             register,
             "--raw",

@@ -215,15 +215,15 @@ fn a_subscriber_of_one_register_among_thousands_of_others_gets_its_own_and_an_ex
         Ok(peer.cli(&["cursors", "list", "-o", "json"])?.ok()?.json()?["cursors"][0]["behind"].clone())
     };
     assert_eq!(tail(&["--from", "earliest", "--no-follow"])?, own);
-    assert_eq!(tail(&["--cursor", "billing", "--count", "1"])?, own[..1]);
+    assert_eq!(tail(&["--cursor", "billing", "--yes", "--count", "1"])?, own[..1]);
     assert_eq!(behind()?, 5);
 
     running.stop()?;
     let _running = peer.start()?;
     assert_eq!(behind()?, 5);
-    assert_eq!(tail(&["--cursor", "billing", "--count", "3"])?, own[1..4]);
+    assert_eq!(tail(&["--cursor", "billing", "--yes", "--count", "3"])?, own[1..4]);
     assert_eq!(behind()?, 2);
-    assert_eq!(tail(&["--cursor", "billing", "--no-follow"])?, own[4..]);
+    assert_eq!(tail(&["--cursor", "billing", "--yes", "--no-follow"])?, own[4..]);
     assert_eq!(behind()?, 0);
     Ok(())
 }

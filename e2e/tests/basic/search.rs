@@ -31,7 +31,7 @@ fn an_order_is_found_and_traced_to_its_cursors() -> anyhow::Result<()> {
     let binary = peer.cli(&["search", "parcel"])?.ok()?.text();
     ensure!(binary.ends_with("  parcel 7.end\n"), "{binary}");
 
-    peer.cli(&["tail", "--cursor", "billing", "--count", "1"])?.ok()?;
+    peer.cli(&["tail", "--cursor", "billing", "--yes", "--count", "1"])?.ok()?;
     let trace = peer.cli(&["trace", &id[..8]])?.ok()?.text();
     ensure!(trace.contains("billing (passed)"), "{trace}");
     Ok(())
@@ -97,7 +97,8 @@ fn a_search_and_an_export_name_every_register_that_the_peer_lacks() -> anyhow::R
     ];
     for command in ["search", "export"] {
         for (options, warning) in mistakes {
-            let output = peer.cli(&[&[command][..], options].concat())?.ok()?;
+            let output = peer.cli(&[&[command][..], options].concat())?;
+            assert_eq!(output.code, Some(if command == "export" { 4 } else { 0 }));
             ensure!(output.err.contains(warning), "{command} {options:?}: {}", output.err);
         }
         let output = peer.cli(&[command, "--register", "north,south"])?.ok()?;

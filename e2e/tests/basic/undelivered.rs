@@ -144,7 +144,7 @@ fn removing_the_office_from_the_network_ends_the_wait() -> anyhow::Result<()> {
     sell(till)?;
     await_undelivered(till)?;
 
-    manage(issuer, &["remove", "office"])?.ok()?;
+    manage(issuer, &["remove", "office", "--yes"])?.ok()?;
     await_synced(till)
 }
 
@@ -161,8 +161,8 @@ fn a_till_without_room_for_a_transaction_is_not_in_sync() -> anyhow::Result<()> 
     submit(office, "prices", &vec![7; 20 << 20])?;
     await_answer(till, "/v1/status", |status| status["room"]["unfetchedBodyBytes"].as_u64() > Some(0))?;
     ensure_times_out(till, "wait --synced --timeout 2s", "disk is full")?;
-    let exported = till.cli(&["export"])?.ok()?;
-    ensure!(exported.err.contains("disk is full"), "{exported:?}");
+    let exported = till.cli(&["export"])?;
+    ensure!(exported.code == Some(1) && exported.err.contains("disk is full"), "{exported:?}");
 
     fs::remove_file(filler)?;
     await_synced(till)?;

@@ -107,7 +107,7 @@ fn back_up(network: &ClusterNetwork, server: &S3Server) -> anyhow::Result<Lost> 
         ids.push(plugin(network, &args)?.trim().to_owned());
     }
     network.await_held(&peers, &ids)?;
-    let read = tail(network, SOURCE, &["--cursor", "app", "--count", &READ.to_string()])?;
+    let read = tail(network, SOURCE, &["--cursor", "app", "--yes", "--count", &READ.to_string()])?;
     await_backup(network)?;
     // The last one is private. The backup keeps its body for seven days, and must not bring it back.
     let erased = ids.pop().context("there are some")?;
@@ -142,7 +142,7 @@ fn restore(network: &ClusterNetwork, server: &S3Server, lost: &Lost) -> anyhow::
         &format!("all is back at three peers {:.0} s after the manifest", began.elapsed().as_secs_f64()),
     )?;
 
-    let continued = tail(network, SOURCE, &["--cursor", "app", "--no-follow"])?;
+    let continued = tail(network, SOURCE, &["--cursor", "app", "--yes", "--no-follow"])?;
     let is_at_place =
         continued.len() == lost.unread.len() && continued.iter().all(|id| lost.unread.contains(id));
     ensure!(is_at_place, "the cursor gives {continued:?} in place of {:?}", lost.unread);
@@ -156,7 +156,7 @@ fn restore(network: &ClusterNetwork, server: &S3Server, lost: &Lost) -> anyhow::
             .then_some(())
     })?;
     await_restored(network, lost)?;
-    let again = tail(network, SOURCE, &["--cursor", "app", "--no-follow"])?;
+    let again = tail(network, SOURCE, &["--cursor", "app", "--yes", "--no-follow"])?;
     ensure!(again.is_empty(), "the second restore has moved the cursor back: {again:?}");
 
     network.change(&json!({"backup": {"restore": null}}))?;

@@ -164,7 +164,7 @@ fn a_stolen_laptop_is_out_within_seconds() -> anyhow::Result<()> {
     let mut laptop = office.admit("laptop", lab.public.host()?)?;
     await_mesh(&[&office, &berlin, &laptop])?;
     let began = Stopwatch::start();
-    office.manage(&["remove", "laptop"])?.ok()?;
+    office.confirm(&["remove", "laptop"])?.ok()?;
     wait::until("the laptop has no link", SOON, || (laptop.links() == 0).then_some(()))?;
     let took = began.elapsed();
     ensure!(began.elapsed_without_load() < Duration::from_secs(10), "it took {took:?}");
@@ -193,7 +193,7 @@ fn a_stolen_and_a_lost_issuer_are_replaced_by_one_command_each() -> anyhow::Resu
     await_mesh(&[&office, &paris, &berlin])?;
 
     let began = Stopwatch::start();
-    office.manage(&["remove", "paris", "--code-file", &code])?.ok()?;
+    office.confirm(&["remove", "paris", "--code-file", &code])?.ok()?;
     wait::until("paris has no link", SOON, || (paris.links() == 0).then_some(()))?;
     let stolen = began.elapsed();
     ensure!(began.elapsed_without_load() < Duration::from_secs(10), "it took {stolen:?}");

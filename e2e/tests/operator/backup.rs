@@ -152,7 +152,7 @@ fn an_operator_without_rights_for_deployments_runs_the_network_and_says_what_it_
 
 /// What the cursor `app` has not read yet.
 fn read_on(space: &Space<'_>, options: &[&str]) -> anyhow::Result<String> {
-    Ok(cli(space, SOURCE, &[&["tail", "--cursor", "app", "--raw"], options].concat())?.ok()?.text())
+    Ok(cli(space, SOURCE, &[&["tail", "--cursor", "app", "--yes", "--raw"], options].concat())?.ok()?.text())
 }
 
 /// Backs up a network with an open, a private and an erased transaction. A cursor has read the first. Returns

@@ -88,7 +88,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Export(args) => block_on(export::export(&options, &args, console)),
         Command::Consume(args) => block_on(async {
             let consumer = options.for_consumer()?;
-            sorcha_client::warn_of_mistyped_registers(&options, &args.registers, console).await;
+            sorcha_client::warn_of_mistyped_registers(&options, &args.registers, &args.register_patterns, console).await;
             sorcha_consume::consume(consumer, &args, console).await
         }),
         Command::Get(args) => block_on(get::get(&options, &args, console)),

@@ -4,6 +4,7 @@
 //! start. It keeps one body in memory at a time, and writes a line only when the body is complete.
 
 mod download;
+mod names;
 mod omissions;
 
 use std::io::{BufWriter, Write as _};
@@ -16,13 +17,14 @@ use sorcha_proto::v1::SubscribeOpen;
 use sorcha_proto::v1::subscribe_open::Start;
 
 use self::download::Download;
+use self::names::check_names;
 use self::omissions::list_doubts;
 use crate::client::PeerConnector;
 use crate::meter::Meter;
 use crate::patterns::check_patterns;
 use crate::period::{check_period, parse_time};
 use crate::reconnect::{Retries, StreamError, reword};
-use crate::tail_warnings::{ScriptWarning, warn_of_empty_registers, warn_of_unknown_registers};
+use crate::tail_warnings::warn_of_unknown_registers;
 use crate::term_hints::{explain_no_match, warn_of_register_names};
 use crate::terms::{TermArgs, TermFilter};
 
@@ -53,6 +55,9 @@ pub struct ExportArgs {
     /// Export only what was published before this time
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     pub until: Option<u64>,
+    /// Exit with 0 even if the peer may lack transactions, for example because it is offline
+    #[arg(long)]
+    pub allow_incomplete: bool,
 }
 
 impl ExportArgs {
@@ -90,12 +95,13 @@ async fn export_transactions(
     }
     warn_of_unknown_registers(&client, &args.registers, console).await?;
     args.terms.check_at_peer(&client).await?;
+    check_names(&client, &args.registers, &args.register_patterns).await?;
     if args.registers.is_empty() && args.register_patterns.is_empty() {
         warn_of_register_names(&client, &args.terms, console).await;
     }
     let request = args.to_request();
     let status = client.status().await?;
-    let doubts = list_doubts(&client, &status, &request).await;
+    let mut doubts = list_doubts(&client, &status, &request).await;
 
     // On a terminal, the lines themselves show the progress.
     let meter = Meter::start(console.progress && console.out_width.is_none(), "transactions exported", None);
@@ -135,13 +141,17 @@ async fn export_transactions(
         }
         Ok(()) => {}
     }
-    if written == 0 || args.registers.len() + args.register_patterns.len() > 1 {
-        warn_of_empty_registers(&client, &args.registers, ScriptWarning::Always, console).await;
-    }
     if written == 0 {
         explain_no_match(connector, &client, &args.terms, console).await;
     }
-    for warning in doubts.iter().chain(&download.omissions().describe()) {
+    doubts.extend(download.omissions().describe());
+    if !doubts.is_empty() && !args.allow_incomplete {
+        return Err(Failure::Failed(format!(
+            "{}\nThe output has {transactions}. To accept an incomplete export, add --allow-incomplete.",
+            doubts.join("\n")
+        )));
+    }
+    for warning in &doubts {
         console.warn(warning);
     }
     // As with a warning, a closed stream does not fail the command.

@@ -1,4 +1,4 @@
-//! Warns of transactions that an export lacks, or may lack, because its peer does not hold them.
+//! Describes the transactions that an export lacks, or may lack, because its peer does not hold them.
 
 use sorcha_cli::text::count;
 use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, SubscribeOpen};
@@ -70,7 +70,7 @@ impl Omissions {
         self.unreceived = self.unreceived.saturating_add(numbers);
     }
 
-    /// One warning for each kind of gap.
+    /// One sentence for each kind of gap.
     pub(super) fn describe(&self) -> Vec<String> {
         let removed = self.has_removed.then(|| {
             "the export may lack transactions that retention has deleted before they were read, or that the disk has lost: \

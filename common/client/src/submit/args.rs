@@ -16,7 +16,8 @@ pub struct SubmitArgs {
     #[arg(long, value_name = "R", allow_hyphen_values = true)]
     pub register: Option<String>,
     /// Submit each line of the file as one transaction, in order. The whole file is checked first. If the
-    /// command is interrupted, run it again at the same peer: it skips the lines that are submitted already
+    /// command is interrupted, run it again at the same peer: it skips the lines that are submitted already.
+    /// Input from a pipe is new in each run
     #[arg(long, conflicts_with_all = ["text", "import"])]
     pub each_line: bool,
     /// As --each-line, for a file that `export` has written. Each body is submitted with its headers as a new
@@ -29,7 +30,7 @@ pub struct SubmitArgs {
     pub private: bool,
     /// Key that makes retries safe. Submitting again with the same key returns the original transaction. By
     /// default, keys are remembered for 24 hours. With --each-line or --import, a new KEY submits the same
-    /// file once more
+    /// file once more, and the same KEY makes it safe to repeat a pipe
     #[arg(long, value_name = "KEY", default_value = "", allow_hyphen_values = true)]
     pub idempotency_key: String,
     /// Header that consumers get with the transaction, such as content-type:application/json. Can be

@@ -76,6 +76,11 @@ impl Input {
         }
     }
 
+    /// Whether the input is standard input or a pipe, as opposed to a named file.
+    pub(super) fn is_pipe(&self) -> bool {
+        matches!(self.content, Content::Copy(_))
+    }
+
     /// Whether another program has written to the file since it was opened.
     pub(super) fn has_changed(&self) -> bool {
         let Content::File(file, bytes, modified) = &self.content else { return false };

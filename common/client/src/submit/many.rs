@@ -2,12 +2,16 @@
 //!
 //! Nothing is submitted unless every line is good. The idempotency keys depend on the whole file, so a file
 //! that was corrected after half of it was submitted would be submitted from its beginning again.
+//!
+//! Equal input from a pipe is usually new data, such as another hour with the same sales. Its keys therefore
+//! also depend on a random value.
 
 use std::collections::{BTreeSet, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
 
 use serde::Serialize;
-use sorcha_cli::confirm::{Decision, Effect, can_ask};
+use sorcha_cli::confirm::{Decision, Effect};
 use sorcha_cli::runtime::stop_signal;
 use sorcha_cli::text::count;
 use sorcha_cli::{Console, Failure, Format, escape};
@@ -19,7 +23,7 @@ use super::input::Input;
 use super::readers::{confirm_readers, doubt_new_label};
 use super::records::RecordReader;
 use super::second_copy::Samples;
-use super::upload::{Upload, UploadPlan};
+use super::upload::{Upload, UploadCounts, UploadPlan};
 use crate::client::{Client, PeerConnector, is_before_0_3_0};
 use crate::headers;
 use crate::meter::Meter;
@@ -37,6 +41,8 @@ struct Survey {
     /// ids for each organisation.
     erased_lines: HashSet<u64>,
     has_headers: bool,
+    /// Whether a line lacks the id of an exported transaction, so that equal input may be new data.
+    has_line_without_id: bool,
     has_several_registers: bool,
     first_register: Option<String>,
     samples: Samples,
@@ -83,8 +89,12 @@ pub(super) async fn submit_lines(
         return Ok(());
     }
 
+    let needs_key = input.is_pipe() && survey.has_line_without_id && args.idempotency_key.is_empty();
+    // Each `RandomState` has other keys, which come from the system's entropy.
+    let random_key = needs_key.then(|| format!("{:016x}", RandomState::new().hash_one(0_u8)));
     let plan = UploadPlan {
         args,
+        run_key: random_key.as_deref().unwrap_or(&args.idempotency_key),
         digest: survey.digest,
         erased_lines: survey.erased_lines,
         // A file with open and private lines needs the ordinary stream. The check has found its private
@@ -100,12 +110,17 @@ pub(super) async fn submit_lines(
         result = upload.run(connector, client, console) => result,
         () = stopped => Err(Failure::Interrupted("interrupted".to_owned())),
     };
-    let (transactions, duplicates) = upload.finish();
+    let UploadCounts { transactions, duplicates, has_resent } = upload.finish();
+    let advice = match &random_key {
+        Some(key) => format!(
+            "give the same input to the same command at the same peer, and add --idempotency-key {key}"
+        ),
+        None => "run the same command at the same peer, and do not change the file".to_owned(),
+    };
     result.map_err(|failure| {
         reword(failure, |cause| {
             format!(
-                "{cause}\nThe peer {} has confirmed {transactions} of {}. To go on without duplicates, run the same command at the same \
-                 peer, and do not change the file.",
+                "{cause}\nThe peer {} has confirmed {transactions} of {}. To go on without duplicates, {advice}.",
                 escape::text(&status.name),
                 count(survey.transactions, "line")
             )
@@ -115,6 +130,13 @@ pub(super) async fn submit_lines(
         return Err(Failure::Failed(format!(
             "{name} was changed while {} of it were submitted: check which lines the register has, and submit the others from a new file",
             count(transactions, "line")
+        )));
+    }
+    // With a key of the user's, a repeated run is a retry. A line that was resent may be this run's own.
+    if duplicates > 0 && duplicates == transactions && !has_resent && args.idempotency_key.is_empty() {
+        return Err(Failure::Refused(format!(
+            "nothing was submitted, because an earlier run has submitted every line of {name}: if the lines are new, add \
+             --idempotency-key with a new value"
         )));
     }
     print_summary(connector.output(), &Summary { transactions, duplicates, erased }, console)
@@ -168,6 +190,7 @@ async fn check_file(
         survey.transactions += 1;
         survey.private += u64::from(private_original.is_some() || args.private);
         survey.has_headers |= !record.headers.is_empty();
+        survey.has_line_without_id |= record.exported.as_ref().is_none_or(|exported| exported.id.is_empty());
         survey.samples.note(&record);
         match &survey.first_register {
             Some(first) => survey.has_several_registers |= *first != record.register,
@@ -217,17 +240,7 @@ async fn confirm(
     let Some(register) = &survey.first_register else {
         return args.confirm.confirm(console, &Effect::new("publish nothing"));
     };
-    let second_copy = survey.samples.doubt_second_copy(client).await;
-    // A script is not merely warned, because the duplicates cannot be removed.
-    if let Some(doubt) = &second_copy
-        && !(args.confirm.yes || args.confirm.dry_run || can_ask(console))
-    {
-        let doubt = escape::text(doubt);
-        return Err(Failure::Refused(format!(
-            "{doubt}\nNothing was submitted. If you want the duplicates, add --yes."
-        )));
-    }
-    let mut doubts = Vec::from_iter(second_copy);
+    let mut doubts = Vec::from_iter(survey.samples.doubt_second_copy(client).await);
     // Only the submission shows which lines the peer has from an earlier attempt.
     let transactions = format!("up to {}", count(survey.transactions, "transaction"));
     if survey.has_several_registers {

@@ -106,14 +106,18 @@ impl<'a> RecordReader<'a> {
             return Err("was written by `export`: use --import instead of --each-line".to_owned());
         }
         let is_json = *self.is_json.get_or_insert_with(|| looks_like_json(&self.name, &text));
-        if is_json
-            && !self.args.confirm.yes
-            && let Err(error) = serde_json::from_str::<IgnoredAny>(&text)
-        {
-            return Err(format!(
-                "is not JSON ({}): correct it, write one value in each line as `jq -c` does, or add --yes to submit it as it is",
-                describe_json_error(&error)
-            ));
+        let mut headers = self.headers.clone();
+        match is_json.then(|| serde_json::from_str::<IgnoredAny>(&text)) {
+            Some(Ok(_)) => {
+                headers.entry("content-type".to_owned()).or_insert_with(|| "application/json".to_owned());
+            }
+            Some(Err(error)) if !self.args.confirm.yes => {
+                return Err(format!(
+                    "is not JSON ({}): correct it, write one value in each line as `jq -c` does, or add --yes to submit it as it is",
+                    describe_json_error(&error)
+                ));
+            }
+            _ => {}
         }
         if self.is_csv && !self.args.confirm.yes && ends_within_quotes(&text) {
             return Err(
@@ -122,7 +126,7 @@ impl<'a> RecordReader<'a> {
             );
         }
         let register = self.args.register_name().to_owned();
-        Ok(Record { line, register, headers: self.headers.clone(), body: text.into(), exported: None })
+        Ok(Record { line, register, headers, body: text.into(), exported: None })
     }
 
     fn parse_export(&self, line: u64, text: &str) -> Result<Record, String> {

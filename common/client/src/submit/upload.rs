@@ -36,6 +36,8 @@ const WARNINGS_MAX: usize = 8;
 /// What the check of the file has decided.
 pub(super) struct UploadPlan<'a> {
     pub(super) args: &'a SubmitArgs,
+    /// Runs with the same value and the same file derive the same idempotency keys.
+    pub(super) run_key: &'a str,
     /// Of the whole file.
     pub(super) digest: [u8; 32],
     /// The lines to leave out.
@@ -52,13 +54,12 @@ pub(super) struct UploadPlan<'a> {
 impl UploadPlan<'_> {
     /// The idempotency key of a record. Equal lines get different keys, and so do different registers.
     fn derive_key(&self, record: &Record) -> String {
-        let own_key = &self.args.idempotency_key;
         let digest = Sha256::new()
             .chain_update(self.digest)
             .chain_update(record.line.to_be_bytes())
             .chain_update([u8::from(self.args.import)])
-            .chain_update((own_key.len() as u64).to_be_bytes())
-            .chain_update(own_key)
+            .chain_update((self.run_key.len() as u64).to_be_bytes())
+            .chain_update(self.run_key)
             .chain_update(&record.register);
         hex::encode(digest.finalize())
     }
@@ -80,6 +81,17 @@ impl UploadPlan<'_> {
     }
 }
 
+/// What the peer has answered so far.
+#[derive(Debug, Default)]
+pub(super) struct UploadCounts {
+    /// The records that the peer has confirmed.
+    pub(super) transactions: u64,
+    /// How many of them it had before.
+    pub(super) duplicates: u64,
+    /// Whether records were sent again after a broken connection.
+    pub(super) has_resent: bool,
+}
+
 /// The state of an upload, which outlasts its streams.
 pub(super) struct Upload<'a> {
     plan: UploadPlan<'a>,
@@ -89,8 +101,7 @@ pub(super) struct Upload<'a> {
     unanswered: VecDeque<Record>,
     unanswered_bytes: usize,
     window: usize,
-    answered: u64,
-    duplicates: u64,
+    counts: UploadCounts,
     shown_warnings: BTreeSet<String>,
 }
 
@@ -103,16 +114,14 @@ impl<'a> Upload<'a> {
             unanswered: VecDeque::new(),
             unanswered_bytes: 0,
             window: WINDOW_MAX,
-            answered: 0,
-            duplicates: 0,
+            counts: UploadCounts::default(),
             shown_warnings: BTreeSet::new(),
         }
     }
 
-    /// Removes the progress line. Returns how many records the peer has confirmed, and how many of those it
-    /// had before.
-    pub(super) fn finish(self) -> (u64, u64) {
-        (self.answered, self.duplicates)
+    /// Removes the progress line.
+    pub(super) fn finish(self) -> UploadCounts {
+        self.counts
     }
 
     /// Submits all records.
@@ -131,7 +140,7 @@ impl<'a> Upload<'a> {
                 Err(StreamError::Busy(failure)) => {
                     self.window = self.window.div_ceil(2);
                     // One refusal only shows that the window was too large.
-                    if !retries.note_failure(self.answered) {
+                    if !retries.note_failure(self.counts.transactions) {
                         self.warn_once(&format!("{failure}; trying again"), console);
                     }
                     if !retries.pause(connector).await {
@@ -139,7 +148,8 @@ impl<'a> Upload<'a> {
                     }
                 }
                 Err(StreamError::Broken(failure)) => {
-                    retries.note_failure(self.answered);
+                    self.counts.has_resent |= !self.unanswered.is_empty();
+                    retries.note_failure(self.counts.transactions);
                     self.warn_once(&format!("{failure}; going on when the peer answers"), console);
                     client = retries.reconnect(connector, &self.plan.peer_uri).await.ok_or(failure)?;
                 }
@@ -234,12 +244,12 @@ impl<'a> Upload<'a> {
         }
         let advice = || "check the links with `status`, or give a longer --wait".to_owned();
         check_copies(answer, self.plan.args.outside(), &format_args!("line {line}"), advice)?;
-        self.answered += 1;
-        self.duplicates += u64::from(answer.duplicate);
-        if self.answered.is_multiple_of(ANSWERS_PER_GROWTH) {
+        self.counts.transactions += 1;
+        self.counts.duplicates += u64::from(answer.duplicate);
+        if self.counts.transactions.is_multiple_of(ANSWERS_PER_GROWTH) {
             self.window = (self.window + 1).min(WINDOW_MAX);
         }
-        self.meter.set(self.answered);
+        self.meter.set(self.counts.transactions);
         Ok(())
     }
 

@@ -51,7 +51,7 @@ impl<'a> Members<'a> {
     /// as after a readmission.
     pub(super) fn invite(&mut self, at: Peer, peer: Peer) -> Result<()> {
         let terminal = self.terminal;
-        let invitation = terminal.run(at, &format!("sudo sorcha-peer invite {peer}"))?;
+        let invitation = terminal.run(at, &format!("sudo sorcha-peer invite {peer} --yes"))?;
         if invitation.code != Some(0) {
             return Ok(());
         }
@@ -66,7 +66,7 @@ impl<'a> Members<'a> {
 
     /// Removes a peer, which keeps running.
     pub(super) fn remove(&mut self, terminal: Terminal<'_>, at: Peer, peer: Peer) -> Result<()> {
-        let line = format!("sudo sorcha-peer remove {peer}");
+        let line = format!("sudo sorcha-peer remove {peer} --yes");
         if !is_refusal(&terminal.run(at, &format!("{line} --dry-run"))?) {
             terminal.record_impaired(peer, Impairment::Removed);
             self.removed.insert(peer);

@@ -42,7 +42,7 @@ fn create(terminal: Terminal<'_>, register: Register) -> Result<()> {
     let owners = join(register.initial_owners());
     let age = register.retention().map_or_else(|| "none".to_owned(), |age| format!("{}s", age.as_secs()));
     let line = format!(
-        "sorcha-peer register create {register} --members {members} --owners {owners} --retention-age {age}"
+        "sorcha-peer register create {register} --members {members} --owners {owners} --retention-age {age} --yes"
     );
     terminal.run(register.initial_owners()[0], &line)?.ok().map(drop)
 }
@@ -64,7 +64,7 @@ pub(super) fn run_grant(terminal: Terminal<'_>, at: Peer, line: &str) -> Result<
     let peer = line.split(' ').find_map(Peer::named).with_context(|| format!("`{line}` names no peer"))?;
     let granted = roles::granted_with(if line.contains("--writer") { Role::Writer } else { Role::Member });
     roles::record(terminal, register, peer, granted, RoleChange::Requested);
-    let output = terminal.run(at, line)?;
+    let output = terminal.run(at, &format!("{line} --yes"))?;
     if output.code == Some(0) {
         roles::record(terminal, register, peer, granted, RoleChange::Granted);
     }
@@ -96,7 +96,7 @@ pub(super) fn revoke(
     held.retain(|&role| roles::find_last_change(terminal, register, peer, role) == Some(RoleChange::Granted));
     roles::record(terminal, register, peer, roles::revoked_with(role), RoleChange::Withdrawn);
 
-    let output = terminal.run(at, &format_change("remove", register, peer, role))?;
+    let output = terminal.run(at, &(format_change("remove", register, peer, role) + " --yes"))?;
     let mut is_refused = is_refusal(&output);
     if force && (output.text() + &output.err).contains("--force") {
         terminal.journal.record(Event::RemovalForced {
@@ -105,8 +105,9 @@ pub(super) fn revoke(
             reported: list_reported(terminal, at, register, peer),
         });
         let forced = if role == Role::Member && !is_refused { Role::Writer } else { role };
-        is_refused &=
-            is_refusal(&terminal.run(at, &(format_change("remove", register, peer, forced) + " --force"))?);
+        is_refused &= is_refusal(
+            &terminal.run(at, &(format_change("remove", register, peer, forced) + " --force --yes"))?,
+        );
     }
     if is_refused {
         roles::record(terminal, register, peer, &held, RoleChange::Granted);

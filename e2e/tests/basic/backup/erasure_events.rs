@@ -94,7 +94,7 @@ fn subscribers_that_ask_get_the_erasure_also_after_an_absence_and_others_go_on_p
     for (cursor, query) in [("asking", ASKING), ("away", ASKING), ("plain", PLAIN)] {
         assert_eq!(take(member, cursor, query, 1)?, std::slice::from_ref(&original));
     }
-    tail(member, &["--cursor", "stream", "--count", "1"])?;
+    tail(member, &["--cursor", "stream", "--yes", "--count", "1"])?;
 
     // No transaction follows that could wake the subscriptions.
     erase_and_wait(owner, std::slice::from_ref(&erased))?;

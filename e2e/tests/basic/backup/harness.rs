@@ -76,13 +76,7 @@ pub(crate) fn read_body(peer: &Solo, id: &str) -> anyhow::Result<Vec<u8>> {
 pub(crate) fn tail(peer: &Solo, args: &[&str]) -> anyhow::Result<Vec<Value>> {
     let timeout = format!("--timeout={}s", SOON.as_secs());
     let output = peer.cli(&[&["tail", &timeout, "-o", "json"], args].concat())?.ok()?;
-    // The test reads through a pipe, of which `--cursor` warns.
-    ensure!(
-        output.err.lines().all(|line| line.contains("the pipe")),
-        "tail at {}: {}",
-        peer.uri(),
-        output.err
-    );
+    ensure!(output.err.is_empty(), "tail at {}: {}", peer.uri(), output.err);
     Ok(output.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 

@@ -95,7 +95,7 @@ impl Offices {
 fn a_restore_gives_an_old_archive_the_later_roots_and_removals() -> anyhow::Result<()> {
     let Offices { office, running, code_file, .. } = Offices::start()?;
     let backup = path_of(&office, "backup");
-    manage(&office, &["remove", "laptop", "--code-file", &code_file])?.ok()?;
+    manage(&office, &["remove", "laptop", "--yes", "--code-file", &code_file])?.ok()?;
     office.cli(&["backup", "write", &backup, "--key-file=none"])?.ok()?;
     drop(running);
     fs::remove_dir_all(office.state())?;
@@ -158,7 +158,7 @@ fn a_removal_that_waits_for_an_interrupted_restore_says_so_and_its_advice_ends_t
     let Offices { office, running: _running, code_file, .. } = Offices::start()?;
     // A restore leaves this file if it is interrupted.
     fs::write(office.state().join("members/restoring"), "")?;
-    manage(&office, &["remove", "laptop", "--code-file", &code_file])?.ok()?;
+    manage(&office, &["remove", "laptop", "--yes", "--code-file", &code_file])?.ok()?;
     let find_advice = |register: &Value| {
         let mut warnings = items(&register["warnings"]).iter().map(text);
         let warning = warnings.find(|warning| warning.starts_with("a removal waits for a restore"))?;
@@ -182,7 +182,7 @@ fn a_drill_refuses_what_the_recovery_refuses() -> anyhow::Result<()> {
     submit(&laptop, "news&ack=1", b"as a member")?;
     running.stop()?;
     // The laptop does not learn of its removal, and its own backup has what it signs afterwards.
-    manage(&office, &["remove", "laptop"])?.ok()?;
+    manage(&office, &["remove", "laptop", "--yes"])?.ok()?;
     submit(&laptop, "news", b"after its removal")?;
     laptop.cli(&["backup", "write", &backup, "--key-file=none"])?.ok()?;
     drop(laptop_process);
@@ -252,7 +252,7 @@ fn a_recovery_beside_a_living_issuer_is_warned_of_and_previews_change_nothing() 
     manage(&laptop, &["promote", "--code-file", &code_file, "--dry-run"])?.ok()?;
     assert_eq!(manage(&laptop, &["invite", "kiosk"])?.code, Some(4), "the laptop is no issuer");
     manage(&office, &["remove", "laptop", "--dry-run"])?.ok()?;
-    manage(&office, &["remove", "laptop"])?.ok()?;
+    manage(&office, &["remove", "laptop", "--yes"])?.ok()?;
     manage(&office, &["readmit", "laptop", "--dry-run"])?.ok()?;
     ensure!(manage(&office, &["remove", "laptop"])?.err.contains("removed earlier"));
     Ok(())

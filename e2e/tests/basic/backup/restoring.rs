@@ -36,7 +36,7 @@ fn after_the_loss_of_all_disks_interrupted_and_repeated_restores_bring_back_ever
         location.back_up(owner, &[])?;
     }
     run_register_command(owner, &["remove", ORDERS, "removed", "--force"])?;
-    let processed = ids_of(&tail(owner, &["--cursor", "app", "--count", "500"])?);
+    let processed = ids_of(&tail(owner, &["--cursor", "app", "--yes", "--count", "500"])?);
     location.back_up(owner, &[])?;
     let history = History::of(owner)?;
     let register = get(owner, &format!("/v1/registers/{ORDERS}"))?;
@@ -62,12 +62,12 @@ fn after_the_loss_of_all_disks_interrupted_and_repeated_restores_bring_back_ever
     assert_eq!(register["members"], json!([member.uri(), owner.uri()]));
 
     assert_eq!(get(owner, "/v1/cursors/app")?["behind"], history.count() - processed.len());
-    let continued = ids_of(&tail(owner, &["--cursor", "app", "--no-follow"])?);
+    let continued = ids_of(&tail(owner, &["--cursor", "app", "--yes", "--no-follow"])?);
     assert_eq!(processed.len() + continued.len(), history.count());
     assert_eq!(processed.iter().chain(&continued).collect::<BTreeSet<_>>().len(), history.count());
 
     let later = submit(member, &format!("{ORDERS}&ack=1"), b"the register is in use again")?;
-    assert_eq!(ids_of(&tail(owner, &["--cursor", "app", "--count", "1"])?), [later]);
+    assert_eq!(ids_of(&tail(owner, &["--cursor", "app", "--yes", "--count", "1"])?), [later]);
     let mut open = history;
     open.0.retain(|(register, _), _| register != ORDERS);
     open.await_at(removed)?;
@@ -121,9 +121,9 @@ fn register_and_until_select_transactions_and_a_later_removal_applies_all_the_sa
     location.restore(peer, &[&until])?;
     ensure_delivers(peer, &[&news, &weather, &order])?;
     assert_eq!(await_membership(peer, true)?["members"], json!([peer.uri()]));
-    location.restore(peer, &["--register=orders"])?;
+    location.restore(peer, &["--register=orders", "--yes"])?;
     ensure_delivers(peer, &[&news, &weather, &order, &late_order])?;
-    location.restore(peer, &[])?;
+    location.restore(peer, &["--yes"])?;
     ensure_delivers(peer, &[&news, &weather, &order, &late_order, &late_news])
 }
 
@@ -143,7 +143,7 @@ fn what_until_has_undone_stays_out_of_later_restores_unless_they_ask_for_it() ->
     let deployed = mark_time()?;
     let rubbish = submit(peer, "news", b"rubbish")?;
     let noticed = mark_time()?;
-    tail(peer, &["--cursor", "app", "--count", "3"])?;
+    tail(peer, &["--cursor", "app", "--yes", "--count", "3"])?;
     location.back_up(peer, &[])?;
     let live = location.run(peer, "restore", &["--until", &deployed])?;
     ensure!(live.code == Some(4) && live.err.contains("empty disks"), "{}", live.err);
@@ -163,7 +163,7 @@ fn what_until_has_undone_stays_out_of_later_restores_unless_they_ask_for_it() ->
     ensure_delivers(peer, &[&first, &second, &later])?;
     peer.cli(&["cursors", "move", "app", "--to", &between])?.ok()?;
     assert_eq!(get(peer, "/v1/cursors/app")?["behind"], 2);
-    location.restore(peer, &["--until", &noticed])?;
+    location.restore(peer, &["--until", &noticed, "--yes"])?;
     ensure_delivers(peer, &[&first, &second, &rubbish, &later])
 }
 

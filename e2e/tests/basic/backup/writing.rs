@@ -299,7 +299,7 @@ fn stay_unchanged(
     for (peer, register) in [(first, "news"), (first, ORDERS), (second, "news"), (second, ORDERS)] {
         submit(peer, &format!("{register}&ack=1"), b"text")?;
     }
-    tail(first, &["--cursor", "app", "--count", "2"])?;
+    tail(first, &["--cursor", "app", "--yes", "--count", "2"])?;
     assert_eq!(location.back_up(first, &[])?["newTransactions"], 4);
     let writes = list_writes()?;
     ensure!(!writes.is_empty());

@@ -112,7 +112,7 @@ fn an_export_fails_if_what_it_has_written_is_erased_before_it_reconnects() -> an
 }
 
 #[test]
-fn an_export_that_retention_overtakes_has_whole_lines_and_a_warning() -> anyhow::Result<()> {
+fn an_export_that_retention_overtakes_has_whole_lines_and_fails() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let [office, till] = network(["office", "till"])?.map(|peer| peer.with_clock(&clock));
@@ -126,11 +126,12 @@ fn an_export_that_retention_overtakes_has_whole_lines_and_a_warning() -> anyhow:
     run_script(&office, SUBMIT)?.ok()?;
     await_empty_outbox(&office)?;
 
+    run_script(&office, "sorcha-peer wait --synced")?.ok()?;
     let export = start_stalled_export(&office, "")?;
     clock.set(0)?;
     await_answer(&office, "/v1/status", |status| status["expired"].as_u64() > Some(170))?;
     let said = finish_export(&office, export)?;
-    ensure!(said.contains("retention has deleted") && said.contains("code 0"), "{said}");
+    ensure!(said.contains("retention has deleted") && said.contains("code 1"), "{said}");
     run_script(&office, "sorcha-peer submit --import --dry-run all.jsonl")?.ok()?;
     Ok(())
 }

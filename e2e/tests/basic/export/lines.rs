@@ -4,6 +4,8 @@ use anyhow::ensure;
 use serde_json::json;
 use sorcha_e2e::client::await_count;
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::released::Release;
+use sorcha_e2e::released_programs;
 
 use super::harness::{
     ensure_ends, export, export_texts, run_script, save_as_powershell, start_with_shop, write_numbered_lines,
@@ -27,20 +29,65 @@ fn equal_lines_stay_and_the_same_file_is_submitted_once_however_it_is_saved() ->
     );
     let first = run_script(peer, &format!("{SUBMIT} powershell.csv --header kind:price"))?.ok()?;
     assert_eq!(first.text(), "submitted 3 transactions\n");
-    for script in [format!("{SUBMIT} unix.csv"), format!("cat excel.csv | {SUBMIT} -")] {
-        let again = run_script(peer, &script)?.ok()?.text();
-        assert_eq!(again, "submitted 0 transactions, and skipped 3 lines that the peer had already\n");
+    for file in ["unix.csv", "excel.csv"] {
+        ensure_ends(peer, &format!("{SUBMIT} {file}"), 4, "an earlier run has submitted every line")?;
     }
     assert_eq!(export_texts(peer, "")?, ["tea;3", "tea;3", "caf\u{e9};4"]);
     assert_eq!(export(peer, "")?[2]["headers"], json!({"kind": "price"}));
 
     run_script(peer, "sorcha-peer submit --register offers --each-line unix.csv")?.ok()?;
-    run_script(peer, &format!("{SUBMIT} unix.csv --idempotency-key tuesday"))?.ok()?;
+    for _ in 0..2 {
+        run_script(peer, &format!("{SUBMIT} unix.csv --idempotency-key tuesday"))?.ok()?;
+    }
     await_count(peer, 9)
 }
 
 #[test]
-fn empty_rows_are_skipped_and_a_missing_or_mistyped_register_gets_a_warning() -> anyhow::Result<()> {
+fn equal_input_from_a_pipe_is_new_in_each_run_unless_it_has_a_key() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let piped = format!("printf 'coffee\\ntea\\n' | {SUBMIT} -");
+    for _ in 0..2 {
+        assert_eq!(run_script(peer, &piped)?.ok()?.text(), "submitted 2 transactions\n");
+    }
+    // The run ends after its first line, and names the key that continues it.
+    let stopped = run_script(peer, &format!("{piped} --ack 1 --wait 100ms"))?.err;
+    let key = stopped.trim_end().trim_end_matches('.').rsplit(' ').next().unwrap_or_default();
+    let resumed = run_script(peer, &format!("{piped} --idempotency-key {key}"))?.ok()?.text();
+    assert_eq!(resumed, "submitted 1 transaction, and skipped 1 line that the peer had already\n");
+    await_count(peer, 6)
+}
+
+#[test]
+fn lines_that_are_checked_as_json_get_that_type() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    run_script(peer, &format!("printf '{{}}\\n{{\\n' | {SUBMIT} - --yes"))?.ok()?;
+    run_script(peer, &format!("echo '{{}}' | {SUBMIT} - --header Content-Type:application/ld+json"))?.ok()?;
+    let types: Vec<_> =
+        export(peer, "")?.iter().map(|line| line["headers"]["content-type"].clone()).collect();
+    assert_eq!(json!(types), json!(["application/json", null, "application/ld+json"]));
+    Ok(())
+}
+
+#[test]
+fn a_file_that_an_earlier_release_has_half_submitted_is_stored_once() -> anyhow::Result<()> {
+    let released = released_programs!(
+        "a_file_that_an_earlier_release_has_half_submitted_is_stored_once",
+        Release::Fifth
+    );
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    std::fs::write(peer.path().join("prices.jsonl"), "[1]\n[2]\n")?;
+    let earlier = SUBMIT.replace("sorcha-peer", &released.peer.display().to_string());
+    ensure_ends(peer, &format!("{earlier} prices.jsonl --ack 1 --wait 100ms"), 5, "line 1 is accepted")?;
+    run_script(peer, &format!("{SUBMIT} prices.jsonl"))?.ok()?;
+    assert_eq!(export_texts(peer, "")?, ["[1]", "[2]"]);
+    Ok(())
+}
+
+#[test]
+fn empty_rows_are_skipped_and_a_missing_or_mistyped_register_is_refused() -> anyhow::Result<()> {
     let peer = &Solo::prepare("office")?;
     let _running = peer.start()?;
     std::fs::write(peer.path().join("rows.CSV"), "{tea};;3\r\n;;\r\n\"\",\"\"\r\n")?;
@@ -49,8 +96,8 @@ fn empty_rows_are_skipped_and_a_missing_or_mistyped_register_gets_a_warning() ->
         let output = run_script(peer, &script)?.ok()?;
         assert_eq!((output.text().as_str(), output.err.as_str()), ("submitted 1 transaction\n", ""));
     }
-    ensure_ends(peer, "sorcha-peer submit --register price --each-line rows.CSV", 0, "did you mean prices?")?;
-    ensure_ends(peer, "sorcha-peer submit --each-line rows.CSV", 0, "add --register")
+    ensure_ends(peer, "sorcha-peer submit --register price --each-line rows.CSV", 4, "did you mean prices?")?;
+    ensure_ends(peer, "sorcha-peer submit --each-line rows.CSV", 4, "add --register")
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `export`, `submit --each-line` and `submit --import`.
 
+mod cursor;
 mod harness;
 mod interruptions;
 mod lines;

@@ -43,8 +43,11 @@ fn bodies_and_headers_reach_another_network_unchanged_also_through_powershell() 
     assert_eq!(copies[6]["register"], "news");
     assert_eq!(copies[6]["headers"], json!({"author": "M\u{fc}ller"}));
 
-    let repeated = run_script(target, "sorcha-peer submit --import -o json - < all.jsonl")?.ok()?;
-    assert_eq!(repeated.json()?, json!({"transactions": 7, "duplicates": 7, "erased": 0}));
+    // The ids show that these lines are not new, even in a pipe.
+    ensure_ends(target, "cat all.jsonl | sorcha-peer submit --import -", 4, "an earlier run")?;
+    let again =
+        run_script(target, "sorcha-peer submit --import -o json --idempotency-key again all.jsonl")?.ok()?;
+    assert_eq!(again.json()?, json!({"transactions": 7, "duplicates": 0, "erased": 0}));
     Ok(())
 }
 
@@ -111,11 +114,16 @@ fn lines_are_submitted_to_and_exported_from_released_peers() -> anyhow::Result<(
         let peer = &Solo::prepare("office")?.by(&released.peer);
         let _running = peer.start()?;
         let lines = write_numbered_lines(peer, 200, 8)?;
-        for _ in 0..2 {
-            run_script(peer, "sorcha-peer submit --register prices --each-line lines.txt")?.ok()?;
+        for code in [0, 4] {
+            ensure_ends(peer, "sorcha-peer submit --register prices --each-line lines.txt", code, "")?;
         }
-        ensure!(export_texts(peer, "--register prices --from 1h")? == lines, "{:?}", released.release);
-        ensure_ends(peer, "sorcha-peer export --register 'pri*'", 0, "--register-pattern 'pri*'")?;
+        ensure!(
+            export_texts(peer, "--register prices --from 1h --allow-incomplete")? == lines,
+            "{:?}",
+            released.release
+        );
+        let starred = run_script(peer, "sorcha-peer export --register 'pri*'")?;
+        ensure!(starred.out.is_empty() && starred.err.contains("--register-pattern 'pri*'"), "{starred:?}");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Which transactions `export` selects, and its warnings if they may be fewer than the user expects.
+//! Which transactions `export` selects, and how it fails if they may be fewer than the user expects.
 
 use anyhow::ensure;
 use serde_json::Value;
@@ -33,6 +33,7 @@ fn times_are_those_of_publication_also_at_a_peer_that_has_received_everything_la
     let _late_running = late.start()?;
     await_count(late, 2)?;
     for peer in [office, late] {
+        run_script(peer, "sorcha-peer wait --synced")?.ok()?;
         assert_eq!(export_texts(peer, "--from 30m")?, ["new"]);
         assert_eq!(export_texts(peer, "--from 2020-01-01 --until 30m")?, ["old"]);
         for (period, found, left_out) in [("--from", "  new\n", "  old\n"), ("--until", "  old\n", "  new\n")]
@@ -46,15 +47,42 @@ fn times_are_those_of_publication_also_at_a_peer_that_has_received_everything_la
 }
 
 #[test]
-fn an_export_at_a_peer_without_its_network_has_a_warning() -> anyhow::Result<()> {
+fn an_export_at_a_peer_without_its_network_fails_unless_that_is_allowed() -> anyhow::Result<()> {
     let [office, till] = network(["office", "till"])?;
     let [_office_running, till_running] = start_linked([&office, &till])?;
     write_numbered_lines(&office, 100, 8)?;
     run_script(&office, "sorcha-peer submit --register prices --each-line lines.txt --ack 1")?.ok()?;
+    run_script(&till, "sorcha-peer wait --synced")?.ok()?;
     assert_eq!(export_texts(&till, "")?.len(), 100);
     till_running.stop()?;
     await_answer(&office, "/v1/status", |status| status["state"] == "offline")?;
-    ensure_ends(&office, "sorcha-peer export", 0, "the peer is offline")
+    ensure_ends(&office, "sorcha-peer export", 1, "the peer is offline")?;
+    assert_eq!(export_texts(&office, "--allow-incomplete")?.len(), 100);
+    Ok(())
+}
+
+#[test]
+fn an_export_of_a_short_or_mistyped_name_fails_and_writes_nothing() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(peer, "orders", b"order")?;
+    peer.cli(&["register", "create", "sales.berlin"])?.ok()?;
+    for (options, hint) in [
+        ("--register sales.berlin", "did you mean solo.test/sales.berlin?"),
+        ("--register ordrs", "did you mean orders?"),
+        ("--register-pattern 'sales.*'", "did you mean 'solo.test/sales.*'?"),
+    ] {
+        let output = run_script(peer, &format!("sorcha-peer export --register orders {options}"))?;
+        ensure!(output.code == Some(4) && output.out.is_empty() && output.err.contains(hint), "{output:?}");
+    }
+    for empty in [
+        "--register solo.test/sales.berlin",
+        "--register-pattern 'solo.test/*'",
+        "--register orders --until 1h",
+    ] {
+        assert_eq!(export(peer, empty)?.len(), 0);
+    }
+    Ok(())
 }
 
 #[test]
@@ -66,13 +94,13 @@ fn a_pattern_without_quotes_or_in_the_place_of_a_name_gets_a_hint() -> anyhow::R
     }
     run_script(peer, "touch sales.csv news notes.txt")?.ok()?;
     assert_eq!(export_texts(peer, "--register-pattern 'sales.*' --register news")?, ["sales.berlin", "news"]);
-    for command in ["sorcha-peer export", "sorcha-peer tail --no-follow"] {
+    for (command, unknown) in [("sorcha-peer export", 4), ("sorcha-peer tail --no-follow", 0)] {
         for (options, code, hint) in [
-            ("--register 'sales.*'", 0, "--register-pattern 'sales.*', with the quotes"),
-            ("--register sales.*", 0, "in quotes, as in --register-pattern"),
+            ("--register 'sales.*'", unknown, "--register-pattern 'sales.*', with the quotes"),
+            ("--register sales.*", unknown, "in quotes, as in --register-pattern"),
             (
                 "--register-pattern sales.*",
-                0,
+                unknown,
                 "sales.csv is no register of this peer, but the name of a file",
             ),
             ("--register-pattern n*", 2, "in quotes, as in --register-pattern"),

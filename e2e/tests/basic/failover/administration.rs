@@ -174,8 +174,8 @@ fn a_deletion_at_another_peer_ends_the_consumers_instead_of_restarting_them() ->
         let waiting = scope.spawn(|| group.post(serving, &take));
         // The request waits for the next batch once it has acknowledged this one.
         let acknowledged = group.await_cursor("behind", 0);
-        let deleted =
-            acknowledged.and_then(|()| group.peers[(serving + 1) % 3].cli(&["cursors", "delete", "app/c"]));
+        let deleted = acknowledged
+            .and_then(|()| group.peers[(serving + 1) % 3].cli(&["cursors", "delete", "app/c", "--yes"]));
         (waiting.join().expect("no panic"), deleted)
     });
     let answer = answer?;

@@ -191,10 +191,10 @@ fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()
     invite(&["--cancel", "shop"])?;
     ensure!(at_shop(&["join", &cancelled])?.err.contains("add --replace"));
     at_shop(&["join", &cancelled, "--replace", "--dry-run"])?.ok()?;
-    ensure!(at_shop(&["join", &cancelled, "--replace"])?.code == Some(4));
+    ensure!(at_shop(&["join", &cancelled, "--replace", "--yes"])?.code == Some(4));
     ensure!(read_files() == before, "a failed replacement brings the earlier peer back");
 
-    let joined = at_shop(&["join", &invite(&["shop"])?, "--replace"])?.ok()?;
+    let joined = at_shop(&["join", &invite(&["shop"])?, "--replace", "--yes"])?.ok()?;
     let folder =
         joined.err.lines().find_map(|line| line.split_once("keys are kept in ")?.1.strip_suffix('.'));
     let folder = Path::new(folder.with_context(|| joined.err.clone())?);

@@ -120,7 +120,7 @@ fn an_emptied_owner_that_creates_a_register_again_warns_that_it_reaches_no_membe
     // The way out that the warning names.
     ensure!(items(&get(owner, "/v1/outbox")?["entries"]).iter().any(|entry| entry["id"] == stranded));
     let saved = owner.cli(&["get", &stranded])?.ok()?.out;
-    run_register_command(owner, &["recover", "orders", "--owner", "owner"])?;
+    run_register_command(owner, &["recover", "orders", "--owner", "owner", "--yes"])?;
     await_delivered(owner, ORDERS, std::slice::from_ref(&first))?;
     owner_runs.stop()?;
     std::fs::remove_dir_all(owner.state())?;

@@ -46,7 +46,7 @@ fn a_short_name_means_the_one_partner_that_has_it_and_an_unknown_peer_is_pointed
     let _running = start_linked([owner, paris, rome, other_rome])?;
     let planned = owner.cli(&["register", "create", "orders", "--members", "Paris", "--dry-run"])?.ok()?;
     ensure!(planned.err.contains("is taken for the partner's peer"), "{planned:?}");
-    let created = run_register_command(owner, &["create", "orders", "--members", "Paris"])?;
+    let created = run_register_command(owner, &["create", "orders", "--members", "Paris", "--yes"])?;
     ensure!(created.contains("was taken for") && !created.contains("unknown peer"), "{created}");
     await_register(paris, ORDERS, |known| known["isMember"] == true)?;
 
@@ -187,7 +187,7 @@ fn a_name_like_the_own_ones_is_not_taken_for_a_partners_and_an_impossible_one_is
 -> anyhow::Result<()> {
     let [owner, partner] = &firms([("solo.test", "ledger-peers-0"), ("b.test", "ledger-edge-3")])?;
     let _running = start_linked([owner, partner])?;
-    let created = run_register_command(owner, &["create", "orders", "--members", "berlin-"])?;
+    let created = run_register_command(owner, &["create", "orders", "--members", "berlin-", "--yes"])?;
     ensure!(created.contains("no peer can have this name"), "{created}");
     for command in ["register add orders Ledger-Edge-3", "register create deals --writers ledger-edge-3"] {
         let refused = owner.cli(&command.split(' ').collect::<Vec<_>>())?;

@@ -36,12 +36,9 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
     create_open(&[office], "news")?;
     submit(office, "news", b"news")?;
 
-    let with_cursor = ["--cursor", "books", "--register-pattern", SALES];
+    let with_cursor = ["--cursor", "books", "--yes", "--register-pattern", SALES];
     let first = tail(office, &with_cursor)?.ok()?;
-    // The test reads through a pipe, of which `--cursor` warns.
-    let has_other_warning =
-        first.err.lines().any(|line| line.contains("warning") && !line.contains("the pipe"));
-    ensure!(first.text() == "berlin" && !has_other_warning, "{} {}", first.text(), first.err);
+    ensure!(first.text() == "berlin" && !first.err.contains("warning"), "{} {}", first.text(), first.err);
     assert_eq!(get(office, "/v1/cursors/books")?["registerPatterns"], json!([SALES]));
     sell("solo.test/sales.paris", "paris")?;
     assert_eq!(tail(office, &["--cursor", "books", "--peek"])?.ok()?.text(), "paris");
@@ -50,10 +47,10 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
     assert_eq!(both.text(), "berlinnews");
     assert_eq!(tail(office, &["--register-pattern", "logs/*"])?.ok()?.err, "");
     for (pattern, is_wider) in [("solo.test/sales.b*", false), (SALES, true), ("solo.test/sales.p*", false)] {
-        let output = tail(office, &["--cursor", "audit", "--register-pattern", pattern])?.ok()?;
+        let output = tail(office, &["--cursor", "audit", "--yes", "--register-pattern", pattern])?.ok()?;
         ensure!(output.err.contains("may have passed") == is_wider, "{pattern}: {}", output.err);
     }
-    let all = tail(office, &["--cursor", "audit"])?.ok()?;
+    let all = tail(office, &["--cursor", "audit", "--yes"])?.ok()?;
     ensure!(all.err.contains("transactions of other registers"), "{}", all.err);
 
     for (args, hint) in [

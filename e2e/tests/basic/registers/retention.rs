@@ -89,7 +89,10 @@ fn the_loss_of_the_last_full_member_is_announced_and_reported() -> anyhow::Resul
         let printed = output.text() + &output.err;
         ensure!(printed.contains("no member would keep the whole register") == is_doubted, "{printed}");
     }
-    run_register_command(first, &["remove", ORDERS, "office"])?;
+    // A till cannot count what the office would delete.
+    let shortened = first.cli(&["register", "set", ORDERS, "--retention-age", "7d"])?;
+    ensure!(shortened.code == Some(4) && shortened.err.contains("that it cannot count"), "{shortened:?}");
+    run_register_command(first, &["remove", ORDERS, "office", "--yes"])?;
     await_register(second, ORDERS, is_warned)?;
     await_answer(second, "/v1/problems", |problems| problems.to_string().contains("keeps all of it"))
         .map(drop)

@@ -94,7 +94,9 @@ fn tail_asks_before_it_takes_the_cursor_of_a_worker_and_peek_takes_nothing() -> 
     let settled = take(&format!("max=0&done={}", leased["batch"].as_str().unwrap_or_default()))?;
     ensure!(settled["acknowledged"] == true, "the worker has lost its lease: {settled}");
 
-    let script = peer.cli(&tail)?.ok()?;
+    let deletion = peer.cli(&["cursors", "delete", "billing"])?;
+    ensure!(deletion.code == Some(4) && deletion.err.contains("add --yes"), "{deletion:?}");
+    let script = peer.cli(&[&tail[..], &["--yes"]].concat())?.ok()?;
     ensure!(script.text() == "three" && script.err.contains("add --peek"), "{script:?}");
     Ok(())
 }
@@ -108,7 +110,8 @@ fn correcting_the_register_of_a_cursor_names_the_command_that_delivers_what_it_h
         peer.cli(&["submit", "--register", register, "--text", register])?.ok()?;
     }
     let tail = |register: &str| {
-        peer.cli(&["tail", "--cursor", "billing", "--register", register, "--no-follow", "--raw"])?.ok()
+        peer.cli(&["tail", "--cursor", "billing", "--yes", "--register", register, "--no-follow", "--raw"])?
+            .ok()
     };
     assert_eq!(tail("order")?.text(), "order");
     let corrected = tail("orders")?;
@@ -128,7 +131,7 @@ fn a_dry_run_counts_what_a_cursor_would_skip_or_repeat_and_changes_nothing() -> 
     for body in ["one", "two", "three"] {
         id = id_of(&peer.submit(body)?.ok()?.json()?)?;
     }
-    peer.cli(&["tail", "--cursor", "billing", "--count", "1"])?.ok()?;
+    peer.cli(&["tail", "--cursor", "billing", "--yes", "--count", "1"])?.ok()?;
     for (command, effect) in [
         ("cursors move billing --to earliest", "deliver 1 transaction again"),
         ("cursors move billing --to 1h", "deliver 1 transaction again"),
@@ -152,6 +155,9 @@ fn a_dry_run_counts_what_a_cursor_would_skip_or_repeat_and_changes_nothing() -> 
     assert_eq!(peer.cli(&["cursors", "delete", "absent", "--dry-run"])?.code, Some(4));
     let status = peer.status()?;
     ensure!(status["outbox"] == 3 && status["bans"] == 0 && status["state"] != "draining", "{status}");
-    assert_eq!(peer.cli(&["tail", "--cursor", "billing", "--no-follow", "--raw"])?.ok()?.text(), "twothree");
+    assert_eq!(
+        peer.cli(&["tail", "--cursor", "billing", "--yes", "--no-follow", "--raw"])?.ok()?.text(),
+        "twothree"
+    );
     Ok(())
 }

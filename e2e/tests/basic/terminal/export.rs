@@ -23,7 +23,7 @@ fn tail_names_export_once_where_it_cuts_a_body_and_only_to_a_person() -> anyhow:
 }
 
 #[test]
-fn an_export_without_import_is_questioned_on_a_terminal_and_warned_of_in_a_script() -> anyhow::Result<()> {
+fn an_export_without_import_is_questioned_on_a_terminal_and_refused_in_a_script() -> anyhow::Result<()> {
     let peer = Solo::prepare("office")?;
     let _running = peer.start()?;
     run_register_command(&peer, &["create", "solo.test/wages", "--members", "office"])?;
@@ -38,7 +38,8 @@ fn an_export_without_import_is_questioned_on_a_terminal_and_warned_of_in_a_scrip
     }
     await_count(&peer, 1)?;
 
-    let scripted = peer.cli(&["submit", &file, "--register", "copy"])?.ok()?;
+    assert_eq!(peer.cli(&["submit", &file, "--register", "copy"])?.code, Some(4));
+    let scripted = peer.cli(&["submit", &file, "--register", "copy", "--yes"])?.ok()?;
     ensure!(scripted.err.contains("add --import"), "{scripted:?}");
     assert_eq!(peer.cli(&["get", scripted.text().trim()])?.ok()?.out, exported);
     Ok(())

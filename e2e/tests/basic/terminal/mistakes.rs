@@ -28,17 +28,16 @@ fn a_command_for_private_registers_describes_an_open_one() -> anyhow::Result<()>
 }
 
 #[test]
-fn the_end_of_a_peers_name_gets_a_warning_whose_commands_correct_it() -> anyhow::Result<()> {
+fn the_end_of_a_peers_name_is_refused_with_the_whole_name() -> anyhow::Result<()> {
     let [first, second] = &network(["demo-peers-0", "demo-peers-1"])?;
     let _running = start_linked([first, second])?;
-    let warning = first.cli(&["register", "create", "wages", "--members", "peers-1"])?.ok()?.err;
-    for command in warning.split('`').skip(1).step_by(2) {
-        start(command)?.finish(SOON)?.ok()?;
+    for (member, hint) in
+        [("peers-1", "If you meant demo-peers-1"), ("berlin.", "no peer can have this name")]
+    {
+        let refused = first.cli(&["register", "create", "wages", "--members", member])?;
+        ensure!(refused.code == Some(4) && refused.err.contains(hint), "{refused:?}");
     }
-    let register = first.cli(&["register", "show", "wages", "-o", "json"])?.ok()?.json()?;
-    for role in ["members", "writers"] {
-        assert_eq!(register[role], serde_json::json!([first.uri(), second.uri()]), "{warning}");
-    }
+    assert_eq!(first.cli(&["register", "show", "wages"])?.code, Some(4));
     let warning = first.cli(&["tail", "--no-follow", "--origin", "peers-1"])?.ok()?.err;
     ensure!(warning.contains("did you mean --origin demo-peers-1?"), "{warning}");
     Ok(())

@@ -32,7 +32,7 @@ fn a_dry_run_gives_the_warnings_of_the_real_run() -> anyhow::Result<()> {
         let command = [&["register", "add", "wages"][..], added].concat();
         let planned = owner.cli(&[&command[..], &["--dry-run"]].concat())?.ok()?;
         ensure!(planned.err.contains(warning) && !planned.err.contains("register remove"), "{planned:?}");
-        let done = owner.cli(&command)?.ok()?;
+        let done = owner.cli(&[&command[..], &["--yes"]].concat())?.ok()?;
         ensure!(done.text().contains(warning) || done.err.contains(warning), "{done:?}");
     }
     let planned = owner.cli(&["register", "add", "wages", "berlin-till", "--dry-run"])?.ok()?;
@@ -86,7 +86,7 @@ fn a_dry_run_shows_the_effect_and_changes_nothing() -> anyhow::Result<()> {
     let id = submit(owner, WAGES, b"Ann")?;
     for (command, effect) in [
         ("register create orders".to_owned(), "create the private register solo.test/orders"),
-        ("register add wages rome".to_owned(), "rome access to 1 transaction"),
+        ("register add wages rome".to_owned(), "of register solo.test/wages, of which this peer holds 1"),
         ("register remove wages member".to_owned(), "member (member, writer) from register"),
         ("register recover wages --force".to_owned(), "claim register"),
         (

@@ -47,7 +47,7 @@ fn lines_of_a_file_reach_a_web_service_and_are_found_and_exported() -> anyhow::R
     run(&["submit", "--register", "orders", "--ack", "1", "--each-line", path])?;
     let found = run(&["search", "1002", "--register", "orders"])?;
     ensure!(found.contains(orders[1]) && !found.contains(orders[0]), "the search finds: {found}");
-    let export = run(&["export", "--register", "orders"])?;
+    let export = run(&["export", "--register", "orders", "--allow-incomplete"])?;
     let lines = export.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
     ensure!(lines.iter().map(|line| &line["text"]).eq(&orders), "the export is: {export}");
 

@@ -103,9 +103,11 @@ impl Bridge {
         programs::run(&mut self.command_with_secret(args))
     }
 
-    /// Runs a command that must succeed, and returns its standard output.
+    /// Runs a command that must succeed, confirms it if it looks like a mistake, and returns its standard
+    /// output.
     pub(crate) fn cli(&self, args: &[&str]) -> anyhow::Result<String> {
-        Ok(self.try_cli(args)?.ok().with_context(|| format!("sorcha-bridge {}", args.join(" ")))?.text())
+        let output = programs::run_confirmed(&mut self.command_with_secret(args))?;
+        Ok(output.ok().with_context(|| format!("sorcha-bridge {}", args.join(" ")))?.text())
     }
 
     /// Sends JSON, or no body for null, with a bearer token if there is one.

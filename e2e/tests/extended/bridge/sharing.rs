@@ -123,6 +123,8 @@ fn a_member_that_is_taken_out_keeps_what_it_has_and_gets_nothing_more() -> anyho
     // Sharing again does not bring the other member back.
     home.bridge.cli(&["share", REGISTER, "--with", "paris"])?;
     paris.await_copy_of(home, REGISTER)?;
+    let public = home.bridge.try_cli(&["share", REGISTER, "--public"])?;
+    ensure!(public.code == Some(4) && public.err.contains("has been private"), "{public:?}");
     ensure_excluded(home, Some(paris), berlin)
 }
 

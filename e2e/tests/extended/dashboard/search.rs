@@ -48,7 +48,7 @@ fn an_order_is_found_and_shown_with_its_numbers_unchanged_and_its_cursors() -> a
     let id = submit(&peer, "orders&header=type:order", order.as_bytes())?;
     submit(&peer, "orders&header=type:refund", b"refund of 1001")?;
     submit(&peer, "orders", b"\xff\x00A")?;
-    peer.cli(&["tail", "--cursor", "billing", "--count", "1"])?.ok()?;
+    peer.cli(&["tail", "--cursor", "billing", "--yes", "--count", "1"])?.ok()?;
 
     browser.open(&format!("http://{}/dashboard/#transactions", peer.admin()))?;
     browser.until("the latest", NOTICED, &page_contains("binary data"))?;

@@ -60,7 +60,7 @@ fn an_old_backup_of_the_only_issuer_undoes_no_removal_admission_or_cancellation(
     )?;
     let shop = office.admit("shop", lab.public.host()?)?;
     let mut laptop = office.admit("laptop", lab.public.host()?)?;
-    let spare = office.manage(&["invite", "laptop", "--for", "30d"])?.ok()?.text();
+    let spare = office.confirm(&["invite", "laptop", "--for", "30d"])?.ok()?.text();
     let leaked = office.manage(&["invite", "oslo", "--for", "30d"])?.ok()?.text();
     let listed = office.manage(&["invite", "--list", "-o", "json"])?.ok()?.json()?;
     ensure!(
@@ -73,7 +73,7 @@ fn an_old_backup_of_the_only_issuer_undoes_no_removal_admission_or_cancellation(
     let newshop = office.admit("newshop", lab.public.host()?)?;
     laptop.stop()?;
     office.manage(&["invite", "--cancel", "oslo"])?.ok()?;
-    office.manage(&["remove", "laptop"])?.ok()?;
+    office.confirm(&["remove", "laptop"])?.ok()?;
     shop.await_state("laptop", "removed")?;
     // A member that has not heard of the removal still links to the laptop.
     newshop.await_state("laptop", "removed")?;
@@ -174,7 +174,7 @@ fn only_transactions_signed_after_a_members_removal_are_quarantined() -> anyhow:
     await_mesh(&[&office, &shop, &laptop])?;
     office.stop()?;
     let early = laptop.submit(&[])?;
-    office.manage(&["remove", "laptop"])?.ok()?;
+    office.confirm(&["remove", "laptop"])?.ok()?;
     let late = laptop.submit(&[])?;
     shop.await_held(&early)?;
     shop.await_held(&late)?;
@@ -236,10 +236,10 @@ fn the_unseen_removal_by_a_stolen_issuer_holds_until_one_command_undoes_it() -> 
     wait::until("the laptop has an address", SOON, || laptop.status()?["addresses"].get(0).map(drop))?;
 
     office.stop()?;
-    paris.manage(&["remove", "laptop"])?.ok()?;
+    paris.confirm(&["remove", "laptop"])?.ok()?;
     shop.await_state("laptop", "removed")?;
     paris.stop()?;
-    office.manage(&["remove", "paris", "--code-file", &code])?.ok()?;
+    office.confirm(&["remove", "paris", "--code-file", &code])?.ok()?;
     office.restart()?;
     shop.await_state("paris", "removed")?;
     office.await_state("laptop", "removed")?;
@@ -249,7 +249,7 @@ fn the_unseen_removal_by_a_stolen_issuer_holds_until_one_command_undoes_it() -> 
     laptop.await_state("paris", "removed")?;
 
     // From now on the thief comes too late.
-    paris.manage(&["remove", "shop"])?.ok()?;
+    paris.confirm(&["remove", "shop"])?.ok()?;
     paris.restart()?;
     await_fault(&paris, "was removed")?;
     let meanwhile = laptop.submit(&[])?;
@@ -336,7 +336,7 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
                 &["join", &admitting.invite(&name)?],
             )?;
             removing.await_state(&name, "connected")?;
-            removing.manage(&["remove", &name])?.ok()?;
+            removing.confirm(&["remove", &name])?.ok()?;
             offices.iter().try_for_each(|office| office.await_state(&name, "removed"))?;
             laptop.install(&["join", &admitting.invite(&name)?])?;
             offices.iter().try_for_each(|office| office.await_state(&name, "connected"))?;
@@ -368,12 +368,12 @@ fn a_member_of_the_release_gives_a_restored_issuer_its_removal_back() -> anyhow:
     drop(office.admit("oslo", lab.public.host()?)?);
     office.copy("state", "backup")?;
     office.restart()?;
-    office.manage(&["remove", "laptop"])?.ok()?;
+    office.confirm(&["remove", "laptop"])?.ok()?;
     shop.await_state("laptop", "removed")?;
 
     // The restored office signs a newer list before it meets the shop.
     office.copy("backup", "state")?;
-    office.manage(&["remove", "oslo"])?.ok()?;
+    office.confirm(&["remove", "oslo"])?.ok()?;
     office.restart()?;
     office.await_state("laptop", "removed")?;
     shop.await_state("oslo", "removed")?;
@@ -419,7 +419,7 @@ fn a_removal_names_the_roles_that_it_ends_and_the_commands_of_readmit_bring_them
     shop.await_held(&office.submit(&["--register", "acme/staff"])?)?;
 
     let planned = office.manage(&["remove", "berlin", "--dry-run"])?.ok()?.text();
-    for said in [planned, office.manage(&["remove", "berlin"])?.ok()?.err] {
+    for said in [planned, office.confirm(&["remove", "berlin"])?.ok()?.err] {
         ensure!(said.contains("berlin stops being a member, writer and owner of acme/orders"), "{said}");
         ensure!(
             said.contains("only owner of acme/staff") && !said.contains("only owner of acme/orders"),
@@ -463,7 +463,7 @@ fn two_issuers(lab: &Lab) -> anyhow::Result<([Office; 3], String)> {
 }
 
 #[test]
-fn inviting_a_connected_name_warns_and_what_the_false_machine_signed_is_listed() -> anyhow::Result<()> {
+fn inviting_a_connected_name_is_refused_and_what_the_false_machine_signed_is_listed() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::false_machine");
     let ([office, paris, mut shop], code) = two_issuers(&lab)?;
     office.await_held(&paris.submit(&[])?)?;
@@ -471,7 +471,8 @@ fn inviting_a_connected_name_warns_and_what_the_false_machine_signed_is_listed()
     let honest = shop.submit(&[])?;
     office.await_held(&honest)?;
     paris.await_state("shop", "connected")?;
-    let invited = paris.manage(&["invite", "shop"])?.ok()?;
+    let invited = paris.manage(&["invite", "shop"])?;
+    ensure!(invited.code == Some(4) && invited.out.is_empty(), "{invited:?}");
     ensure!(invited.err.contains("warning: shop is connected now"), "{invited:?}");
     shop.stop()?;
     paris.await_state("shop", "away")?;
@@ -501,11 +502,11 @@ fn readmit_lists_the_removals_that_the_member_has_from_a_removed_issuer() -> any
     drop(office.admit("laptop", lab.public.host()?)?);
     paris.await_state("laptop", "away")?;
     office.stop()?;
-    paris.manage(&["remove", "laptop"])?.ok()?;
+    paris.confirm(&["remove", "laptop"])?.ok()?;
     shop.await_state("laptop", "removed")?;
     paris.stop()?;
-    office.manage(&["remove", "shop"])?.ok()?;
-    office.manage(&["remove", "paris", "--code-file", &code])?.ok()?;
+    office.confirm(&["remove", "shop"])?.ok()?;
+    office.confirm(&["remove", "paris", "--code-file", &code])?.ok()?;
     office.restart()?;
     shop.restart()?;
     office.await_state("laptop", "away")?;

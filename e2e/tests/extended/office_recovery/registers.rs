@@ -20,7 +20,7 @@ fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_on
     let secret = owner.submit(&["--register", "acme/wages", "--ack", "3", "--wait", "100s"])?;
 
     owner.stop()?;
-    office.manage(&["remove", "laptop"])?.ok()?;
+    office.confirm(&["remove", "laptop"])?.ok()?;
     laptop.install(&["join", &office.invite("laptop")?])?;
     shop.install(&["join", &office.invite("shop")?])?;
     shop.await_held(&secret)?;
@@ -77,7 +77,7 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
     kiosk.stop()?;
     owner.stop()?;
     office.invite("owner")?;
-    let removed = office.manage(&["remove", "owner"])?.ok()?;
+    let removed = office.confirm(&["remove", "owner"])?.ok()?;
     ensure!(removed.err.contains("Its invitation has ended"), "{removed:?}");
     owner.install(&["join", &office.invite("owner")?])?;
     owner.cli(&["register", "create-open", ""])?.ok()?;
@@ -102,7 +102,7 @@ fn a_readmitted_owner_whose_register_was_claimed_is_advised_to_consent_and_nothi
     shop.cli(&["register", "create", "staff", "--members", "office"])?.ok()?;
     shop.submit(&["--register", "acme/staff", "--ack", "1", "--wait", "100s"])?;
 
-    office.manage(&["remove", "shop"])?.ok()?;
+    office.confirm(&["remove", "shop"])?.ok()?;
     office.cli(&["register", "recover", "staff"])?.ok().context("the claim follows the removal at once")?;
     let steps = office.manage(&["readmit", "shop"])?.ok()?.err;
     ensure!(steps.contains("on shop: sorcha-peer register recover acme/staff --owner office"), "{steps}");
@@ -149,7 +149,7 @@ fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_d
     office.submit(&["--register", "acme/orders", "--ack", "2", "--wait", "100s"])?;
     shop.stop()?;
     laptop.stop()?;
-    office.manage(&["remove", "laptop"])?.ok()?;
+    office.confirm(&["remove", "laptop"])?.ok()?;
     office.stop()?;
 
     shop.restart()?;

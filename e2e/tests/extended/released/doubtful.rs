@@ -12,7 +12,17 @@ fn tail_with_a_cursor_ends_with_its_peer_if_it_must_not_reconnect() -> anyhow::R
     let running = solo.start()?;
     solo.submit("one")?.ok()?;
     let mut tail = command("sorcha-peer")
-        .args(["--api", &solo.api(), "tail", "--cursor", "script", "--no-reconnect", "--timeout", "120s"])
+        .args([
+            "--api",
+            &solo.api(),
+            "tail",
+            "--cursor",
+            "script",
+            "--yes",
+            "--no-reconnect",
+            "--timeout",
+            "120s",
+        ])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;

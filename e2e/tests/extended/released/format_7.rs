@@ -61,6 +61,7 @@ fn check_contents(peer: &Solo, held: &[Value]) -> anyhow::Result<()> {
         "tail",
         "--cursor",
         "billing",
+        "--yes",
         "--register",
         "sorcha.local/orders",
         "--count",

@@ -76,7 +76,7 @@ fn fill_and_kill(released: &Released, count: usize) -> anyhow::Result<(Solo, Con
     let peer = Solo::prepare("imported")?.by(&released.peer);
     let running = peer.start()?;
     load::submit_many(&peer.api(), "orders", count, BODY_BYTES)?;
-    peer.cli(&["tail", "--cursor", "billing", "--count", "3"])?.ok()?;
+    peer.cli(&["tail", "--cursor", "billing", "--yes", "--count", "3"])?.ok()?;
     let contents = Contents::read(&peer)?;
     assert_eq!(contents.transactions.len(), count + 1);
     drop(running);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::programs::{ProgramOutput, command_of, directory, run};
+use sorcha_e2e::programs::{ProgramOutput, command_of, directory, run, run_confirmed};
 use sorcha_e2e::wait;
 
 use crate::released::all_released_programs;
@@ -59,7 +59,7 @@ fn a_released_command_asks_todays_peer_and_the_other_way_round() -> anyhow::Resu
             let solo = Solo::prepare("asked")?.by(peer);
             let _running = solo.start()?;
             let ask = |args: &[&str]| -> anyhow::Result<ProgramOutput> {
-                run(command_of(command).args(["--api", &solo.api()]).args(args))?.ok()
+                run_confirmed(command_of(command).args(["--api", &solo.api()]).args(args))?.ok()
             };
             let id = ask(&["submit", "--text", "asked", "--register", "orders"])?.text();
             assert_eq!(ask(&["get", id.trim()])?.out, b"asked");

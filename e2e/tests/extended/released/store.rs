@@ -45,7 +45,11 @@ fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()>
             assert_eq!(found[field], *value, "{field} of {}", held["id"]);
         }
     }
-    assert_eq!(tail(&["--cursor", "billing"])?[0]["position"], 13, "the cursor stands where it stood");
+    assert_eq!(
+        tail(&["--cursor", "billing", "--yes"])?[0]["position"],
+        13,
+        "the cursor stands where it stood"
+    );
     let bans = network.cli("peers-0", &["bans", "-o", "json"])?.ok()?.json()?;
     assert_eq!(bans["bans"][0]["who"], "10.9.8.0/24");
 
@@ -125,7 +129,10 @@ fn alternate_with_today(released: &Released) -> anyhow::Result<()> {
         let running = peer.start()?;
         // The key is known, so this adds no transaction.
         submit(&peer, waiting)?;
-        assert_eq!(peer.cli(&["tail", "--cursor", "billing", "--no-follow", "--raw"])?.ok()?.text(), waiting);
+        assert_eq!(
+            peer.cli(&["tail", "--cursor", "billing", "--yes", "--no-follow", "--raw"])?.ok()?.text(),
+            waiting
+        );
         submit(&peer, new)?;
         assert_eq!(peer.status()?["damaged"], 0);
         running.stop()?;

@@ -1,6 +1,7 @@
 //! Works out what a change of a private register would do, for `--dry-run` and for the question on a
 //! terminal.
 
+use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_node::handle::{NodeHandle, count_published_before};
 use sorcha_peer_node::registers::{
@@ -29,9 +30,10 @@ pub(super) async fn describe_change(
     let mut preview = compare(node, &present, &next).await?;
     preview.doubts.extend(name_warnings.doubts);
     preview.warnings.extend(name_warnings.unknown_peers);
-    if let Some(view) = node.registers().find(present.name.clone()).await?
-        && has_full_member(&present, &view)
-        && !has_full_member(&next, &view)
+    let view = node.registers().find(present.name.clone()).await?;
+    if let Some(view) = &view
+        && has_full_member(&present, view)
+        && !has_full_member(&next, view)
     {
         let doubt =
             "no member would keep the whole register, because all that remain have retention.privateAge";
@@ -46,6 +48,13 @@ pub(super) async fn describe_change(
         preview.lost_transactions =
             read_store(node.store(), move |store| count_published_before(store, Some(id), before_unix_ms))
                 .await?;
+        let is_shorter = present.retention.age_ms.is_none_or(|present_ms| age_ms < present_ms);
+        let own = PeerId::of_uri(&node.identity().uri);
+        if is_shorter && view.is_some_and(|view| view.keeping_less.contains(&own)) {
+            let doubt = "this peer keeps only a part of the register (retention.privateAge), so other members may delete \
+                         older transactions that it cannot count";
+            preview.doubts.push(doubt.to_owned());
+        }
     }
     preview.doubts.extend(doubt_retention(&present, &next));
     Ok(preview)

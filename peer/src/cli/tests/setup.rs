@@ -27,7 +27,8 @@ async fn a_renewal_does_not_go_back_to_a_replaced_ca_unnoticed() {
     );
     offline(&[&network[..], &["b", "--dry-run"]].concat(), 0, doubt).await;
     assert!(!directory.path().join("certs/b").exists());
-    offline(&[&issue[..], &[&old]].concat(), 0, doubt).await;
+    offline(&[&issue[..], &[&old]].concat(), 4, doubt).await;
+    offline(&[&issue[..], &[&old, "--yes"]].concat(), 0, doubt).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,49 @@
+//! Refuses an export of a register that its peer does not have, because the empty file would look like a
+//! result.
+
+use sorcha_cli::{Failure, escape};
+use sorcha_proto::v1::SearchRequest;
+
+use crate::client::Client;
+use crate::name_hints::{has_no_transaction, list_open_briefly, list_private};
+use crate::patterns::find_unmatched_pattern;
+use crate::tail_warnings::describe_empty_register;
+
+/// Fails unless each name and each pattern selects a private register or a stored transaction.
+pub(super) async fn check_names(
+    client: &Client,
+    registers: &[String],
+    patterns: &[String],
+) -> Result<(), Failure> {
+    let unknown = match find_unknown_register(client, registers).await {
+        None => find_unmatched_pattern(client, patterns).await,
+        found => found,
+    };
+    unknown.map_or(Ok(()), |unknown| {
+        Err(Failure::Refused(format!("nothing was exported, because {}", escape::text(&unknown))))
+    })
+}
+
+async fn find_unknown_register(client: &Client, registers: &[String]) -> Option<String> {
+    if registers.is_empty() {
+        return None;
+    }
+    let private = list_private(client).await?;
+    let listed = list_open_briefly(client, "").await;
+    let is_complete = listed.as_ref().is_some_and(|open| !open.incomplete);
+    let open = listed.unwrap_or_default().open_registers;
+    let names = || open.iter().map(|register| &register.name).chain(&private).map(String::as_str);
+    for given in registers.iter().filter(|given| names().all(|name| name != given.as_str())) {
+        let selection = SearchRequest { registers: vec![given.clone()], ..SearchRequest::default() };
+        if is_complete || has_no_transaction(client, selection).await {
+            let is_full_name = |name: &&str| name.split_once('/').is_some_and(|(_, short)| short == given);
+            return Some(match names().find(is_full_name) {
+                Some(full) => {
+                    format!("this peer has no transaction in register {given}: did you mean {full}?")
+                }
+                None => describe_empty_register(given, names()),
+            });
+        }
+    }
+    None
+}

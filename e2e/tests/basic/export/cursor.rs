@@ -1,0 +1,63 @@
+//! `tail --cursor` as the source of a file or a pipe.
+
+use anyhow::ensure;
+use sorcha_e2e::client::{await_answer, await_empty_outbox, get, submit};
+use sorcha_e2e::clock::Clock;
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::peers::{certify, configure, network, start_linked};
+
+use super::harness::{ensure_ends, run_script, write_numbered_lines};
+
+const TAIL: &str = "sorcha-peer tail --cursor report --raw --no-follow";
+const CURSOR: &str = "/v1/cursors/report";
+
+#[test]
+fn a_cursor_feeds_a_file_but_a_pipe_only_with_yes() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    // More lines than share one sync.
+    let lines = write_numbered_lines(peer, 2_500, 8)?;
+    run_script(peer, "sorcha-peer submit --register sales --each-line lines.txt")?.ok()?;
+    let piped = run_script(peer, &format!("{{ {TAIL}; echo code $? >&2; }} | cat"))?;
+    ensure!(
+        piped.out.is_empty() && piped.err.contains("consume --exec") && piped.err.contains("code 4"),
+        "{piped:?}"
+    );
+
+    let filed =
+        run_script(peer, &format!("{TAIL} --count 7 > sales && {TAIL} >> sales && cat sales"))?.ok()?;
+    ensure!(filed.text() == lines.concat() && filed.err.is_empty(), "{}", filed.err);
+    assert_eq!(get(peer, CURSOR)?["behind"], 0);
+    submit(peer, "sales", b"tea")?;
+    assert_eq!(run_script(peer, &format!("{TAIL} --yes | cat"))?.text(), "tea");
+    Ok(())
+}
+
+#[test]
+fn a_cursor_stops_at_a_gap_until_it_is_told_to_skip_it() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let clock = Clock::make(folder.path())?;
+    let [office, till] = network(["office", "till"])?.map(|peer| peer.with_clock(&clock));
+    let peers = [&office, &till];
+    configure(&peers, "retention: {bytes: 1Mi}\n")?;
+    // Retention spares what is younger than a minute, so it begins when the clock is set forward.
+    clock.set(-3600)?;
+    certify(&clock, &peers)?;
+    let _running = start_linked(peers)?;
+    let report = format!("{TAIL} --register sales >> sales");
+    run_script(&office, &report)?.ok()?;
+    submit(&office, "sales", b"lost")?;
+    write_numbered_lines(&office, 40, 60_000)?;
+    run_script(&office, "sorcha-peer submit --register prices --each-line lines.txt")?.ok()?;
+    await_empty_outbox(&office)?;
+    clock.set(0)?;
+    await_answer(&office, "/v1/status", |status| status["expired"].as_u64() > Some(20))?;
+
+    for _ in 0..2 {
+        ensure_ends(&office, &report, 1, "add --skip-missed")?;
+    }
+    ensure_ends(&office, &format!("{report} --skip-missed"), 0, "are gone")?;
+    submit(&office, "sales", b"kept")?;
+    assert_eq!(run_script(&office, &format!("{report} && cat sales"))?.ok()?.text(), "kept");
+    Ok(())
+}
