@@ -1,7 +1,7 @@
 //! What a user at a terminal learns about whole bodies and exports.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_count, run_register_command, submit};
+use sorcha_e2e::client::{await_count, create_open, run_register_command, submit};
 use sorcha_e2e::peer::Solo;
 
 use super::screen::{answer, show};
@@ -27,6 +27,7 @@ fn an_export_without_import_is_questioned_on_a_terminal_and_refused_in_a_script(
     let peer = Solo::prepare("office")?;
     let _running = peer.start()?;
     run_register_command(&peer, &["create", "solo.test/wages", "--members", "office"])?;
+    create_open(&[&peer], "copy")?;
     submit(&peer, "solo.test/wages", b"wage of Alice")?;
     let exported = peer.cli(&["export"])?.ok()?.out;
     let file = peer.path().join("pay.jsonl").display().to_string();
