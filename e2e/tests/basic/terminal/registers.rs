@@ -1,22 +1,14 @@
-//! A slip with a private register gets a question on a terminal. In a script it gets a delay, a problem or a
-//! failure.
+//! A slip with a private register gets a question on a terminal, and a refusal in a script.
 
 use anyhow::ensure;
 use serde_json::json;
-use sorcha_e2e::client::{await_answer, get, items, run_register_command, submit};
+use sorcha_e2e::client::{get, items, run_register_command, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
 
 use super::screen::answer;
 
 const WAGES: &str = "solo.test/wages";
-
-fn await_problem(peer: &Solo, code: &str, is_expected: bool) -> anyhow::Result<()> {
-    await_answer(peer, "/v1/problems", |list| {
-        items(&list["problems"]).iter().any(|problem| problem["code"] == code) == is_expected
-    })
-    .map(drop)
-}
 
 #[test]
 fn a_dry_run_gives_the_warnings_of_the_real_run() -> anyhow::Result<()> {

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use futures::stream;
 use serde::Serialize;
 use sorcha_client::Client;
-use sorcha_config::API_DEFAULT;
 use sorcha_client::client::is_key_reused;
+use sorcha_config::API_DEFAULT;
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::subscribe_open::Start;
 use sorcha_proto::v1::{
