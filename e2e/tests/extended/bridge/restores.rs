@@ -278,7 +278,7 @@ fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> 
     home.peer.start()?;
     // What has expired is removed at once when the retention is lifted, and otherwise only after the clock
     // was stable for a while.
-    for age in ["10m", "none"] {
+    for age in ["600s", "none"] {
         home.peer.solo.cli(&["register", "set", dockets, "--retention-age", age, "--yes"])?.ok()?;
     }
     wait::until("retention removes the dockets", SOON, || {
