@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use jiff::Timestamp;
 use serde_json::json;
-use sorcha_e2e::client::{await_answer, await_count, get, items, run_register_command, submit};
+use sorcha_e2e::client::{await_answer, await_count, create_open, get, items, run_register_command, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
 use sorcha_e2e::random::noise;
@@ -99,6 +99,8 @@ fn register_and_until_select_transactions_and_a_later_removal_applies_all_the_sa
     let peer = &Solo::prepare("owner")?;
     let running = peer.start()?;
     run_register_command(peer, &["create", ORDERS, "--members", "owner,removed"])?;
+    create_open(&[peer], "news")?;
+    create_open(&[peer], "weather")?;
     let [news, weather, order] =
         [submit(peer, "news", b"1")?, submit(peer, "weather", b"2")?, submit(peer, ORDERS, b"3")?];
     let published =
@@ -180,6 +182,7 @@ fn a_new_network_writes_to_the_same_place_and_the_next_restore_has_the_union() -
     let running = lose_disks([peer], [running])?;
     location.back_up(peer, &[])?;
     location.restore(peer, &["--register", ORDERS])?;
+    create_open(&[peer], "news")?;
     let [new_news, new_order] = [submit(peer, "news", b"3")?, submit(peer, ORDERS, b"4")?];
     assert_eq!(location.back_up(peer, &[])?["transactions"], 3);
     let report = location.verify()?;

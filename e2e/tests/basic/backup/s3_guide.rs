@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::{await_answer, submit, text};
+use sorcha_e2e::client::{await_answer, create_open, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::random::noise;
 use sorcha_e2e::s3::{S3Server, find_seaweedfs};
@@ -65,6 +65,7 @@ fn the_guide_restores_everything_after_each_object_was_overwritten_and_deleted()
     let running = peer.start()?;
     std::fs::write(peer.path().join("backup.key"), peer.cli(&["backup", "key"])?.ok()?.out)?;
     create_orders(peer, &[])?;
+    create_open(&[peer], "offers")?;
     for register in ["news", ORDERS, "offers"] {
         submit(peer, register, b"text")?;
         for command in read_commands("Connect to the bucket", &location, peer, "writer")? {

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use rustix::process::Signal;
-use sorcha_e2e::client::{SOON, await_answer, await_empty_outbox, run_register_command, submit};
+use sorcha_e2e::client::{SOON, await_answer, await_empty_outbox, create_open, run_register_command, submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{certify, configure, network, start_linked};
@@ -98,6 +98,7 @@ fn an_export_fails_if_what_it_has_written_is_erased_before_it_reconnects() -> an
     let peer = &Solo::prepare("office")?;
     let running = peer.start()?;
     run_register_command(peer, &["create", WAGES, "--members", "office"])?;
+    create_open(&[peer], "prices")?;
     let first = submit(peer, WAGES, b"first")?;
     write_numbered_lines(peer, 200, 60_000)?;
     run_script(peer, SUBMIT)?.ok()?;

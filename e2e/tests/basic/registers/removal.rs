@@ -105,6 +105,7 @@ fn ensure_returned_until_added(peers: [&Solo; 3], first: &str, late: &[String]) 
             "{previewed:?}"
         );
     }
+    create_open(&[writer], "news")?;
     // The links work: an open transaction of the writer arrives.
     let open = [submit(writer, "news", b"still in the network")?];
     for peer in peers {

@@ -40,8 +40,8 @@ fn an_export_without_import_is_questioned_on_a_terminal_and_refused_in_a_script(
     await_count(&peer, 1)?;
 
     assert_eq!(peer.cli(&["submit", &file, "--register", "copy"])?.code, Some(4));
-    let scripted = peer.cli(&["submit", &file, "--register", "copy", "--yes"])?.ok()?;
-    ensure!(scripted.err.contains("add --import"), "{scripted:?}");
-    assert_eq!(peer.cli(&["get", scripted.text().trim()])?.ok()?.out, exported);
+    let forced = peer.cli(&["submit", &file, "--register", "copy", "--yes"])?;
+    ensure!(forced.code == Some(4) && forced.err.contains("submit --import"), "{forced:?}");
+    await_count(&peer, 1)?;
     Ok(())
 }
