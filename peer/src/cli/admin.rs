@@ -19,7 +19,7 @@ pub(super) fn select(options: &GlobalOptions, admin: Option<&str>) -> Result<(St
         let peer = options.local_peer()?;
         return Ok((peer.name, peer.admin));
     }
-    Ok(("peer".to_owned(), admin.unwrap_or(DEFAULT).to_owned()))
+    Ok(("peer".to_owned(), options.pin_localhost(admin.unwrap_or(DEFAULT))))
 }
 
 /// Reads one path of the admin port.

@@ -139,10 +139,19 @@ impl GlobalOptions {
         self.token_file.clone().or_else(|| own_peer::find_token_file(address))
     }
 
+    /// Replaces `localhost` in an address that gets the own peer's token. That name can resolve to ::1, where
+    /// any account of the machine can listen.
+    pub(super) fn pin_localhost(&self, address: &str) -> String {
+        let is_own = address.contains("localhost:")
+            && self.token_file.is_none()
+            && own_peer::find_token_file(address).is_some();
+        if is_own { address.replace("localhost:", "127.0.0.1:") } else { address.to_owned() }
+    }
+
     fn api_text(&self) -> Result<String, Failure> {
         match self.peer {
             Some(_) => Ok(self.local_peer()?.api),
-            None => Ok(self.api.clone().unwrap_or_else(|| API_DEFAULT.to_owned())),
+            None => Ok(self.pin_localhost(self.api.as_deref().unwrap_or(API_DEFAULT))),
         }
     }
 
