@@ -1,12 +1,12 @@
 {{- /* Written by `cargo xtask generate`: the definition as in crds/generated, for Helm. */}}
 {{- if .Values.crds.install }}
 {{- $installed := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "sorchapeernetworks.sorcha.org" }}
-{{- $fields := dig "metadata" "annotations" "sorcha.org/spec-fields" "0" $installed | atoi | max 218 }}
+{{- $fields := dig "metadata" "annotations" "sorcha.org/spec-fields" "0" $installed | atoi | max 221 }}
 # Made from crds/src by `sorcha-operator crd`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {{- include "sorcha-operator.metadata" (dict "root" . "name" "sorchapeernetworks.sorcha.org" "component" "definition" "annotations" (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false" "kustomize.toolkit.fluxcd.io/prune" "disabled" "sorcha.org/spec-fields" (toString $fields))) | nindent 2 }}
-{{- if gt $fields 218 }}
+{{- if gt $fields 221 }}
 spec: {{ toJson $installed.spec }}
 {{- else }}
 spec:
@@ -190,7 +190,7 @@ spec:
                     - message: spec.backup.every must be between 1s and 24h.
                       rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 1 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 86400 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('1s') && duration(self) <= duration('24h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(y|yrs?|years?|mos?|months?|w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+(d|h|m|s|ms)$')"
                   keySecret:
-                    description: "The name of a Secret with the key that encrypts the backup, in the network's namespace. Its entry `backup.key` must contain the output of `sorcha-peer backup key`. Keep a copy outside the cluster, because you cannot restore the backup without the key. The peers must run version 0.3.0 or later. Default: the backup is not encrypted."
+                    description: "The name of a Secret with the key that encrypts the backup, in the network's namespace. Its entry `backup.key` must contain the output of `sorcha-peer backup key`. Keep a copy outside the cluster, because you cannot restore the backup without the key. The peers must run version 0.3.0 or later. A backup needs this field or `unencrypted`. Default: none."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -360,11 +360,14 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
                     type: string
                   to:
-                    description: "The S3 bucket to back up to, as `s3://BUCKET/PREFIX`. Without `keySecret`, anyone who can read the bucket can read the transactions in the backup. Set either `to` or `claimName`. To restore without backing up, omit both and set `restore.from`. Default: none."
+                    description: "The S3 bucket to back up to, as `s3://BUCKET/PREFIX`. Set either `to` or `claimName`. To restore without backing up, omit both and set `restore.from`. Default: none."
                     maxLength: 500
                     minLength: 1
                     nullable: true
                     type: string
+                  unencrypted:
+                    description: "If true, the backup may be written without `keySecret`. Anyone who can read such a backup can read all transactions, including those of private registers. Default: false."
+                    type: boolean
                 type: object
                 x-kubernetes-validations:
                 - message: >-
@@ -843,8 +846,12 @@ spec:
                         rule: has(self.namespaceLabels) || has(self.podLabels)
                     maxItems: 16
                     type: array
+                  openContainerPorts:
+                    description: "If true, the NetworkPolicy opens the `ports` of the containers in `podTemplate` to every address, even in a namespace that denies all traffic. If false, your own NetworkPolicies decide which callers reach these ports. Default: as if false, with a warning for each such port that is not in `openPorts`."
+                    nullable: true
+                    type: boolean
                   openPorts:
-                    description: "Additional TCP ports that the NetworkPolicy opens to every address. For example, Istio's ambient mode needs port 15008. You do not need to list the ports of the containers in `podTemplate`. Limits: at most 16 entries. Default: none."
+                    description: "Additional TCP ports that the NetworkPolicy opens to every address. For example, Istio's ambient mode needs port 15008. Limits: at most 16 entries. Default: none."
                     items:
                       format: int32
                       maximum: 65535.0
@@ -863,7 +870,7 @@ spec:
                 description: "If true, applications can submit only to private registers and to the registers in `openRegisters`. Changing this field restarts all peers. It takes effect only on peers of version 0.2.0 or later. Default: false."
                 type: boolean
               openRegisters:
-                description: "The names of open registers. You normally do not need to list them. List an open register if its name has the form `<trust domain>/<name>`, because peers would otherwise treat it as private. If you set `onlyListedRegisters`, list every open register that applications submit to. Changing this field restarts all peers. Limits: at most 256 entries. Default: none."
+                description: "Open registers that the peers always accept submissions to. You must list an open register that has the short name of a private register, or whose name has the form `<trust domain>/<name>`. If you set `onlyListedRegisters`, list every open register that applications submit to. Changing this field restarts all peers. Limits: at most 256 entries. Default: none."
                 items:
                   maxLength: 128
                   minLength: 1
@@ -903,6 +910,9 @@ spec:
                         type: string
                       maxItems: 4
                       type: array
+                    shareOpenRegisters:
+                      description: "Confirms that the partner's peers may read and write all open registers, including their history. Peers cannot keep an open register from a partner, so an entry with `roots` needs `true`. Default: false."
+                      type: boolean
                     trustDomain:
                       description: "The trust domain of the partner, which is `spec.tls.trustDomain` in the partner's manifest. Limits: a DNS name of 1 to 253 characters."
                       maxLength: 253
