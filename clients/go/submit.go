@@ -206,8 +206,9 @@ func (connection *connection) submitBody(ctx context.Context, body io.Reader, op
 func (connection *connection) qualifyRefusal(err error) error {
 	status := refusalOf(err).Status
 	isRefusal := status != 0 || isUnfit(err)
-	// A body that is too large explains a lost answer by itself.
-	if !connection.hasLostAnswer || !isRefusal || status == http.StatusRequestEntityTooLarge {
+	// A body that is too large or a reused key would have ended the earlier attempt too.
+	isPermanent := status == http.StatusRequestEntityTooLarge || status == http.StatusUnprocessableEntity
+	if !connection.hasLostAnswer || !isRefusal || isPermanent {
 		return err
 	}
 	return &UnavailableError{Reason: fmt.Sprintf("a peer may have stored the transaction without answering, and the retry has failed: %v", err)}

@@ -129,7 +129,6 @@ export function readAnswer(
   const { id, holders } = answer;
   // A peer before 0.5.0 reports a reused key in an answer that looks like a success.
   if (answer.otherBody || typeof answer.otherRegister === "string") {
-    draft.mayBeStored = false;
     const owner = `the idempotency key '${key}' belongs to transaction ${id}, which has another body or register`;
     return new Refused(422, `${owner}: give each transaction its own key`, "idempotencyKey");
   }
@@ -149,8 +148,8 @@ export function qualifyRefusal<T>(draft: Draft, error: T, { ack }: AckOptions): 
   if (draft.receipt) {
     return new Pending(draft.receipt, ack ?? 1, draft.key);
   }
-  // A body that is too large explains a lost answer by itself.
-  if (!draft.mayBeStored || (error instanceof Refused && error.status === 413)) {
+  // A body that is too large or a reused key would have ended the earlier attempt too.
+  if (!draft.mayBeStored || (error instanceof Refused && [413, 422].includes(error.status))) {
     return error;
   }
   const doubt = "a peer may have stored the transaction without answering";

@@ -45,8 +45,8 @@ internal sealed class SubmissionState(string register, string? key, IReadOnlyDic
     /// <summary>A refusal promises that nothing is stored, so it must not hide an attempt whose answer was lost.</summary>
     private PeerException? QualifyRefusal() => Error switch
     {
-        // A body that is too large explains a lost answer by itself.
-        RefusedException { Status: not 413 } or CertificateException when MayBeStored =>
+        // A body that is too large or a reused key would have ended the earlier attempt too.
+        RefusedException { Status: not (413 or 422) } or CertificateException when MayBeStored =>
             new UnavailableException($"a peer may have stored the transaction without answering, and the retry has failed: {Error.Message}", Error),
         _ => Error,
     };

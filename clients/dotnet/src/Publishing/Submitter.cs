@@ -82,7 +82,6 @@ internal sealed class Submitter(Connection connection, SubmitManyOptions options
         {
             var owner = $"the idempotency key '{item.Key}' belongs to transaction {answer.Id}, which has another body or register";
             item.Error = new RefusedException(422, $"{owner}: give each transaction its own key") { Field = "idempotencyKey" };
-            item.MayBeStored = false;
             return;
         }
         var earlier = item.Receipt?.Id == answer.Id ? item.Receipt : null;

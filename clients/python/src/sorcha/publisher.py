@@ -262,8 +262,9 @@ class Publisher:
             return
         # A peer before 0.5.0 reports a reused key in an answer that looks like a success.
         if answer.get("otherBody") or answer.get("otherRegister") is not None:
-            owner = f"the idempotency key '{upload.key}' belongs to transaction {answer['id']}, which has another body or register"
-            upload.fail(Refused(422, f"{owner}: give each transaction its own key", "idempotencyKey"))
+            owner = f"the idempotency key '{upload.key}' belongs to transaction {answer['id']}"
+            reason = f"{owner}, which has another body or register: give each transaction its own key"
+            upload.fail(Refused(422, reason, "idempotencyKey"))
             return
         is_duplicate = answer.get("duplicate", False)
         if upload.pending is not None and upload.pending.id == answer["id"]:
@@ -283,8 +284,9 @@ class Publisher:
 
 
 def _could_hide_earlier_attempt(error: Exception) -> bool:
-    """Whether the error promises that nothing is stored. A body that is too large explains a lost answer by itself."""
-    return isinstance(error, CertificateError) or (isinstance(error, Refused) and error.status != 413)
+    """Whether the error promises that nothing is stored."""
+    # A body that is too large or a reused key would have ended the earlier attempt too.
+    return isinstance(error, CertificateError) or (isinstance(error, Refused) and error.status not in (413, 422))
 
 
 def _is_result(result: object) -> bool:
