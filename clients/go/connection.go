@@ -259,10 +259,10 @@ func (connection *connection) explain(err error) error {
 	if errors.Is(err, errSilent) {
 		connection.silence = min(2*connection.silence, silenceMax)
 	}
-	var network net.Error
-	connection.last.hasTimedOut = errors.Is(err, errSilent) || errors.As(err, &network) && network.Timeout()
-	var unverified *tls.CertificateVerificationError
-	isUntrusted := errors.As(err, &unverified) || errors.Is(err, http.ErrSchemeMismatch)
+	network, isNetwork := errors.AsType[net.Error](err)
+	connection.last.hasTimedOut = errors.Is(err, errSilent) || isNetwork && network.Timeout()
+	_, isUnverified := errors.AsType[*tls.CertificateVerificationError](err)
+	isUntrusted := isUnverified || errors.Is(err, http.ErrSchemeMismatch)
 	// The name of a peer that is gone may lead to another server for a while.
 	if isUntrusted && connection.redirect == "" {
 		return &CertificateError{Address: connection.address(), Cause: errors.Unwrap(err)}
@@ -350,8 +350,8 @@ func (connection *connection) hasNewToken() bool {
 
 // prepareRetry takes the result of an attempt, and chooses where and after what pause the next one is made, if any.
 func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
-	var unavailable *UnavailableError
-	if !errors.As(err, &unavailable) {
+	unavailable, ok := errors.AsType[*UnavailableError](err)
+	if !ok {
 		connection.reset()
 		return 0, connection.hasNewToken()
 	}

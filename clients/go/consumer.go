@@ -186,8 +186,8 @@ func (consumer *consumer) sendDue(ctx context.Context) error {
 // attempt sends the requests that are due, and then the wanted take. It returns early if a batch must be resumed first.
 func (consumer *consumer) attempt(ctx context.Context, wanted takeRequest) (_ *lease, err error) {
 	defer func() {
-		var unavailable *UnavailableError
-		if consumer.worker != nil && errors.As(err, &unavailable) && consumer.connection.last.status != http.StatusTooManyRequests {
+		_, isUnavailable := errors.AsType[*UnavailableError](err)
+		if consumer.worker != nil && isUnavailable && consumer.connection.last.status != http.StatusTooManyRequests {
 			consumer.mustResume = true
 		}
 	}()

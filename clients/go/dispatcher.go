@@ -87,11 +87,9 @@ func (dispatcher *dispatcher) dispatch(ctx context.Context, lease *lease) error 
 		}
 		dispatcher.running.Add(1)
 		if dispatcher.consumer.worker.isConcurrent() {
-			handlers.Add(1)
-			go func() {
-				defer handlers.Done()
+			handlers.Go(func() {
 				dispatcher.handle(ctx, lease, index)
-			}()
+			})
 		} else if dispatcher.handle(ctx, lease, index) != acknowledged {
 			break
 		}
@@ -107,14 +105,12 @@ func (dispatcher *dispatcher) finishAfter(handlers *sync.WaitGroup, lease *lease
 		dispatcher.batches.release()
 		return
 	}
-	dispatcher.unfinished.Add(1)
-	go func() {
-		defer dispatcher.unfinished.Done()
+	dispatcher.unfinished.Go(func() {
 		handlers.Wait()
 		lease.finish()
 		dispatcher.consumer.keeper.wake()
 		dispatcher.batches.release()
-	}()
+	})
 }
 
 // handle frees its slot before the backoff, in which the failed transaction stays leased.

@@ -28,9 +28,10 @@ func (refused *RefusedError) Error() string { return refused.Reason }
 
 // refusalOf returns the refusal that an error is, or one with the status 0.
 func refusalOf(err error) *RefusedError {
-	refused := &RefusedError{}
-	errors.As(err, &refused)
-	return refused
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
+		return refused
+	}
+	return &RefusedError{}
 }
 
 func isUnknownParameter(err error, name string) bool {

@@ -1,3 +1,3 @@
 module sorcha.org/peer
 
-go 1.24
+go 1.27

@@ -141,8 +141,8 @@ func (answer submitted) result(earlier Receipt, options SubmitOptions) (Receipt,
 }
 
 func isPending(err error) bool {
-	var pending *PendingError
-	return errors.As(err, &pending)
+	_, ok := errors.AsType[*PendingError](err)
+	return ok
 }
 
 // SubmitWithReceipt is like Submit, and also says whether the transaction is private, a duplicate, and held by other peers.
@@ -267,15 +267,13 @@ func (connection *connection) submit(ctx context.Context, source *source, stored
 
 // explainPrivateFailure returns the error of a private submission, or a better one if the peer lacks the route.
 func (connection *connection) explainPrivateFailure(ctx context.Context, err error) error {
-	var (
-		refused     *RefusedError
-		unavailable *UnavailableError
-	)
-	lacksRoute := errors.As(err, &refused) && (refused.Status == http.StatusNotFound || refused.Status == http.StatusMethodNotAllowed)
-	if errors.As(err, &unavailable) {
+	refused := refusalOf(err)
+	lacksRoute := refused.Status == http.StatusNotFound || refused.Status == http.StatusMethodNotAllowed
+	if _, ok := errors.AsType[*UnavailableError](err); ok {
 		// The refusal is lost when an old peer closes the connection during a large body.
 		asked := connection.call(ctx, request{method: http.MethodGet, path: privateRoute}, &struct{}{})
-		lacksRoute = errors.As(asked, &refused) && refused.Status == http.StatusNotFound
+		refused = refusalOf(asked)
+		lacksRoute = refused.Status == http.StatusNotFound
 	}
 	if !lacksRoute {
 		return err

@@ -131,7 +131,7 @@ func (transaction *Transaction) Open(ctx context.Context) (io.ReadCloser, error)
 	err := connection.retry(ctx, patience, func() (err error) {
 		get := request{method: http.MethodGet, path: "/v1/transactions/" + transaction.ID + "/body", wait: bodyWait}
 		reader.body, err = connection.send(ctx, get)
-		if refused = nil; errors.As(err, &refused) && refused.Status == http.StatusNotFound {
+		if refused, _ = errors.AsType[*RefusedError](err); refused != nil && refused.Status == http.StatusNotFound {
 			// Another peer than the one that delivered the transaction may not have it yet.
 			return &UnavailableError{Reason: refused.Reason}
 		}

@@ -25,8 +25,8 @@ func isUnfit(err error) bool {
 		return refused.field == "register" ||
 			refused.field == "" && aboutRegister.MatchString(refused.Reason) && !strings.Contains(refused.Reason, "cursor '")
 	}
-	var untrusted *CertificateError
-	return errors.As(err, &untrusted)
+	_, isUntrusted := errors.AsType[*CertificateError](err)
+	return isUntrusted
 }
 
 // refusalRound counts the peers that a request has tried since one was unfit. Its methods return whether to give up.

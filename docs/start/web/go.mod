@@ -1,6 +1,6 @@
 module web
 
-go 1.24
+go 1.27
 
 require sorcha.org/peer v0.0.0
 
