@@ -233,7 +233,7 @@ export class Connection {
   async retry<T>(patience: Patience, attempt: () => Promise<T>): Promise<T> {
     const { patienceMs, signal, canRepeat, needsThisPeer } = patience;
     let unfit: UnfitPeers | undefined;
-    for (const untilMs = performance.now() + patienceMs; ; ) {
+    for (const untilMs = performance.now() + patienceMs; ;) {
       signal?.throwIfAborted();
       const { afterMove } = this;
       if (afterMove && this.#hasMoved) {

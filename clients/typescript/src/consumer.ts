@@ -89,7 +89,7 @@ export class Consumer {
     const { signal } = options;
     const measureLeftMs = () => take.untilMs - performance.now();
     const canRepeat = () => !connection.isStandby || measureLeftMs() > 0;
-    for (let conflictSinceMs = 0; !signal?.aborted; ) {
+    for (let conflictSinceMs = 0; !signal?.aborted;) {
       // Even a short fetch must find the peer that serves its cursor.
       const patienceMs = Math.max(measureLeftMs(), connection.endpoint.tls ? FAILOVER_PERIOD_MS : 0);
       try {

@@ -35,11 +35,10 @@ export class Keeper {
   }
 
   async #sleep(durationMs: number): Promise<void> {
-    let timer: NodeJS.Timeout | undefined;
-    await new Promise<void>((resolve) => {
-      this.wake = resolve;
-      timer = durationMs < Infinity ? setTimeout(resolve, durationMs).unref() : undefined;
-    });
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.wake = resolve;
+    const timer = durationMs < Infinity ? setTimeout(resolve, durationMs).unref() : undefined;
+    await promise;
     clearTimeout(timer);
   }
 }

@@ -13,7 +13,7 @@ import { type BatchesOptions, checkOptions } from "./options.js";
 import { Pool } from "./pool.js";
 import { prune } from "./prune.js";
 import type { Receipt } from "./receipt.js";
-import { LinkedController, withEitherSignal } from "./signals.js";
+import { combineSignals, LinkedController } from "./signals.js";
 import { type AckOptions, type SubmitOptions, submit, toDraft } from "./submission.js";
 import { type Submission, type SubmissionResult, submitMany } from "./submit-many.js";
 import { readRuns, restartable } from "./subscription.js";
@@ -28,7 +28,7 @@ export class Peer {
   readonly #pool: Pool;
   /** Apart from the submissions, because these connections follow a cursor to the peer that serves it. */
   readonly #cursorPool: Pool;
-  #stop = new LinkedController();
+  #stop = new AbortController();
   #graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
 
   constructor(address = DEFAULT_ADDRESS, options: PeerOptions = {}) {
@@ -56,7 +56,7 @@ export class Peer {
    */
   shutdown(): void {
     this.#stop.abort(new Unavailable("the client was shut down", 0));
-    this.#stop = new LinkedController();
+    this.#stop = new AbortController();
     this.#graceEnded = new LinkedController([this.#stop.signal], SHUTDOWN_GRACE_MS);
     this.close();
   }
@@ -110,9 +110,8 @@ export class Peer {
   /** Takes one batch, which is empty if nothing comes in time. Call `ack` or `fail` on its transactions, and close it. */
   async fetch(cursor: string, options: FetchOptions = {}): Promise<FetchedBatch> {
     checkOptions("fetch", options);
-    return withEitherSignal(this.#stop.signal, options.signal, (signal) =>
-      fetchBatch(this.#cursorPool, cursor, { ...options, signal }),
-    );
+    const signal = combineSignals(this.#stop.signal, options.signal);
+    return fetchBatch(this.#cursorPool, cursor, { ...options, signal });
   }
 
   /** The lag and the failures of a cursor. */
@@ -196,8 +195,7 @@ export class Peer {
     options: Options,
     work: (connection: Connection, options: Options) => Promise<T>,
   ): Promise<T> {
-    return withEitherSignal(this.#graceEnded.signal, options.signal, (signal) =>
-      pool.use((connection) => work(connection, { ...options, signal })),
-    );
+    const signal = combineSignals(this.#graceEnded.signal, options.signal);
+    return pool.use((connection) => work(connection, { ...options, signal }));
   }
 }

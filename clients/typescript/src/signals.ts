@@ -1,6 +1,5 @@
-/** Combines and delays abort signals. `AbortSignal.any` is missing or leaks memory in some versions of Node.js 20. */
+/** Combines and delays abort signals. */
 
-import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 
 /** A controller that also aborts `delayMs` after any of its sources. Call `release` when it is no longer needed. */
@@ -9,7 +8,6 @@ export class LinkedController extends AbortController {
 
   constructor(sources: (AbortSignal | undefined)[] = [], delayMs = 0) {
     super();
-    setMaxListeners(0, this.signal);
     for (const source of sources.filter((each) => !!each)) {
       const abort = () => this.abort(source.reason);
       const listener = delayMs ? () => setTimeout(abort, delayMs).unref() : abort;
@@ -28,18 +26,9 @@ export class LinkedController extends AbortController {
   }
 }
 
-/** Runs `work` with a signal that follows both given ones. */
-export async function withEitherSignal<T>(
-  first: AbortSignal,
-  second: AbortSignal | undefined,
-  work: (signal: AbortSignal) => Promise<T>,
-): Promise<T> {
-  const linked = second && new LinkedController([first, second]);
-  try {
-    return await work(linked?.signal ?? first);
-  } finally {
-    linked?.release();
-  }
+/** A signal that aborts when either given one does. */
+export function combineSignals(first: AbortSignal, second: AbortSignal | undefined): AbortSignal {
+  return second ? AbortSignal.any([first, second]) : first;
 }
 
 /** Resolves after the time, or as soon as the signal aborts. */

@@ -6,7 +6,7 @@ import { BACKOFF_MS, CursorClient, type SubscribeOptions } from "./cursor-client
 import type { Endpoint } from "./endpoint.js";
 import { reportEvent, warnOfFailure } from "./events.js";
 import type { Lease } from "./lease.js";
-import { LinkedController, pause } from "./signals.js";
+import { combineSignals, pause } from "./signals.js";
 import { Batch, type Delivery, Transaction } from "./transaction.js";
 
 const LOOP_LEASE_MS = 60_000;
@@ -20,23 +20,21 @@ export async function* readRuns(
   options: SubscribeOptions,
   { size, runMax, closed }: { size: number; runMax: number; closed: AbortSignal },
 ): Items<Batch> {
-  const stop = new LinkedController([options.signal, closed]);
   const { leaseMs = LOOP_LEASE_MS } = options;
-  const terms = { ...options, leaseMs, signal: stop.signal };
+  const terms = { ...options, leaseMs, signal: combineSignals(closed, options.signal) };
   const consumer = new Consumer(new CursorClient(new Connection(endpoint), cursor, terms));
   try {
     for (let lease = await consumer.take(size); lease; lease = await consumer.take(size)) {
       yield* splitIntoRuns(lease, terms, runMax);
     }
   } finally {
-    stop.release();
     await consumer.close();
   }
 }
 
 async function* splitIntoRuns(lease: Lease, options: SubscribeOptions, runMax: number): Items<Batch> {
   const { events, results } = lease;
-  for (let next = 0; next < events.length && lease.mayBegin(next) && !options.signal?.aborted; ) {
+  for (let next = 0; next < events.length && lease.mayBegin(next) && !options.signal?.aborted;) {
     const delivery: Delivery = { ...lease.delivery, onces: [] };
     const run: Transaction[] = [];
     let event = events[next];

@@ -2,16 +2,16 @@
 // An application of the chaos run. src/applications/protocol.rs describes its input and its output.
 
 import { createInterface } from "node:readline";
+import { DatabaseSync } from "node:sqlite";
 import { setTimeout } from "node:timers/promises";
 import { CertificateError, Peer, Pending, Refused, Unavailable } from "sorcha";
-import { open } from "./worker-sqlite.mjs";
 
 const REPORT_INTERVAL_MS = 500;
 const RESTART_PAUSE_MS = 2_000;
 
 const settings = JSON.parse(process.env.SETTINGS ?? "");
 const peer = Peer.fromEnv();
-const database = await open(settings.database);
+const database = new DatabaseSync(settings.database);
 let reportedRows = settings.reported_rows;
 
 /** @param {string} event */

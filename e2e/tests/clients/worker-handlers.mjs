@@ -1,7 +1,7 @@
 // The jobs for `consume`, `fetch`, `submitMany`, cursors, `shutdown` and `close`. Each export is a job.
 import { existsSync, readFileSync, rmSync } from "node:fs";
+import { DatabaseSync } from "node:sqlite";
 import { setTimeout as sleep } from "node:timers/promises";
-import { open } from "./worker-sqlite.mjs";
 
 const toMs = (seconds) => (seconds === undefined ? undefined : Math.round(1000 * seconds));
 
@@ -12,7 +12,7 @@ async function awaitFile(file) {
 async function openDatabase({ database, concurrency }) {
   if (!database) return undefined;
   if (!database.startsWith("postgres:")) {
-    const sqlite = await open(database);
+    const sqlite = new DatabaseSync(database);
     sqlite.exec("PRAGMA busy_timeout = 60000; CREATE TABLE IF NOT EXISTS handled (event TEXT)");
     return sqlite;
   }

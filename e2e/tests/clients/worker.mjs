@@ -1,12 +1,12 @@
 // Does what worker.py does.
 import { createReadStream, createWriteStream, existsSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
+import { DatabaseSync } from "node:sqlite";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Peer, Pending, Refused, Unavailable } from "sorcha";
 import * as handlerJobs from "./worker-handlers.mjs";
-import { open } from "./worker-sqlite.mjs";
 
 async function submit({ receipt, wait, patience, ...options }, file) {
   if (wait !== undefined) options.waitMs = 1000 * wait;
@@ -214,7 +214,7 @@ if (job in handlerJobs) {
 } else if (job === "again") {
   await again(first, second);
 } else if (job === "bill") {
-  const database = second.startsWith("postgres:") ? new (await import("pg")).default.Client(second) : await open(second);
+  const database = second.startsWith("postgres:") ? new (await import("pg")).default.Client(second) : new DatabaseSync(second);
   await database.connect?.();
   for (const way of first.split(",")) {
     await bill(way, database).catch((error) => (error === "declined" ? bill(way, database) : Promise.reject(error)));
@@ -228,7 +228,7 @@ if (job in handlerJobs) {
 } else if (second.startsWith("postgres:")) {
   await consumeIntoPostgres(first, second);
 } else {
-  const database = await open(second);
+  const database = new DatabaseSync(second);
   database.exec("PRAGMA busy_timeout = 60000");
   database.exec("CREATE TABLE IF NOT EXISTS handled (event TEXT)");
   const insert = database.prepare("INSERT INTO handled VALUES (?)");

@@ -1,1 +1,0 @@
-../../tests/clients/worker-sqlite.mjs
