@@ -6,6 +6,7 @@ import threading
 import unittest
 
 from sorcha import Peer, Refused
+from sorcha.callbacks import check_callback
 
 
 class UncertainThenRefusing(http.server.BaseHTTPRequestHandler):
@@ -30,3 +31,11 @@ class SubmitTest(unittest.TestCase):
         with Peer(f"127.0.0.1:{server.server_port}") as peer, self.assertRaises(Refused) as raised:
             peer.submit("x", "orders", key="1001")
         self.assertEqual(raised.exception.status, 422)
+
+
+class CallbackTest(unittest.TestCase):
+    def test_a_handler_may_name_a_type_that_only_the_type_checker_imports(self):
+        def handler(order: Transaction):  # noqa: F821
+            pass
+
+        check_callback("handler", handler, ("transaction",), is_async=False)

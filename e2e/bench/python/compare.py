@@ -4,8 +4,6 @@ Starts one server of each system on loopback. Prints each round on standard erro
 output. Needs the packages of requirements.txt, and uses the Sorcha library of this checkout.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -184,7 +184,7 @@ async def many(peer: AnyPeer, text: str, path: str) -> None:
 
 async def cursor(peer: AnyPeer, name: str, to: str) -> None:
     if to != "-":
-        target = datetime.datetime.fromtimestamp(int(to) / 1000, datetime.timezone.utc) if to.isdigit() else to
+        target = datetime.datetime.fromtimestamp(int(to) / 1000, datetime.UTC) if to.isdigit() else to
         await resolve(peer.move_cursor(name, target))
     info = await resolve(peer.cursor(name))
     say(json.dumps({"behind": info.behind, "parked": info.parked, "retrying": info.retrying, "stuck": bool(info.stuck)}))

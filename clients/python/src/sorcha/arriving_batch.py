@@ -1,7 +1,5 @@
 """Extends the leases of a consumer while a batch arrives, which on a slow line can take longer than a lease."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import re

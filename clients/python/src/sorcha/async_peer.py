@@ -1,16 +1,14 @@
 """The client for asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import datetime
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
+from typing import Any, Self
 
 from sorcha.client import Client
 from sorcha.consume import WorkerGroup
-from sorcha.consumer import NOT_GIVEN, Options, Selection
+from sorcha.consumer import NOT_GIVEN, Names, Options, Selection
 from sorcha.cursor import CursorInfo, move_cursor, read_cursor
 from sorcha.duration import Duration, to_seconds
 from sorcha.endpoint import Settings
@@ -44,7 +42,7 @@ class AsyncPeer(Client):
         """As it was given."""
         return self._pool.endpoint.settings.address
 
-    async def __aenter__(self) -> AsyncPeer:
+    async def __aenter__(self) -> Self:
         self._is_closed = False
         return self
 
@@ -124,9 +122,9 @@ class AsyncPeer(Client):
     async def consume(
         self,
         cursor: str,
-        register: str | Iterable[str] = NOT_GIVEN,
+        register: Names = NOT_GIVEN,
         *,
-        register_patterns: str | Iterable[str] = NOT_GIVEN,
+        register_patterns: Names = NOT_GIVEN,
         handler: Callable[[Transaction], object] | Callable[[Transaction, Any], object],
         concurrency: int = 1,
         database: object = None,
@@ -161,9 +159,9 @@ class AsyncPeer(Client):
     def fetch(
         self,
         cursor: str,
-        register: str | Iterable[str] = NOT_GIVEN,
+        register: Names = NOT_GIVEN,
         *,
-        register_patterns: str | Iterable[str] = NOT_GIVEN,
+        register_patterns: Names = NOT_GIVEN,
         size: int = 100,
         timeout: Duration = 5,
         park_after: int = 0,

@@ -1,7 +1,5 @@
 """The size of a worker's batches at a peer before 0.4.0, which gives as many transactions as it is asked for."""
 
-from __future__ import annotations
-
 import time
 
 from sorcha.work_queue import WorkQueue

@@ -1,11 +1,9 @@
 """The body of a transaction as a stream that cannot end early unnoticed."""
 
-from __future__ import annotations
-
 import http.client
 import io
 import types
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Buffer
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
@@ -65,7 +63,7 @@ class BodySource(NamedTuple):
             raise
 
 
-async def read_parts(channel: Channel, size: int) -> AsyncGenerator[bytes, None]:
+async def read_parts(channel: Channel, size: int) -> AsyncGenerator[bytes]:
     """Yields a body of `size` bytes, and closes the channel."""
     received = 0
     try:
@@ -89,10 +87,12 @@ class BlockingAnswer(http.client.HTTPResponse):
         super().__init__(head)
         self.begin()
 
-    def readinto(self, buffer: Any) -> int:  # noqa: ANN401 (`Buffer` needs Python 3.12)
+    def readinto(self, buffer: Buffer) -> int:
         part = self._rest or memoryview(run_blocking(self._channel.read_part()))
-        count = min(len(part), len(buffer))
-        buffer[:count], self._rest = part[:count], part[count:]
+        target = memoryview(buffer).cast("B")
+        count = min(len(part), len(target))
+        target[:count] = part[:count]
+        self._rest = part[count:]
         return count
 
     def close(self) -> None:
@@ -111,13 +111,13 @@ class _CountingReader(io.RawIOBase):
     def readable(self) -> bool:
         return True
 
-    def readinto(self, buffer: Any) -> int:  # noqa: ANN401 (`Buffer` needs Python 3.12)
+    def readinto(self, buffer: Buffer) -> int:
         try:
             count = self._answer.readinto(buffer)
         except (http.client.IncompleteRead, OSError) as error:
             raise Incomplete(self._received, self._size) from error
         self._received += count
-        if count == 0 and len(buffer) > 0 and self._received != self._size:
+        if count == 0 and memoryview(buffer).nbytes > 0 and self._received != self._size:
             raise Incomplete(self._received, self._size)
         return count
 

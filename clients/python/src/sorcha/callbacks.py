@@ -1,7 +1,6 @@
 """Makes sure that a function of the program has really run before its event is acknowledged."""
 
-from __future__ import annotations
-
+import annotationlib
 import inspect
 from collections.abc import Callable
 from typing import Any
@@ -27,8 +26,9 @@ def check_callback(name: str, function: object, parameters: tuple[str, ...], is_
 def find_call_problem(function: Callable[..., object], parameters: tuple[str, ...]) -> str | None:
     """Why the function cannot be called with these arguments, as far as its signature shows that."""
     try:
-        signature = inspect.signature(function, follow_wrapped=False)
-    except (TypeError, ValueError):
+        # An annotation may name a type that only the type checker imports.
+        signature = inspect.signature(function, follow_wrapped=False, annotation_format=annotationlib.Format.FORWARDREF)
+    except TypeError, ValueError:
         # Some built-in functions have no signature.
         return None
     try:

@@ -1,7 +1,5 @@
 """HTTP/1.1 on one stream. `http.client` cannot be used with asyncio, and its waits cannot be cancelled."""
 
-from __future__ import annotations
-
 import re
 import ssl
 import time
@@ -102,7 +100,7 @@ class Channel:
                     part = part[count:]
                     self._progress.unanswered_bytes += count
                     self._progress.check(self._stream.get_socket())
-        except (ConnectionError, ssl.SSLEOFError):
+        except ConnectionError, ssl.SSLEOFError:
             # The peer may refuse before it has read the whole body.
             self._keeps_alive = False
         self._buffer = await self._receive()

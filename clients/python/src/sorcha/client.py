@@ -1,15 +1,11 @@
 """What `Peer` and `AsyncPeer` have in common: their settings and their connections."""
 
-from __future__ import annotations
-
 import os
-from typing import TypeVar
+from typing import Self
 
 from sorcha.endpoint import DEFAULT_ADDRESS, Settings
 from sorcha.errors import Closed
 from sorcha.pool import Pool
-
-SomeClient = TypeVar("SomeClient", bound="Client")
 
 
 class Client:
@@ -30,7 +26,7 @@ class Client:
         self._configure(Settings(address, token, token_file, ca, ca_file))
 
     @classmethod
-    def from_env(cls: type[SomeClient]) -> SomeClient:
+    def from_env(cls) -> Self:
         """The peer that SORCHA_API, SORCHA_TOKEN, SORCHA_TOKEN_FILE, SORCHA_CA and SORCHA_CA_FILE describe."""
         return cls(
             os.environ.get("SORCHA_API") or DEFAULT_ADDRESS,

@@ -1,7 +1,5 @@
 """Requests to one peer at a time: a socket that is kept, the errors of an attempt, and retries."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math
@@ -16,7 +14,7 @@ from sorcha.endpoint import Endpoint
 from sorcha.errors import CertificateError, Closed, Refused, Unavailable, WrongPort
 from sorcha.probe import SEARCH_INTERVAL, Prober
 from sorcha.route import Rejection, Route, is_unfit
-from sorcha.runtime import Result, Runtime, Stop, pause
+from sorcha.runtime import Runtime, Stop, pause
 
 # Seconds. clients/README.md explains these times, which are the same in all client libraries.
 # How long a peer may be silent beyond the time for which it was asked to wait.
@@ -141,7 +139,9 @@ class Connection:
             return Refused(status, reason, problem.get("field"))
         return Unavailable(reason, retry_after)
 
-    async def retry(self, patience: float, attempt: Callable[[], Awaitable[Result]], stays: bool = False) -> Result:
+    async def retry[Result](
+        self, patience: float, attempt: Callable[[], Awaitable[Result]], stays: bool = False
+    ) -> Result:
         """Repeats an attempt while its error is temporary, for at most `patience` seconds.
 
         It leaves a peer that is unfit or alone, unless the request `stays` because it concerns a batch of that peer.

@@ -1,7 +1,5 @@
 """`consume`: runs the program's handler for each transaction, and turns its outcome into a result."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

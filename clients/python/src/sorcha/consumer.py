@@ -1,7 +1,5 @@
 """The requests of one consumer of a cursor: it takes batches, extends their leases, and reports their results."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import math
@@ -33,17 +31,15 @@ _NO_PATTERNS = "this peer is older than 0.4.0 and has no register patterns: upgr
 _NO_RESULTS = "this peer is older than 0.3.0, and repeats what follows an unacknowledged transaction: upgrade the peer"
 
 
-class _NotGiven(tuple[str, ...]):
-    """Python has only one empty tuple, so `()` as a default could not be told from a program's empty tuple."""
-
-
-NOT_GIVEN: tuple[str, ...] = _NotGiven()
+NOT_GIVEN = sentinel("NOT_GIVEN")
+#: One name or pattern, or several.
+type Names = str | Iterable[str] | NOT_GIVEN
 
 
 class Selection:
     """The registers to read, by name and by pattern. Without either, all are read."""
 
-    def __init__(self, register: str | Iterable[str], register_patterns: str | Iterable[str]) -> None:
+    def __init__(self, register: Names, register_patterns: Names) -> None:
         self.registers = _list_values("the register", register)
         self.patterns = _list_values("register_patterns", register_patterns)
         is_given = register is not NOT_GIVEN or register_patterns is not NOT_GIVEN
@@ -79,7 +75,9 @@ class Options:
         self.on_erasure = on_erasure
 
 
-def _list_values(argument: str, values: str | Iterable[str]) -> list[str]:
+def _list_values(argument: str, values: Names) -> list[str]:
+    if values is NOT_GIVEN:
+        return []
     if values is None:
         raise TypeError(f"{argument} is None: name one, or leave the argument out")
     # A set has another order in each process, which peers before 0.3.0 take for another filter.
@@ -150,7 +148,7 @@ class Consumer:
             self.connection.stop = self.stop.for_cleanup()
             try:
                 await self._request(0, patience, 0)
-            except (Refused, CertificateError):
+            except Refused, CertificateError:
                 # The next take finds a fit peer, or raises this error.
                 self.finished.pop(0).note_loss()
 
@@ -224,7 +222,7 @@ class Consumer:
             await self._send_reasons(lease)
         try:
             answer = await connection.retry(patience, lambda: self._attempt(lease, size, wait), stays=size == 0)
-        except (KeyboardInterrupt, SystemExit, Closed):
+        except KeyboardInterrupt, SystemExit, Closed:
             if lease is not None and size and not connection.route.failing_since:
                 # The peer has probably got the results, and will refuse them the second time.
                 lease.is_loss_reported = True

@@ -1,7 +1,5 @@
 """Reads and moves a cursor."""
 
-from __future__ import annotations
-
 import datetime
 from dataclasses import dataclass
 from typing import Any
@@ -54,8 +52,8 @@ async def read_cursor(pool: Pool, name: str, patience: Duration) -> CursorInfo:
 async def move_cursor(pool: Pool, name: str, to: str | datetime.datetime, patience: Duration) -> CursorInfo:
     if isinstance(to, datetime.datetime):
         if to.utcoffset() is None:
-            raise ValueError(f"the time {to} has no time zone: give it one, such as tzinfo=datetime.timezone.utc")
-        to = to.astimezone(datetime.timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+            raise ValueError(f"the time {to} has no time zone: give it one, such as tzinfo=datetime.UTC")
+        to = to.astimezone(datetime.UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     if not isinstance(to, str):
         raise TypeError(f"a cursor cannot move to {to!r}: give 'earliest', 'latest' or a datetime")
     try:

@@ -1,7 +1,5 @@
 """The connections and database transactions that the library manages itself, for `consume` and `prune`."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -1,7 +1,5 @@
 """What the transactions of one batch share: where their bodies are, and what the program has said about them."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The background work of `consume`: keeps the handlers supplied with batches, and the peer with their results."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import time

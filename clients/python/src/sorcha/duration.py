@@ -1,12 +1,10 @@
 """The lengths of time that a program gives as arguments."""
 
-from __future__ import annotations
-
 import datetime
 import string
 
 #: A number counts seconds. A text, which may come from an environment variable, can have a unit: "30s".
-Duration = float | datetime.timedelta | str
+type Duration = float | datetime.timedelta | str
 
 _UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
@@ -23,7 +21,7 @@ def _parse_seconds(text: str) -> float:
     unit = plain[len(number) :] or "s"
     try:
         return float(number) * _UNIT_SECONDS[unit]
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         advice = "give seconds, a timedelta, or a number with one of the units ms, s, m, h and d"
         raise ValueError(f"{text!r} is no duration: {advice}") from None
 

@@ -1,7 +1,5 @@
 """Where the peers are, how they are verified, and the application's token."""
 
-from __future__ import annotations
-
 import collections
 import logging
 import os

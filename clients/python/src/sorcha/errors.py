@@ -1,7 +1,5 @@
 """The errors of requests to a peer."""
 
-from __future__ import annotations
-
 
 class Refused(Exception):
     """The peer refuses the request, and would again. `status` is that of HTTP, and `field` names the value at fault."""

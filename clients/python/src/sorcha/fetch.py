@@ -1,7 +1,5 @@
 """`fetch`: one batch, whose transactions the program acknowledges or fails one by one."""
 
-from __future__ import annotations
-
 import itertools
 import time
 import weakref

@@ -3,8 +3,6 @@
 A framework is recognised by the modules of its classes, so the library imports only what the program has imported.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 from collections.abc import Iterator

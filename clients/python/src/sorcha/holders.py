@@ -1,7 +1,5 @@
 """Waits for the holders of stored transactions by their ids, so that no body is sent again."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """Extends the lease of one batch in the background while the program's own code has the control."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

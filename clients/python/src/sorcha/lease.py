@@ -1,7 +1,5 @@
 """A batch that a consumer holds: the result of each event, and how the peer is told."""
 
-from __future__ import annotations
-
 import logging
 import math
 import re

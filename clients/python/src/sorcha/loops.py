@@ -1,7 +1,5 @@
 """The loops of `subscribe` and `batches`, in which asking for more acknowledges what came before."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import math
@@ -74,7 +72,7 @@ class RunReader:
         #: The last loop was left at a transaction that the program has neither acknowledged nor failed.
         self._will_repeat = False
 
-    def read(self) -> Generator[Batch, None, None]:
+    def read(self) -> Generator[Batch]:
         """Yields runs of at most `run_max` transactions until `stop` is set."""
         if self._will_repeat:
             # Python does not say whether an exception has ended a loop. Even after `islice` or `next` has ended one,
@@ -95,7 +93,7 @@ class RunReader:
             consumer.connection.close()
 
 
-def _read_batch(pool: Pool, consumer: Consumer, lease: Lease, run_max: int) -> Generator[Batch, None, None]:
+def _read_batch(pool: Pool, consumer: Consumer, lease: Lease, run_max: int) -> Generator[Batch]:
     options, events, begin = consumer.options, lease.events, 0
     source, delivery = BodySource(pool, consumer.connection.route.host), None
     keeper = LeaseKeeper(consumer, lease)

@@ -1,7 +1,5 @@
 """The events of a batch that are not transactions: gaps and erasures."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Keeps the records of one call of `once` in step with what the program has really processed."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 from collections.abc import Iterator, Sequence

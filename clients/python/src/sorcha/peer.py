@@ -1,18 +1,16 @@
 """The blocking client."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import datetime
 import threading
 import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from typing import Any
+from typing import Any, Self
 
 from sorcha.client import Client
 from sorcha.consume import WorkerGroup
-from sorcha.consumer import NOT_GIVEN, Options, Selection
+from sorcha.consumer import NOT_GIVEN, Names, Options, Selection
 from sorcha.cursor import CursorInfo, move_cursor, read_cursor
 from sorcha.duration import Duration, to_seconds
 from sorcha.endpoint import DEFAULT_ADDRESS, Settings
@@ -64,7 +62,7 @@ class Peer(Client):
         vars(self).update(state)
         self._configure(self._settings)
 
-    def __enter__(self) -> Peer:
+    def __enter__(self) -> Self:
         self._is_closed = False
         return self
 
@@ -150,9 +148,9 @@ class Peer(Client):
     def consume(
         self,
         cursor: str,
-        register: str | Iterable[str] = NOT_GIVEN,
+        register: Names = NOT_GIVEN,
         *,
-        register_patterns: str | Iterable[str] = NOT_GIVEN,
+        register_patterns: Names = NOT_GIVEN,
         handler: Callable[[Transaction], object] | Callable[[Transaction, Any], object],
         concurrency: int = 1,
         database: object = None,
@@ -187,9 +185,9 @@ class Peer(Client):
     def fetch(
         self,
         cursor: str,
-        register: str | Iterable[str] = NOT_GIVEN,
+        register: Names = NOT_GIVEN,
         *,
-        register_patterns: str | Iterable[str] = NOT_GIVEN,
+        register_patterns: Names = NOT_GIVEN,
         size: int = 100,
         timeout: Duration = 5,
         park_after: int = 0,
@@ -229,11 +227,11 @@ class Peer(Client):
     def subscribe(
         self,
         cursor: str,
-        register: str | Iterable[str] = NOT_GIVEN,
+        register: Names = NOT_GIVEN,
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         *,
-        register_patterns: str | Iterable[str] = NOT_GIVEN,
+        register_patterns: Names = NOT_GIVEN,
         lease: Duration = 60,
         work_max: Duration = 3600,
         park_after: int = 0,
@@ -251,7 +249,7 @@ class Peer(Client):
         stop = Stop(self._pool.consumer_stop)
         reader = RunReader(self._pool, options, 1, stop)
 
-        def read() -> Generator[Transaction, None, None]:
+        def read() -> Generator[Transaction]:
             with contextlib.closing(reader.read()) as runs:
                 for run in runs:
                     yield run[0]
@@ -261,11 +259,11 @@ class Peer(Client):
     def batches(
         self,
         cursor: str,
-        register: str | Iterable[str] = NOT_GIVEN,
+        register: Names = NOT_GIVEN,
         start: str = "earliest",
         on_missed: Callable[[Gap], object] | None = None,
         *,
-        register_patterns: str | Iterable[str] = NOT_GIVEN,
+        register_patterns: Names = NOT_GIVEN,
         lease: Duration = 60,
         size: int = 1000,
         work_max: Duration = 3600,

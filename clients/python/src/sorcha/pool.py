@@ -1,7 +1,5 @@
 """The connections of a client. They are kept between calls, because a TLS handshake takes longer than a submission."""
 
-from __future__ import annotations
-
 import collections
 import os
 import time

@@ -1,7 +1,5 @@
 """Looks for a linked peer while the peer in use is alone, which means that it reaches no other serving peer."""
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import math

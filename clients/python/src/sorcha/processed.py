@@ -3,8 +3,6 @@
 The tables are the same in all client libraries; clients/README.md describes them.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 from collections.abc import Iterable, Sequence

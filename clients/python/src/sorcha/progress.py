@@ -4,8 +4,6 @@ Reads and writes say little about a slow line: a write ends when a buffer has th
 TLS record and for each lost packet. The counters of the kernel show every packet that arrives.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import socket

@@ -1,7 +1,5 @@
 """Deletes the old records of a cursor from the tables of `once`."""
 
-from __future__ import annotations
-
 import time
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Sends submissions until a peer has them, alone or in shared requests, and waits for their holders."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import math

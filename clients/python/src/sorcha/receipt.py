@@ -1,7 +1,5 @@
 """What the peer answers to a submission."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

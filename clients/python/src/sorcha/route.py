@@ -1,7 +1,5 @@
 """Decides where a connection makes its next attempt after a failure, and after what pause."""
 
-from __future__ import annotations
-
 import random
 import re
 import time

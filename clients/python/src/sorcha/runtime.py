@@ -4,8 +4,6 @@ All other code is written once, as coroutines that await only a `Runtime`. The b
 suspending, so `run_blocking` completes such a coroutine without an event loop.
 """
 
-from __future__ import annotations
-
 import math
 import socket
 import ssl
@@ -13,7 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from sorcha.errors import Closed
 
@@ -21,8 +19,6 @@ from sorcha.errors import Closed
 TICK = 0.1
 # Seconds after which a consumer that has stopped gives up reporting to a silent peer. Guess.
 CLEANUP_TIMEOUT = 3.0
-
-Result = TypeVar("Result")
 
 
 class Stop:
@@ -120,7 +116,7 @@ async def pause(runtime: Runtime, seconds: float, stop: Stop) -> None:
     raise Closed
 
 
-def run_blocking(work: Coroutine[Any, Any, Result]) -> Result:
+def run_blocking[Result](work: Coroutine[Any, Any, Result]) -> Result:
     """Completes a coroutine that awaits only the blocking runtime."""
     try:
         work.send(None)

@@ -1,7 +1,5 @@
 """The runtime of `AsyncPeer`: transports and tasks of the running event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

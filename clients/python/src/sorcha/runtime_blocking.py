@@ -1,7 +1,5 @@
 """The runtime of `Peer`: blocking sockets and threads. None of these coroutines ever suspends."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import os
@@ -88,7 +86,7 @@ def _begin_connecting(attempt: socket.socket, address: tuple[Any, ...]) -> socke
     attempt.setblocking(False)
     try:
         attempt.connect(address)
-    except (BlockingIOError, InterruptedError):
+    except BlockingIOError, InterruptedError:
         pass
     except BaseException:
         attempt.close()
@@ -142,23 +140,15 @@ class _ThreadTask:
     is_detached = False
 
     def __init__(self, name: str, work: Coroutine[Any, Any, None]) -> None:
-        # `Thread.join` takes a running thread for ended after a KeyboardInterrupt, before Python 3.13.
-        self._ended = threading.Event()
         context = contextvars.copy_context()
-        self._thread = threading.Thread(target=context.run, args=(self._run, work), name=name, daemon=True)
+        self._thread = threading.Thread(target=run_blocking, args=(work,), name=name, daemon=True, context=context)
         self._thread.start()
-
-    def _run(self, work: Coroutine[Any, Any, None]) -> None:
-        try:
-            run_blocking(work)
-        finally:
-            self._ended.set()
 
     async def join(self) -> None:
         # The garbage collector may call this in the thread itself, or at the exit of Python, when no thread runs.
         if self._thread is not threading.current_thread() and not sys.is_finalizing():
-            while self._thread.is_alive() and not self._ended.wait(TICK):
-                pass
+            while self._thread.is_alive():
+                self._thread.join(TICK)
 
     def cancel(self) -> None:
         """A thread cannot be interrupted. As a daemon, it does not keep the program from ending."""

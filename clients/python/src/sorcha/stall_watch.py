@@ -1,7 +1,5 @@
 """Warns when the program has stood still for so long that a lease has expired."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable
 

@@ -1,7 +1,5 @@
 """Runs SQL through a database driver, which may be blocking (PEP 249) or asynchronous."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol

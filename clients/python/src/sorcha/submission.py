@@ -1,7 +1,5 @@
 """What a program submits: checks it, and encodes it so that it can be sent again."""
 
-from __future__ import annotations
-
 import binascii
 import contextlib
 import functools
@@ -12,7 +10,7 @@ import re
 import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, BinaryIO, TextIO
+from typing import Any, BinaryIO, TextIO, cast
 from urllib.parse import quote_plus
 
 from sorcha.channel import PART_BYTES
@@ -25,8 +23,8 @@ SHARED_BODY_BYTES_MAX = 64 * 1024
 # RFC 9110, section 5.6.2.
 _TOKEN = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
-Content = bytes | bytearray | memoryview | str | BinaryIO | TextIO
-Key = str | int | uuid.UUID
+type Content = bytes | bytearray | memoryview | str | BinaryIO | TextIO
+type Key = str | int | uuid.UUID
 
 _quote_register = functools.lru_cache(maxsize=256)(quote_plus)
 _encode_json = json.JSONEncoder(separators=(",", ":")).encode
@@ -139,15 +137,14 @@ class Upload:
         if content is None or content is not self._file:
             accepted = "bytes, a bytearray, a memoryview, a str or an open file; for JSON, use json.dumps"
             raise TypeError(f"the body is of the type {type(content).__name__}: submit {accepted}")
-        file: BinaryIO = self._file
-        return file
+        return cast(BinaryIO, content)
 
     def _open(self, file: Any) -> object:  # noqa: ANN401
         """Returns a large binary file that can be sent again, and the content of any other."""
         try:
             self._begin = file.tell()
             file.seek(self._begin)
-        except (OSError, AttributeError):
+        except OSError, AttributeError:
             # A pipe.
             return file.read()
         self._file, first = file, file.read(1)

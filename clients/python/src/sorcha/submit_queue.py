@@ -1,7 +1,5 @@
 """Keeps concurrent calls of `AsyncPeer.submit` in order, and lets them share requests."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import itertools

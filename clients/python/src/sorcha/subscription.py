@@ -1,23 +1,19 @@
 """The iterator of a subscription, which notices when a loop over it is left."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 from collections.abc import Callable, Generator, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from sorcha.runtime import Stop
 
-Item = TypeVar("Item")
 
-
-class Subscription(Generator[Item, None, None]):
+class Subscription[Item](Generator[Item]):
     """A plain generator would take the start of a second loop as the request for the next item, and acknowledge the
     item at which the first loop has failed. Here a loop that is left ends its consumer, and the next one starts anew.
     """
 
-    def __init__(self, start: Callable[[], Generator[Item, None, None]], stop: Stop) -> None:
+    def __init__(self, start: Callable[[], Generator[Item]], stop: Stop) -> None:
         self._stop = stop
         self._start, self._items, self._is_closed = start, start(), False
         #: Stands for the loop that got the last item; `None` if `next` got it.
@@ -51,7 +47,7 @@ class Subscription(Generator[Item, None, None]):
             self._items, self._loop = self._start(), None
 
 
-class _Loop(Iterator[Item]):
+class _Loop[Item](Iterator[Item]):
     """One loop over a subscription. Python drops it when the loop is left."""
 
     def __init__(self, subscription: Subscription[Item]) -> None:

@@ -1,7 +1,5 @@
 """What a subscription delivers."""
 
-from __future__ import annotations
-
 import binascii
 import contextlib
 import http.client
@@ -119,7 +117,7 @@ class Transaction:
         """With `AsyncPeer` and `stream_bodies`: the whole body."""
         return b"".join([part async for part in self.stream()])
 
-    async def stream(self) -> AsyncGenerator[bytes, None]:
+    async def stream(self) -> AsyncGenerator[bytes]:
         """With `AsyncPeer`: the body in parts. It has the errors of `open`."""
         source = self._delivery.source
         if "body" in self._fields or isinstance(self._preloaded, bytes) or not isinstance(source, BodySource):

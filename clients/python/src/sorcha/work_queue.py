@@ -1,7 +1,5 @@
 """The events that `consume` has leased, and which of them a worker may begin next."""
 
-from __future__ import annotations
-
 import collections
 import threading
 import time

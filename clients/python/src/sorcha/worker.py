@@ -4,8 +4,6 @@ The peer divides the work among its named workers. If it does not know a batch, 
 another peer has granted it, the worker resumes the batch: it lists the transactions that it has begun.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os
