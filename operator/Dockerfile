@@ -3,7 +3,7 @@
 #   docker build -f operator/Dockerfile -t sorcha-operator:0.5.0 .
 #
 # `cargo xtask image operator` makes the same without a container engine.
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates gcc libc6-dev
 WORKDIR /src
 COPY . .

@@ -3,7 +3,7 @@
 #   docker build -f peer/Dockerfile -t sorcha-peer:0.5.0 .
 #
 # `cargo xtask image peer` makes the same without a container engine.
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates gcc libc6-dev make
 # Some arm64 kernels have pages of 64 KiB. jemalloc then also runs with smaller pages.
 ENV AARCH64_UNKNOWN_LINUX_GNU_JEMALLOC_SYS_WITH_LG_PAGE=16

@@ -27,7 +27,7 @@ jobs:
       CI_INCREMENTAL: 0
     container:
       # Debian, whose packages the tests install, with the oldest supported Rust.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make namespaces, mounts and control groups, and leave orphaned processes for init to reap.
       options: --privileged --init
       volumes:
@@ -71,11 +71,11 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - uses: actions/setup-dotnet@v5
         with:
           dotnet-version: "10.0.x"
@@ -85,6 +85,11 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           post-cleanup: none
+      # Debian's Python is too old for the client library, and the builds of setup-python are for Ubuntu.
+      - name: Install Python
+        run: |
+          micromamba create --yes --channel conda-forge --prefix /opt/python python=3.15 pip
+          ln -s /opt/python/bin/python3 /usr/local/bin/python3
       - name: Restore the programs that the tests need
         uses: actions/cache@v4
         with:
@@ -115,7 +120,7 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 45
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v5
         with:

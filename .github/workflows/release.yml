@@ -24,7 +24,7 @@ jobs:
     runs-on: ubuntu-24.04
     # Two optimised builds, on two processors if the repository is private.
     timeout-minutes: 240
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     env:
       MAINTAINER: ${{ vars.PACKAGE_MAINTAINER }}
     steps:
@@ -68,7 +68,10 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
       - uses: actions/setup-dotnet@v5
         with:
           dotnet-version: "10.0.x"
