@@ -120,7 +120,7 @@ fn describe(
         "" | NONE => Some(" Default: none.".to_owned()),
         value => Some(format!(" Default: {value}.")),
     };
-    let limits = accepted.map(|accepted| format!(" Limits: {accepted}.")).unwrap_or_default();
+    let limits = accepted.map_or_default(|accepted| format!(" Limits: {accepted}."));
     schema.description = Some(format!("{}{limits}{}", setting.meaning, default.unwrap_or_default()));
 }
 

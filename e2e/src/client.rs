@@ -107,7 +107,7 @@ pub fn id_of(object: &Value) -> anyhow::Result<String> {
 
 /// The items of a JSON array; none if it is something else.
 pub fn items(array: &Value) -> &[Value] {
-    array.as_array().map(Vec::as_slice).unwrap_or_default()
+    array.as_array().map_or_default(Vec::as_slice)
 }
 
 /// A JSON string; empty if it is something else.

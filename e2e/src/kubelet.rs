@@ -54,7 +54,8 @@ fn acceptor() -> anyhow::Result<TlsAcceptor> {
     let key = KeyPair::generate()?;
     let certificate = CertificateParams::new(vec!["127.0.0.1".to_owned()])?.self_signed(&key)?;
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
-    let config = rustls::ServerConfig::builder()
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(crate::rest::crypto_provider()))
+        .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], key)?;
     Ok(TlsAcceptor::from(Arc::new(config)))
@@ -63,7 +64,6 @@ fn acceptor() -> anyhow::Result<TlsAcceptor> {
 async fn serve(acceptor: TlsAcceptor, tcp: TcpStream) -> anyhow::Result<()> {
     let tls = acceptor.accept(tcp).await?;
     let mut asked = String::new();
-    #[expect(clippy::result_large_err, reason = "the library's own type")]
     let handshake = |request: &Request, mut response: Response| {
         asked = request.uri().to_string();
         let protocol = HeaderValue::from_static("v4.channel.k8s.io");

@@ -195,7 +195,7 @@ impl Solo {
     /// Sets `listen.tokenFile`, or leaves it at its default, until the next [`Self::configure`].
     pub fn set_token_file(&self, file: Option<&Path>) -> anyhow::Result<()> {
         let text = std::fs::read_to_string(self.config_file())?;
-        let setting = file.map(|file| format!(", tokenFile: {}", file.display())).unwrap_or_default();
+        let setting = file.map_or_default(|file| format!(", tokenFile: {}", file.display()));
         Ok(std::fs::write(self.config_file(), text.replace(", tokenFile: none", &setting))?)
     }
 

@@ -38,7 +38,7 @@ pub fn request(
     body: &[u8],
     answer_max: Duration,
 ) -> anyhow::Result<Answer> {
-    let key = key.map(|key| format!("idempotency-key: {key}\r\n")).unwrap_or_default();
+    let key = key.map_or_default(|key| format!("idempotency-key: {key}\r\n"));
     Connection::open(address, answer_max)?.send(method, path, &format!("connection: close\r\n{key}"), body)
 }
 

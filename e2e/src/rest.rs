@@ -50,7 +50,7 @@ pub fn runtime() -> &'static Runtime {
     let namespace = std::fs::read_link("/proc/thread-self/ns/net").ok();
     RUNTIMES.lock().unwrap_or_else(PoisonError::into_inner).entry(namespace).or_insert_with(|| {
         // Fails only if a provider is already installed.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        drop(crypto_provider().install_default());
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
         Box::leak(Box::new(runtime.expect("threads can be started")))
     })
@@ -133,7 +133,7 @@ impl Rest {
         form: &str,
         body: Option<&Value>,
     ) -> anyhow::Result<Answer> {
-        let bytes = body.map(Value::to_string).unwrap_or_default().into_bytes();
+        let bytes = body.map_or_default(Value::to_string).into_bytes();
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -263,4 +263,10 @@ fn pem(text: &[u8]) -> Option<Vec<u8>> {
     let text = std::str::from_utf8(text).ok()?;
     let body: String = text.lines().skip(1).take_while(|line| !line.starts_with('-')).collect();
     base64::engine::general_purpose::STANDARD.decode(body).ok()
+}
+
+/// The cryptography of the tests' own TLS connections.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds with only a C compiler")]
+pub fn crypto_provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

@@ -13,7 +13,7 @@ impl From<Problem> for v1::Problem {
             since_unix_ms: problem.since_unix_ms,
             message: problem.message,
             next_step: problem.next_step,
-            command: problem.command.as_ref().map(Command::to_string).unwrap_or_default(),
+            command: problem.command.as_ref().map_or_default(Command::to_string),
             seen_by: problem.seen_by,
             muted_until_unix_ms: problem.muted_until_unix_ms,
             private: problem.private,

@@ -269,7 +269,7 @@ impl<'a> Console<'a> {
         let head = head.iter().map(|name| Cell::toned(name, Tone::Dim)).collect();
         let rows: Vec<Vec<Cell>> = std::iter::once(head).chain(rows).collect();
         if let Some(width) = self.out_width {
-            let paint = |cell: Option<&Cell>| cell.map(|cell| self.paint(cell)).unwrap_or_default();
+            let paint = |cell: Option<&Cell>| cell.map_or_default(|cell| self.paint(cell));
             let column = |at: usize| Column(rows.iter().map(|row| paint(row.get(at))).collect());
             let lines = table::fit((0..columns).map(column).collect(), width);
             return self.print(&(lines.join("\n") + "\n"));

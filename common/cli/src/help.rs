@@ -96,7 +96,7 @@ impl Help {
 
 /// The command's name, and the first sentence of its description.
 fn summarize(command: &Command) -> String {
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = command.get_about().map_or_default(ToString::to_string);
     let sentence = about.split(". ").next().unwrap_or_default();
     let margin = SUMMARY_COLUMN - 1;
     let mut lines = Vec::new();

@@ -10,7 +10,7 @@ pub fn markdown(program: &str, command: &Command) -> String {
     command.build();
     let mut text = format!(
         "# `{program}`\n\n<!-- Made by `cargo xtask generate` from the program's own help. -->\n\n{}.\n\n",
-        command.get_about().map(ToString::to_string).unwrap_or_default()
+        command.get_about().map_or_default(ToString::to_string)
     );
     let shared: Vec<&Arg> = command.get_arguments().filter(|arg| arg.is_global_set()).collect();
     if !shared.is_empty() {
@@ -38,7 +38,7 @@ fn section(text: &mut String, path: &str, verb: &Command) {
 }
 
 fn describe_command(text: &mut String, path: &str, verb: &Command) {
-    let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = verb.get_about().map_or_default(ToString::to_string);
     let is_own = |arg: &&Arg| {
         let is_of_clap = ["help", "version"].contains(&arg.get_id().as_str());
         !arg.is_global_set() && !arg.is_hide_set() && !is_of_clap
@@ -75,14 +75,14 @@ fn name(arg: &Arg) -> String {
     if arg.is_positional() {
         return value(arg);
     }
-    let short = arg.get_short().map(|short| format!("-{short}, ")).unwrap_or_default();
+    let short = arg.get_short().map_or_default(|short| format!("-{short}, "));
     let long = arg.get_long().unwrap_or_default();
     let takes = if arg.get_action().takes_values() { format!(" {}", value(arg)) } else { String::new() };
     format!("{short}--{long}{takes}").replace('|', "\\|")
 }
 
 fn help(arg: &Arg) -> String {
-    let mut help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+    let mut help = arg.get_help().map_or_default(ToString::to_string);
     let values = arg.get_possible_values();
     if !values.is_empty() && arg.get_action().takes_values() {
         let names: Vec<String> = values.iter().map(|value| format!("`{}`", value.get_name())).collect();

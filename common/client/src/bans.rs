@@ -94,7 +94,7 @@ async fn resolve_ban(client: &Client, args: &BanArgs) -> Result<BanRequest, Fail
         let names: Vec<&str> =
             known.iter().take(LISTED_MAX).map(|peer| peer_name(&peer.uri, &own.uri)).collect();
         let more = known.len().checked_sub(LISTED_MAX).filter(|more| *more > 0);
-        let more = more.map(|more| format!(" and {more} more")).unwrap_or_default();
+        let more = more.map_or_default(|more| format!(" and {more} more"));
         let who = escape::text(&who);
         let names = escape::text(&names.join(", "));
         return Err(Failure::Usage(format!(

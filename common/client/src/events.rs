@@ -163,6 +163,6 @@ fn print(event: &Event, own_uri: &str, format: Format, console: &mut Console<'_>
 }
 
 fn late(printed: u64, count: Option<u64>) -> Failure {
-    let wanted = count.map(|count| format!(" of {count}")).unwrap_or_default();
+    let wanted = count.map_or_default(|count| format!(" of {count}"));
     Failure::TimedOut(format!("{printed}{wanted} events came before --timeout"))
 }

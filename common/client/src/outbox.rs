@@ -134,7 +134,7 @@ pub async fn outbox(
         return console.value(connector.output(), &outbox);
     }
     // The outbox omits transactions that only a neighbour holds. Without this note, a till would look done.
-    let deliveries = client.status().await.map(|status| describe_deliveries(&status)).unwrap_or_default();
+    let deliveries = client.status().await.map_or_default(|status| describe_deliveries(&status));
     if !deliveries.is_empty() {
         console.warn(&format!("copied to another peer, but undelivered: {}", escape::text(&deliveries)));
     }

@@ -456,7 +456,7 @@ fn print(
 }
 
 fn too_few(printed: u64, count: Option<u64>) -> Failure {
-    let wanted = count.map(|count| format!(" of {count}")).unwrap_or_default();
+    let wanted = count.map_or_default(|count| format!(" of {count}"));
     let noun = if printed == 1 && count.is_none() { "transaction" } else { "transactions" };
     Failure::TimedOut(format!("{printed}{wanted} {noun} came before --timeout"))
 }

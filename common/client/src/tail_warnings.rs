@@ -57,7 +57,7 @@ pub(crate) async fn warn_of_unknown_registers(
     let names = registers.iter().filter(|name| !name.contains('*')).cloned().collect();
     let request = CheckLabelsRequest { registers: names, ..CheckLabelsRequest::default() };
     let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;
-    let mut warnings = checked.map(|answer| answer.into_inner().warnings).unwrap_or_default();
+    let mut warnings = checked.map_or_default(|answer| answer.into_inner().warnings);
     for name in registers {
         warnings.extend(doubt_name(client, name).await);
     }

@@ -114,7 +114,7 @@ pub async fn trace(
     let register =
         if transaction.register.is_empty() { "-".to_owned() } else { escape::text(&transaction.register) };
     let after = transaction.received_unix_ms.checked_sub(transaction.published_unix_ms);
-    let after = after.map(|ms| format!(", {ms} ms later")).unwrap_or_default();
+    let after = after.map_or_default(|ms| format!(", {ms} ms later"));
     let from = name(&trace.from);
     let came = match trace.way.as_str() {
         "accepted" => "submitted here".to_owned(),

@@ -115,7 +115,7 @@ impl Denied {
             let _ = writeln!(text, "ban {target}");
         }
         for (peer, before) in &self.revoked {
-            let before = before.map(|before| format!(" {before}")).unwrap_or_default();
+            let before = before.map_or_default(|before| format!(" {before}"));
             let _ = writeln!(text, "revoke {peer}{before}");
         }
         text

@@ -60,7 +60,7 @@ pub fn describe(certificate: &[u8]) -> Result<CertificateInfo, CheckError> {
         not_before,
         not_after,
         sha256: hex::encode(Sha256::digest(certificate)),
-        key_sha256: public_key(&parsed).map(|key| hex::encode(Sha256::digest(key))).unwrap_or_default(),
+        key_sha256: public_key(&parsed).map_or_default(|key| hex::encode(Sha256::digest(key))),
     })
 }
 

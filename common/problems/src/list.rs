@@ -29,7 +29,7 @@ pub fn merge(lists: impl IntoIterator<Item = impl IntoIterator<Item = Problem>>)
         }
     }
     let is_explained = |problem: &Problem| {
-        let causes = Code::parse(&problem.code).map(Code::causes).unwrap_or_default();
+        let causes = Code::parse(&problem.code).map_or_default(Code::causes);
         causes.iter().any(|cause| merged.contains_key(&(cause.to_string(), problem.subject.clone())))
     };
     let mut problems: Vec<Problem> = merged.values().filter(|it| !is_explained(it)).cloned().collect();

@@ -104,7 +104,7 @@ impl Problem {
 
     /// The command as the APIs carry it; empty if there is none.
     pub fn command_line(&self) -> String {
-        self.command.as_ref().map(Command::to_string).unwrap_or_default()
+        self.command.as_ref().map_or_default(Command::to_string)
     }
 
     /// The peer on which to run the command. The APIs do not carry it, so for a problem of a peer it follows

@@ -64,7 +64,7 @@ impl CertificateVerifier {
     pub fn accept_any() -> Self {
         // Not the process's default provider, which another library could change. AES-128 is preferred: it is
         // cheaper than AES-256, and no practical attack on it is known.
-        let mut provider = rustls::crypto::ring::default_provider();
+        let mut provider = crypto_provider();
         provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
         Self { provider: Arc::new(provider), trust_check: None }
     }
@@ -198,4 +198,10 @@ pub fn client_config(
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     config.resumption = Resumption::disabled();
     Ok(config)
+}
+
+/// The cryptography of every TLS connection.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds with only a C compiler")]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }

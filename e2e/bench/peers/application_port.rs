@@ -158,7 +158,7 @@ fn write_directory(
     let claims = json!({"aud": [AUDIENCE], "exp": now.as_second() + 86_400, "kubernetes.io": bound, "jti": "0".repeat(650)});
     let mut roots = RootCertStore::empty();
     roots.add(certificates_from_pem(root.certificate_pem().as_bytes())?.remove(0).into())?;
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(sorcha_e2e::rest::crypto_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();

@@ -101,7 +101,7 @@ pub(crate) async fn await_status(
 
 /// An incompressible body of this length, unique for each `number`.
 pub(crate) fn body(number: u64, bytes: usize) -> Vec<u8> {
-    use rand::{Rng as _, SeedableRng as _};
+    use rand::{RngExt as _, SeedableRng as _};
     let mut body = vec![0; bytes];
     rand::rngs::StdRng::seed_from_u64(number).fill(&mut body[..]);
     body

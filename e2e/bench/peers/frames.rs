@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use sorcha_peer_core::envelope::{Carried, Envelope, Record, SignedRecord};
 use sorcha_peer_core::message::{
     Fingerprint, Frame, Hello, Message, Push, Sync, SyncBound, SyncContent, SyncRange,

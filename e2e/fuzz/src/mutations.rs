@@ -2,7 +2,7 @@
 //! fuzzing.
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 /// Maximum number of changes per input.
 const CHANGES_MAX: usize = 6;

@@ -76,7 +76,7 @@ pub(crate) fn denied(input: &[u8]) {
     let Ok(denied) = Denied::parse(input, &OWN) else { return };
     let bans = denied.bans.iter().map(|target| format!("ban {target}\n"));
     let revoked = denied.revoked.iter().map(|(peer, before)| {
-        let before = before.map(|before| format!(" {before}")).unwrap_or_default();
+        let before = before.map_or_default(|before| format!(" {before}"));
         format!("revoke {peer}{before}\n")
     });
     let text: String = bans.chain(revoked).collect();

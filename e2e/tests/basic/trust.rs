@@ -19,7 +19,7 @@ const BACK: Duration = Duration::from_secs(90);
 fn is_linked(peer: &Solo, other: &str) -> bool {
     let Ok(output) = peer.cli(&["peers", "-o", "json"]) else { return false };
     let Ok(answer) = serde_json::from_slice::<serde_json::Value>(&output.out) else { return false };
-    let peers = answer["peers"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let peers = answer["peers"].as_array().map_or_default(Vec::as_slice);
     peers.iter().any(|peer| peer["name"] == other && peer["linked"] == true)
 }
 

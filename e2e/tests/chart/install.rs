@@ -29,7 +29,7 @@ pub(crate) fn on_every_server(
     with_every_helm(test, |helm| {
         for server in servers {
             let namespace =
-                format!("{}-{}", &test[..test.len().min(40)].replace('_', "-"), &helm.version()[..2]);
+                format!("{}-{}", test[..test.len().min(40)].replace('_', "-"), &helm.version()[..2]);
             let outcome = check(helm, server, &namespace);
             let rest =
                 helm.run_with(&server.kubeconfig(), &["uninstall", "sorcha-operator", "-n", &namespace]);

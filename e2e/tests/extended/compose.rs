@@ -108,9 +108,7 @@ fn ten_peers_under_compose_link_and_pass_a_transaction_on() -> anyhow::Result<()
         });
         all.then_some(())
     });
-    linked.with_context(|| {
-        project.run(&["logs", "--tail", "5"]).map(|output| output.text()).unwrap_or_default()
-    })?;
+    linked.with_context(|| project.run(&["logs", "--tail", "5"]).map_or_default(|output| output.text()))?;
     figure(test, &format!("ten peers linked {:.1} s after `up`", began.elapsed().as_secs_f64()))?;
 
     let receipt = project.peer(0, &["submit", "--text", "through ten containers", "-o", "json"])?.json()?;
@@ -129,9 +127,7 @@ fn ten_peers_under_compose_link_and_pass_a_transaction_on() -> anyhow::Result<()
             .all(|number| project.status(number).is_ok_and(|status| status["transactions"] == 1))
             .then_some(())
     });
-    held.with_context(|| {
-        project.run(&["logs", "--tail", "5"]).map(|output| output.text()).unwrap_or_default()
-    })?;
+    held.with_context(|| project.run(&["logs", "--tail", "5"]).map_or_default(|output| output.text()))?;
     let issued = project.run(&["logs", "certificates"])?.text();
     anyhow::ensure!(issued.contains("10 kept"), "certificates were issued anew: {issued}");
     Ok(())

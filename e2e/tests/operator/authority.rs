@@ -78,7 +78,7 @@ impl Load {
     fn figures(&self) -> (Duration, Duration, Vec<String>) {
         let mut took = self.took.lock().expect("not poisoned").clone();
         took.sort_unstable();
-        let of = |at: usize| took.get(at).map(|it| it.0).unwrap_or_default();
+        let of = |at: usize| took.get(at).map_or_default(|it| it.0);
         let slowest =
             took.iter().rev().take(5).map(|(took, at)| format!("{took:.0?} until {at:.1}")).collect();
         (of(took.len() / 2), of(took.len() * 999 / 1000), slowest)

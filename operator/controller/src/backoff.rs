@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
-use rand::Rng as _;
+use rand::RngExt as _;
 use sorcha_operator_kube::ErrorClass;
 
 /// First wait after a conflict with another writer (a guess).

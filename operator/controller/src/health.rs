@@ -112,7 +112,7 @@ impl WatchStates {
     pub(crate) fn route_support(&self, namespace: &str) -> RouteSupport {
         let states = self.states.borrow();
         let of = |scope| states.get(&WatchId { kind: Kind::TlsRoute, scope });
-        of(None).or_else(|| of(Some(namespace.to_owned()))).map(|it| it.route_support).unwrap_or_default()
+        of(None).or_else(|| of(Some(namespace.to_owned()))).map_or_default(|it| it.route_support)
     }
 
     /// Whether the API server has forbidden a watch since its last list.
@@ -174,7 +174,7 @@ fn describe_error(source: &WatchId, error: &watcher::Error) -> String {
              its ServiceAccount token or kubeconfig."
         ),
         Some(403) => {
-            let message = status.map(|status| status.message.as_str()).unwrap_or_default();
+            let message = status.map_or_default(|status| status.message.as_str());
             let place =
                 source.scope.as_ref().map_or("the cluster".to_owned(), |it| format!("namespace {it}"));
             format!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube::Client;
-use rand::Rng as _;
+use rand::RngExt as _;
 use sorcha_cli::Failure;
 use sorcha_cli::runtime::stop_signal;
 use sorcha_operator_kube::client::{self, RequestObserver};

@@ -8,7 +8,7 @@ use http::{Method, Request, Response, StatusCode, header};
 use kube::client::{Body, ClientBuilder};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
-use rand::Rng as _;
+use rand::RngExt as _;
 use sorcha_operator_services::error_chain;
 use tokio::time::Instant;
 use tower::util::BoxService;
@@ -71,7 +71,7 @@ pub enum ClientError {
 /// installs the TLS provider that kube's client needs.
 pub async fn config(file: Option<&PathBuf>, context: Option<&str>) -> Result<Config, ClientError> {
     // An error means that a provider is installed already, which is ring as well.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = sorcha_tls::crypto_provider().install_default();
     let options = KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
     let not_found = |error: &dyn std::error::Error| ClientError::Nowhere(error_chain(error));
     let mut config = match (file, context) {

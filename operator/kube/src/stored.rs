@@ -27,7 +27,7 @@ impl StoredManifest {
     /// Decodes an object of the API server.
     pub fn read(mut stored: DynamicObject) -> Self {
         let lost_fields = find_lost_fields(&stored);
-        let mut take = |field: &str| stored.data.get_mut(field).map(Value::take).unwrap_or_default();
+        let mut take = |field: &str| stored.data.get_mut(field).map_or_default(Value::take);
         let (spec, unreadable) = match serde_path_to_error::deserialize(take("spec")) {
             Ok(spec) => (spec, None),
             Err(error) => {

@@ -114,7 +114,7 @@ async fn events(cluster: &Cluster, network: &Network) -> Result<String, Failure>
     found.sort_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0));
     let line = |event: &Event| {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let at = event.last_timestamp.as_ref().map(|time| time.0.to_string()).unwrap_or_default();
+        let at = event.last_timestamp.as_ref().map_or_default(|time| time.0.to_string());
         let object = &event.involved_object;
         format!(
             "{at}  {}  {} {}  {}: {}\n",

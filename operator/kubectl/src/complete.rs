@@ -65,7 +65,7 @@ fn values(arg: &Arg) -> Vec<(String, String)> {
 
 /// A help text without its styles; empty if there is none.
 fn plain(help: Option<&StyledStr>) -> String {
-    help.map(ToString::to_string).unwrap_or_default()
+    help.map_or_default(ToString::to_string)
 }
 
 #[cfg(test)]

@@ -111,7 +111,7 @@ impl StoredAuthority {
         let [previous, retired, crossed] =
             [self.previous.as_slice(), self.retired.as_slice(), self.cross_certificates.as_slice()]
                 .map(join_pem);
-        let signs_since = self.signs_since.map(|since| format!("{since:.0}")).unwrap_or_default();
+        let signs_since = self.signs_since.map_or_default(|since| format!("{since:.0}"));
         let files = [
             (TRUST_FILE, self.signing.certificate_pem(), 0o644),
             (AUTHORITY_KEY_FILE, self.signing.key_pem(), 0o600),

@@ -71,7 +71,7 @@ impl LocalNetwork {
 
     /// The peers of the running network.
     pub(crate) fn peers(&self) -> Vec<NetworkMember> {
-        self.0.lock().running.as_ref().map(|running| running.peers.clone()).unwrap_or_default()
+        self.0.lock().running.as_ref().map_or_default(|running| running.peers.clone())
     }
 
     /// Makes the next call use an identity of the present roots.

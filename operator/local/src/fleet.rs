@@ -386,7 +386,7 @@ impl Fleet {
 
     pub(super) fn ports_of(&self, name: &str) -> Vec<u16> {
         let process = self.planned.iter().find(|process| process.name == name);
-        process.map(|process| process.ports.all().to_vec()).unwrap_or_default()
+        process.map_or_default(|process| process.ports.all().to_vec())
     }
 
     /// The planned peers, in the plan's order.

@@ -32,7 +32,7 @@ impl Leftover {
     /// Name of the peer, which is that of its folder.
     pub(super) fn peer(&self) -> String {
         let folder = self.config.parent().and_then(Path::file_name);
-        folder.map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
+        folder.map_or_default(|name| name.to_string_lossy().into_owned())
     }
 
     fn is_running(&self) -> bool {

@@ -45,7 +45,7 @@ struct RoundResults {
 impl RoundResults {
     /// Adds a problem with the delay of its code.
     fn add_problem(&mut self, problem: Problem) {
-        let delay = Code::parse(&problem.code).map(Code::appears_after).unwrap_or_default();
+        let delay = Code::parse(&problem.code).map_or_default(Code::appears_after);
         self.problems.push((problem, delay));
     }
 }
@@ -81,7 +81,7 @@ impl Monitor {
     pub(super) fn evaluate(&mut self, seen: &Observation<'_>) -> Vec<Event> {
         let mut results = RoundResults::default();
         let root = read_signer(&self.directory.ca()).map(|signer| signer.seen);
-        let own_roots = root.as_ref().map(|root| root.trusted_with(&root.retired)).unwrap_or_default();
+        let own_roots = root.as_ref().map_or_default(|root| root.trusted_with(&root.retired));
         self.assess_partners(seen, &own_roots, &mut results);
         if let Err(failure) = root.and_then(|root| self.advance_rotation(seen, root, &mut results)) {
             let message = sentence(&format!("The certificate authority cannot be used: {failure}"));

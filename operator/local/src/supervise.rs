@@ -98,7 +98,7 @@ pub async fn run(options: Options) -> Result<(), Failure> {
     };
     supervisor.clear_leftovers().await?;
     // An error only means that a crypto provider is installed already; that provider is `ring` too.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = sorcha_tls::crypto_provider().install_default();
     let mut servers = JoinSet::new();
     supervisor.serve_dashboard(&mut servers).await;
     supervisor.start()?;

@@ -26,7 +26,7 @@ pub fn text(network: &Validated) -> String {
     }
     for RevokedPeer { peer, issued_before } in &spec.revoked {
         let before = issued_before.as_deref().and_then(|time| parse_time(time).ok());
-        let before = before.map(|time| format!(" {}", format_time(time))).unwrap_or_default();
+        let before = before.map_or_default(|time| format!(" {}", format_time(time)));
         let _ = writeln!(text, "revoke {}{before}", uri(peer));
     }
     text

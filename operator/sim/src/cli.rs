@@ -108,6 +108,6 @@ impl Cli {
 
     fn inject_flag(&self) -> String {
         let value = self.inject.and_then(|inject| clap::ValueEnum::to_possible_value(&inject));
-        value.map(|value| format!(" --inject {}", value.get_name())).unwrap_or_default()
+        value.map_or_default(|value| format!(" --inject {}", value.get_name()))
     }
 }

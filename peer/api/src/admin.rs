@@ -101,7 +101,7 @@ async fn scrape(admin: AdminState, shows_applications: bool) -> Response {
     let snapshot = Snapshot {
         identity: admin.node.identity(),
         now,
-        outbox_age: outbox.first().map(|oldest| oldest.age).unwrap_or_default(),
+        outbox_age: outbox.first().map_or_default(|oldest| oldest.age),
         disk_space,
         has_configured_address: reach.is_configured,
         reach: reach.reach,

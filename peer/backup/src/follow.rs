@@ -190,7 +190,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
         let read = || async {
             let request = BackupLocationRequest { location: self.args.location.address.to_string() };
             let report = client.answer_within(client.timeout(), client.backup().read_report(request)).await;
-            report.map(tonic::Response::into_inner).unwrap_or_default()
+            report.map_or_default(tonic::Response::into_inner)
         };
         self.earlier_report.get_or_init(read).await
     }
@@ -257,7 +257,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
             }
             sleep(WAIT_INTERVAL).await;
         };
-        self.set_fault(result.as_ref().err().map(ToString::to_string).unwrap_or_default());
+        self.set_fault(result.as_ref().err().map_or_default(ToString::to_string));
         self.send_report().await;
         let copied = result?;
         self.announce_new_backup(writer, console)?;

@@ -12,7 +12,7 @@ pub(crate) fn client_config(roots: Vec<Vec<u8>>) -> Result<ClientConfig, Failure
         store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
     store.add_parsable_certificates(roots.into_iter().map(Into::into));
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(Arc::new(sorcha_tls::crypto_provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(Failure::failed)?;
     Ok(builder.with_root_certificates(store).with_no_client_auth())
 }

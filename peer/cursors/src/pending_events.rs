@@ -73,7 +73,7 @@ impl PendingEvents {
     /// them. `found` is `None` if the read has failed.
     pub(crate) fn share_successes(&mut self, cx: &mut Context<'_>, found: Option<LogData>) {
         let mut numbers = Vec::new();
-        for stored in found.map(LogData::into_transactions).unwrap_or_default() {
+        for stored in found.map_or_default(LogData::into_transactions) {
             self.resumption.note_found(stored.envelope.id());
             if self.session.filter.matches(&stored) {
                 numbers.push(Numbered::new(stored.position, stored.envelope.header(), cx.store.is_partial()));
@@ -145,7 +145,7 @@ impl PendingEvents {
 
     /// Queues the parked transactions that were read for a retry.
     pub(crate) fn queue_retries(&mut self, cx: &Context<'_>, found: Option<LogData>) {
-        let found = found.map(LogData::into_transactions).unwrap_or_default();
+        let found = found.map_or_default(LogData::into_transactions);
         self.parking.queue_retries(cx, &self.session, &mut self.queue, found);
     }
 

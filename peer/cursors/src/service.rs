@@ -148,7 +148,7 @@ impl CursorService {
         CursorStatus {
             is_subscribed: group.is_some() || sessions.streams.contains_key(name),
             generation: sessions.get(name).map_or(0, |session| session.generation),
-            consumers: group.map(|group| group.status(now)).unwrap_or_default(),
+            consumers: group.map_or_default(|group| group.status(now)),
         }
     }
 

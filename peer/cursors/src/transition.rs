@@ -257,8 +257,7 @@ impl Transition {
         ));
         let history = filter
             .as_ref()
-            .map(|(selection, _)| self.adopt_filter(cx, keeper, &self.result, selection))
-            .unwrap_or_default();
+            .map_or_default(|(selection, _)| self.adopt_filter(cx, keeper, &self.result, selection));
         if fails_over(&self.name) {
             let filter = filter.map(|(selection, encoded)| share_filter(&selection, encoded));
             self.result = self.result.claimed_by(keeper.me, filter);

@@ -150,7 +150,7 @@ impl Translation {
         let conversion = self.cursors.get_mut(&name).expect("an active cursor has a conversion");
         let pass = self.pass.as_mut().expect("a pass ends only when all its operations have");
         let numbers = match result {
-            Ok(data) => data.map(LogData::into_numbers).unwrap_or_default(),
+            Ok(data) => data.map_or_default(LogData::into_numbers),
             Err(fault) => {
                 conversion.imported = None;
                 conversion.import_after = 0;

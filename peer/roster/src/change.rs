@@ -108,11 +108,11 @@ impl SignedChange {
                 public_key: admission.key.point().to_vec().into(),
                 undoes: admission.undoes.iter().copied().collect(),
                 undoes_below: admission.undoes_below,
-                invitation: admission.invitation.map(Vec::from).unwrap_or_default().into(),
+                invitation: admission.invitation.map_or_default(Vec::from).into(),
             }),
             ChangeKind::Removal { id, key } => Kind::Removal(v1::MemberRemoval {
                 id: *id,
-                public_key: key.as_ref().map(|key| key.point().to_vec()).unwrap_or_default().into(),
+                public_key: key.as_ref().map_or_default(|key| key.point().to_vec()).into(),
             }),
             ChangeKind::Cancellation { invitation } => Kind::CancelledInvitation(invitation.to_vec().into()),
             ChangeKind::VoidAdmission => Kind::VoidAdmission(true),

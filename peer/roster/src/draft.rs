@@ -35,7 +35,7 @@ impl Draft {
         let statements = roster.statements();
         let issuer = statements.issuers.get(root).filter(|issuer| !issuer.is_removed);
         let issuer = issuer.ok_or(IssueError::NotAnIssuer)?.clone();
-        let entries = statements.lists.get(root).map(|list| list.entries.clone()).unwrap_or_default();
+        let entries = statements.lists.get(root).map_or_default(|list| list.entries.clone());
         Ok(Self { roster: roster.clone(), issuer, entries, changes: Vec::new() })
     }
 

@@ -299,7 +299,7 @@ impl History {
             since,
             key,
             certificate: self.current_certificates().max_by_key(|it| it.not_after).cloned(),
-            by: issuers.get(&origin).map(|issuer| issuer.peer.clone()).unwrap_or_default(),
+            by: issuers.get(&origin).map_or_default(|issuer| issuer.peer.clone()),
             is_removal_doubtful,
         })
     }

@@ -216,8 +216,7 @@ impl IssuedInvitation {
 
     /// The text of its file. Format 1 has the first four lines.
     pub fn to_text(&self) -> String {
-        let encode =
-            |key: &Option<PublicKey>| key.as_ref().map(|it| hex::encode(it.point())).unwrap_or_default();
+        let encode = |key: &Option<PublicKey>| key.as_ref().map_or_default(|it| hex::encode(it.point()));
         let first = format!(
             "{}\n{}\n{}\n{}\n",
             self.uri,

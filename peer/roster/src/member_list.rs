@@ -119,7 +119,7 @@ impl MemberList {
         check_length(entries.len())?;
         let encode = |(name, entry): (&String, &ListEntry)| v1::RosterMember {
             name: name.clone(),
-            certificate: entry.certificate.as_ref().map(|it| it.der.clone().into()).unwrap_or_default(),
+            certificate: entry.certificate.as_ref().map_or_default(|it| it.der.clone().into()),
             generation: entry.generation,
             since_unix_ms: entry.since.as_millisecond(),
         };

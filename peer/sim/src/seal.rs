@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rand::RngCore;
+use rand::Rng;
 use sorcha_peer_core::envelope::{Envelope, Header, Record, SignedRecord, signed_message};
 use sorcha_peer_core::erasure::{Erasure, SignedErasure};
 use sorcha_peer_core::event::{Verdict, Verifiable};

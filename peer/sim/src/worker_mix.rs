@@ -4,7 +4,7 @@
 //!
 //! The scenario, the simulated workers and the checker all read these parameters.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};

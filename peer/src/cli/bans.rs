@@ -122,7 +122,7 @@ async fn change_all(
             continue;
         }
         let result = change(options).await;
-        let error = result.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        let error = result.as_ref().err().map_or_default(ToString::to_string);
         results.push(PeerResult { peer, done: result.is_ok(), error });
     }
     if options.output == Format::Table {

@@ -84,7 +84,7 @@ pub fn import(
     {
         detour.move_old_files(needed_bytes)?;
     }
-    let imported = detour.as_ref().map(Detour::linked_files).unwrap_or_default();
+    let imported = detour.as_ref().map_or_default(Detour::linked_files);
     let mut report = open_and_compact(directory, lock, &Settings::default(), progress)?;
     report.notes.extend(detour.and_then(|detour| detour.remove_imported(&imported)));
     Ok(report)

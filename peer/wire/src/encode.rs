@@ -57,12 +57,8 @@ pub fn encode_header(header: &Header) -> Bytes {
         published_unix_ms: header.published.as_unix_ms(),
         body_bytes: header.body_bytes,
         body_root: Bytes::copy_from_slice(header.body_root.as_bytes()),
-        idempotency_hash: header
-            .shared_key
-            .as_ref()
-            .map(|key| Bytes::copy_from_slice(&key.hash))
-            .unwrap_or_default(),
-        serving_peers: header.shared_key.as_ref().map(|key| key.peers.to_string()).unwrap_or_default(),
+        idempotency_hash: header.shared_key.as_ref().map_or_default(|key| Bytes::copy_from_slice(&key.hash)),
+        serving_peers: header.shared_key.as_ref().map_or_default(|key| key.peers.to_string()),
         headers: Bytes::copy_from_slice(header.headers.encoded().as_bytes()),
         submitted_unix_ms: header
             .shared_key

@@ -80,7 +80,7 @@ pub fn decode_replica(bytes: &[u8]) -> Result<(String, CursorReplica), FrameErro
 }
 
 fn register_bytes(id: Option<RegisterId>) -> Bytes {
-    id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default()
+    id.map_or_default(|id| Bytes::copy_from_slice(&id.0))
 }
 
 fn read_register(field: &'static str, bytes: &[u8]) -> Result<Option<RegisterId>, FrameError> {
@@ -106,10 +106,7 @@ fn update_to_proto(name: &str, replica: &CursorReplica) -> v1::CursorUpdate {
         name: name.to_owned(),
         life: replica.identity.life,
         started_unix_ms: replica.identity.started_unix_ms,
-        server: replica
-            .claim
-            .map(|claim| Bytes::copy_from_slice(claim.server.as_bytes()))
-            .unwrap_or_default(),
+        server: replica.claim.map_or_default(|claim| Bytes::copy_from_slice(claim.server.as_bytes())),
         claim: replica.claim.map_or(0, |claim| claim.number),
         filter: replica.filter.as_ref().map(|filter| v1::CursorSelection {
             encoded: filter.encoded.clone(),

@@ -46,11 +46,11 @@ fn write_introduction(peer: &PeerId, address: Option<SocketAddr>, step: PunchSte
     };
     v1::Introduction {
         peer_id: Bytes::copy_from_slice(peer.as_bytes()),
-        address: address.as_ref().map(ToString::to_string).unwrap_or_default(),
+        address: address.as_ref().map_or_default(ToString::to_string),
         kind: kind.into(),
         mapping: mapping.into(),
         refusal: refusal.into(),
-        own_address: step.own_address().as_ref().map(ToString::to_string).unwrap_or_default(),
+        own_address: step.own_address().as_ref().map_or_default(ToString::to_string),
     }
 }
 

@@ -211,7 +211,7 @@ fn history(steps: &[Step]) -> Vec<Declaration> {
     let mut owners = [(); 3].map(|()| member(&[&first]));
     let mut all = vec![first];
     for &(owner, merges_from, peer, roles, number) in steps {
-        for declaration in merges_from.map(|other| owners[other].current()).unwrap_or_default() {
+        for declaration in merges_from.map_or_default(|other| owners[other].current()) {
             owners[owner].admit(declaration.signed, Provenance::Peer);
         }
         let view = owners[owner].merged();

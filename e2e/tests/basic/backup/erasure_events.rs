@@ -66,8 +66,7 @@ fn take(peer: &Solo, cursor: &str, query: &str, count: usize) -> anyhow::Result<
         events.extend(summarise(items(&batch["events"])));
         done = Some(text(&batch["batch"]))
             .filter(|it| !it.is_empty())
-            .map(|it| format!("&done={it}"))
-            .unwrap_or_default();
+            .map_or_default(|it| format!("&done={it}"));
         (events.len() >= count && done.is_empty()).then_some(())
     });
     taken.with_context(|| format!("{events:?}"))?;

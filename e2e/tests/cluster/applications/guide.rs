@@ -44,7 +44,7 @@ fn follow(test: &str, cluster: &Cluster, commands: &[String]) -> anyhow::Result<
     let outcome = run().with_context(|| {
         let story =
             "kubectl describe spn ledger; kubectl get pods -A; kubectl logs -n shop --selector app=web";
-        cluster.shell(directory.path(), story).map(|output| output.text()).unwrap_or_default()
+        cluster.shell(directory.path(), story).map_or_default(|output| output.text())
     });
     let remove = "kubectl delete --ignore-not-found --wait=false -f docs/start/web/deployment.yaml && \
                   kubectl delete --ignore-not-found --cascade=foreground -f crds/examples/ledger.yaml && \

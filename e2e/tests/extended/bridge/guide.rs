@@ -131,7 +131,7 @@ impl Machine {
         })
         .with_context(|| format!("{last:?}"))?;
         let output = last.context("it was typed")?.with_context(|| line.to_owned())?;
-        Ok(output.map(|output| output.text()).unwrap_or_default())
+        Ok(output.map_or_default(|output| output.text()))
     }
 
     fn start_peer(&mut self) -> anyhow::Result<()> {

@@ -17,7 +17,7 @@ const LOST: &str = "the lease of a batch is lost";
 
 /// The state of the cursor `main`; null while there is none.
 pub(crate) fn read_cursor(peer: &Solo) -> Value {
-    administer(peer, "GET", "/v1/cursors/main", "").map(|answer| answer.json()).unwrap_or_default()
+    administer(peer, "GET", "/v1/cursors/main", "").map_or_default(|answer| answer.json())
 }
 
 pub(crate) fn a_handler_that_takes_longer_than_the_lease_keeps_its_batch(

@@ -56,7 +56,7 @@ pub(crate) fn consume(client: &Client, peer: &Solo, cursor: &str) -> anyhow::Res
     let name = cursor.rsplit(':').next().unwrap_or(cursor);
     let mut worker = client.start(["consume", &peer.api(), name, &database.display().to_string()])?;
     let is_done = wait::until("the cursor has acknowledged everything", STEP_MAX, || {
-        let state = administer(peer, "GET", &path, "").map(|answer| answer.json()).unwrap_or_default();
+        let state = administer(peer, "GET", &path, "").map_or_default(|answer| answer.json());
         let is_done = state["behind"] == 0 && state["position"].as_u64() > Some(0);
         (is_done || !matches!(worker.status(), Ok(None))).then_some(is_done)
     });

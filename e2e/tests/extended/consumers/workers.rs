@@ -35,7 +35,7 @@ fn submit_together(peer: &Solo, count: u32) -> anyhow::Result<Value> {
 /// The state of the peer's only cursor; null while there is none.
 pub(crate) fn read_only_cursor(peer: &Solo) -> Value {
     let listed = administer(peer, "GET", "/v1/cursors", "");
-    listed.map(|answer| answer.json()["cursors"][0].clone()).unwrap_or_default()
+    listed.map_or_default(|answer| answer.json()["cursors"][0].clone())
 }
 
 fn count_workers(peer: &Solo) -> usize {

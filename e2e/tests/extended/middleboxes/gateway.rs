@@ -79,11 +79,10 @@ fn is_linked(peer: &Solo, name: &str) -> bool {
 
 /// Begins TLS handshakes with bob through the gateway, and never finishes them.
 fn begin_handshakes(from: &Host, gateway: Ipv4Addr, count: usize) -> anyhow::Result<Vec<TcpStream>> {
-    let config =
-        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(rustls::RootCertStore::empty())
-            .with_no_client_auth();
+    let config = rustls::ClientConfig::builder_with_provider(Arc::new(sorcha_e2e::rest::crypto_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth();
     let mut hello = Vec::new();
     rustls::ClientConnection::new(Arc::new(config), "bob.site.test".try_into()?)?.write_tls(&mut hello)?;
     let begin = |_| {

@@ -106,7 +106,7 @@ fn an_application_fills_its_dashboard_and_a_parked_transaction_is_reported() -> 
         let has_failed = usize::from(taken["events"][0]["id"] == bad);
         let batch = taken["batch"].as_str().filter(|batch| !batch.is_empty());
         let report = |batch| format!("&done={batch}&processed={}&failed={has_failed}", 1 - has_failed);
-        done = batch.map(report).unwrap_or_default();
+        done = batch.map_or_default(report);
         let parked = prometheus.query("sorcha_peer_cursor_parked_transactions == 1").ok()?;
         (!parked.is_empty()).then_some(())
     })?;

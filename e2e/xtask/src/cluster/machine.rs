@@ -81,7 +81,7 @@ mod tests {
         let refusal = |offered: &str, delegated: &str| {
             std::fs::write(top.path().join("cgroup.controllers"), offered).unwrap();
             std::fs::write(top.path().join("cgroup.subtree_control"), delegated).unwrap();
-            check_controllers(top.path()).err().map(|error| error.to_string()).unwrap_or_default()
+            check_controllers(top.path()).err().map_or_default(|error| error.to_string())
         };
         let all = "cpuset cpu io memory hugetlb pids\n";
         assert_eq!(refusal(all, all), "");

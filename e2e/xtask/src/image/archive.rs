@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn the_same_content_gives_the_same_bytes() {
-        assert!(example() == example());
+        assert_eq!(example(), example());
     }
 
     #[test]

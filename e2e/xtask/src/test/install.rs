@@ -190,7 +190,7 @@ fn install_axe() -> Result<()> {
         return Ok(());
     }
     if !is_there("npm") {
-        print_line("left out: axe-core needs Node.js 20 or later (https://nodejs.org)");
+        print_line("left out: axe-core needs Node.js 26 or later (https://nodejs.org)");
         return Ok(());
     }
     std::fs::create_dir_all(&directory)?;

@@ -172,7 +172,7 @@ impl Authorities {
                 continue;
             }
             let stored = self.secrets.get_own(scope, &secret).await?;
-            let found = stored.map(|stored| pool::read(&stored, scope, signing_root)).unwrap_or_default();
+            let found = stored.map_or_default(|stored| pool::read(&stored, scope, signing_root));
             observed.certificates.extend(found.certificates.clone());
             self.cache.keep_pool(cache_key, found, root_fingerprint);
         }
@@ -301,7 +301,7 @@ impl Authorities {
 
     async fn read_root(&self, scope: &CaScope, secret: &str, now: Timestamp) -> Result<RootSecret, CaError> {
         let stored = self.secrets.get(&scope.namespace, secret).await?;
-        let metadata = stored.as_ref().map(|stored| stored.metadata.clone()).unwrap_or_default();
+        let metadata = stored.as_ref().map_or_default(|stored| stored.metadata.clone());
         let root = match stored.map(|stored| authority::read(&stored, &scope.trust_domain, now)) {
             None => RootSecret::Absent,
             Some(Err(why)) => RootSecret::Unusable(why),

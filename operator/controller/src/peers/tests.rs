@@ -112,7 +112,7 @@ async fn serve_at(
 ) -> (u16, tokio::task::JoinHandle<()>) {
     let uri = format!("spiffe://example.org/net/{name}").parse().unwrap();
     let issued = network.authority.issue(&IssueRequest::new(uri, Timestamp::now())).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(sorcha_tls::crypto_provider());
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(network.authority.certificate().to_vec())).unwrap();
     let clients =

@@ -244,7 +244,7 @@ fn check_network_id(network: &SorchaPeerNetwork, file: &PartnerFile) -> Result<(
 }
 
 fn check_partners(network: &SorchaPeerNetwork) -> Result<(), Failure> {
-    let problems = validate_stored(network).err().map(|invalid| invalid.problems).unwrap_or_default();
+    let problems = validate_stored(network).err().map_or_default(|invalid| invalid.problems);
     match problems.iter().find(|problem| problem.path.starts_with("spec.partners")) {
         Some(problem) => Err(Failure::Usage(problem.to_string())),
         None => Ok(()),

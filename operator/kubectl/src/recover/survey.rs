@@ -130,7 +130,7 @@ async fn find_network(cluster: &Cluster, files: &RecoveryFiles) -> Result<Option
 }
 
 async fn ask_for_manifest(cluster: &Cluster) -> Failure {
-    let inventory = read_volumes(cluster).await.map(|(inventory, _)| inventory).unwrap_or_default();
+    let inventory = read_volumes(cluster).await.map_or_default(|(inventory, _)| inventory);
     let claims = inventory.claims.iter().map(name_of).chain(inventory.list_released().map(claim_of));
     let peers: BTreeSet<&str> = claims.filter_map(|claim| claim.strip_prefix("state-")).collect();
     let survivors = if peers.is_empty() {

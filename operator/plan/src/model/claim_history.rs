@@ -26,7 +26,8 @@ impl ClaimHistory {
     /// started since the last update; `None` at the first update, and if changes of pods may have been
     /// missed.
     pub fn update(&mut self, observed: &mut ObservedNetwork, started: Option<BTreeSet<String>>) {
-        let before = Some(std::mem::take(&mut self.claims)).filter(|_| started.is_some());
+        let claims = std::mem::take(&mut self.claims);
+        let before = started.is_some().then_some(claims);
         self.started.extend(started.into_iter().flatten());
         for claim in &mut observed.claims {
             let pool = observed.pools.get(&claim.pool);

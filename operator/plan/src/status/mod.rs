@@ -76,7 +76,7 @@ pub fn status(
         verdicts.push(("RegistersDeclared", verdict));
     }
     verdicts.extend(exposed.map(|verdict| ("Exposed", verdict)));
-    let partners_before = before.map(|status| status.partners.as_slice()).unwrap_or_default();
+    let partners_before = before.map_or_default(|status| status.partners.as_slice());
     let partners::PartnersState { partners, are_linked, reason, message, faults } = partners::assess(
         network,
         &members.reports(),
@@ -113,7 +113,7 @@ pub fn status(
         pools,
         addresses: exposure::addresses(network, observed),
         partners,
-        registers: observed.registers.as_ref().map(|state| state.registers.clone()).unwrap_or_default(),
+        registers: observed.registers.as_ref().map_or_default(|state| state.registers.clone()),
         conditions,
         ..SorchaPeerNetworkStatus::default()
     };

@@ -44,7 +44,7 @@ pub fn validate_stored(manifest: &SorchaPeerNetwork) -> Result<Validated, Invali
     }
     let annotation = |name: &str| {
         let text = manifest.metadata.annotations.as_ref().and_then(|annotations| annotations.get(name));
-        text.map(|text| text.trim().to_owned()).unwrap_or_default()
+        text.map_or_default(|text| text.trim().to_owned())
     };
     let without = annotation(names::ANNOTATION_ROTATE_WITHOUT);
     let mut network = Validated {

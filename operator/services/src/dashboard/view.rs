@@ -146,7 +146,7 @@ impl Dashboard {
                 poll
             } else {
                 let members = self.source.find(network).await?;
-                let answers = cached.take().map(|poll| poll.answers).unwrap_or_default();
+                let answers = cached.take().map_or_default(|poll| poll.answers);
                 cached.insert(self.poll(members, answers)).clone()
             }
         };

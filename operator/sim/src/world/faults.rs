@@ -108,7 +108,7 @@ pub(crate) fn disturb(world: &mut World, disturbance: Disturbance) -> Option<Dis
                 spec.replicas = 0;
                 spec.pools.iter_mut().for_each(|pool| pool.replicas = 0);
             });
-            return Some(Disturbance::Scale).filter(|_| world.random.happens(0.5));
+            return world.random.happens(0.5).then_some(Disturbance::Scale);
         }
         Disturbance::ChangePools => edit_manifest(world, "a user changes pools", choose_pools),
         Disturbance::ChangeSidecar => {

@@ -50,7 +50,7 @@ impl CertificateFiles {
         let key = PrivateKeyDer::from_pem_slice(&self.key).or_else(|_| private_key_from_pem(&self.key));
         let key = key.map_err(|error| format!("{KEY_FILE}: {error}"))?;
         let chain = chain.into_iter().map(CertificateDer::from).collect();
-        let mut tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let mut tls = ServerConfig::builder_with_provider(Arc::new(sorcha_tls::crypto_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
             .map_err(|error| match error {

@@ -30,7 +30,7 @@ impl RequestOrigin {
             Some(application) => Actor::new(Source::Application, format!("application {}", application.name)),
             None => Actor::new(Source::Administrator, self.describe_administrator()),
         };
-        let stated = self.stated_user.as_ref().map(HeaderValue::as_bytes).unwrap_or_default();
+        let stated = self.stated_user.as_ref().map_or_default(HeaderValue::as_bytes);
         actor.with_stated_user(&String::from_utf8_lossy(stated))
     }
 

@@ -42,7 +42,7 @@ impl NumbersCache {
         for (name, state) in &cursors {
             let known = self.0.range(..=state.position).next_back();
             let (after, mut numbers) =
-                known.map(|(position, numbers)| (*position, numbers.clone())).unwrap_or_default();
+                known.map_or_default(|(position, numbers)| (*position, numbers.clone()));
             add_numbers(node, (after + 1, state.position), &mut numbers)?;
             self.0.insert(state.position, numbers.clone());
             for run in state.ahead.iter() {

@@ -43,7 +43,7 @@ pub(crate) async fn describe(
     let current_roots =
         credentials.iter().flat_map(|it| it.bundle.roots()).filter(|root| root.trust_domain() == own_domain);
     let revoked = credentials.as_ref().map_or_else(BTreeMap::new, |it| it.deny_list.denied.revoked.clone());
-    let kept = node.registers().settings().tls.as_ref().map(|tls| tls.kept_roots()).unwrap_or_default();
+    let kept = node.registers().settings().tls.as_ref().map_or_default(|tls| tls.kept_roots());
     let lost = kept.iter().filter(|root| root.lost_at_position.is_some());
     let lost_roots = lost.map(|root| Bytes::copy_from_slice(&root.der)).collect();
     let clock_offset_ms = node.status().await?.clock.offset_ms;
@@ -57,7 +57,7 @@ pub(crate) async fn describe(
         held: held.into(),
         roster: Bytes::new(),
         behind_for_ms: Some(lag.map_or(0, |lag| lag.duration_ms.unwrap_or(u64::MAX))),
-        behind_reason: lag.map(|lag| lag.cause.to_string()).unwrap_or_default(),
+        behind_reason: lag.map_or_default(|lag| lag.cause.to_string()),
         current_roots: current_roots.map(|root| Bytes::copy_from_slice(root.der())).collect(),
         earliest_unix_ms: Some(time.earliest.as_unix_ms()),
         latest_unix_ms: Some(time.latest.as_unix_ms()),

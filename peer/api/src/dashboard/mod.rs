@@ -83,7 +83,7 @@ fn file(name: &str) -> Response {
 /// later requests, and a redirect that names the host removes it from the address.
 async fn forget_credentials(headers: HeaderMap) -> Redirect {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    Redirect::to(&format!("{}/dashboard/", host.map(|host| format!("//{host}")).unwrap_or_default()))
+    Redirect::to(&format!("{}/dashboard/", host.map_or_default(|host| format!("//{host}"))))
 }
 
 /// Allows the administrator: callers with the token of `listen.tokenFile`, or at a peer without tokens those

@@ -95,7 +95,7 @@ impl OperateService {
     /// with several roots it verifies the certificates of all links.
     async fn link_roots(&self) -> Vec<Bytes> {
         let transport = Arc::clone(&self.transport);
-        let roots = move || transport.get().map(Transport::roots_in_use).unwrap_or_default();
+        let roots = move || transport.get().map_or_default(Transport::roots_in_use);
         let roots = tokio::task::spawn_blocking(roots).await.unwrap_or_default();
         roots.iter().map(|root| Bytes::copy_from_slice(root)).collect()
     }
@@ -261,10 +261,10 @@ impl OperateService {
             partial: self.node.registers().is_partial(),
             own_peers: None,
             partners: Vec::new(),
-            duplicate: status.duplicate.as_ref().map(ToString::to_string).unwrap_or_default(),
+            duplicate: status.duplicate.as_ref().map_or_default(ToString::to_string),
             causes: Some(v1::ReportedCauses {
                 displaced: status.duplicate.as_ref().is_some_and(|duplicate| duplicate.is_displaced),
-                duplicate_fact: status.duplicate.map(|duplicate| duplicate.fact).unwrap_or_default(),
+                duplicate_fact: status.duplicate.map_or_default(|duplicate| duplicate.fact),
                 renewal_fails: self.tls.is_renewal_failing(),
             }),
             failed_dials,

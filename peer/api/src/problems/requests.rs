@@ -68,7 +68,7 @@ async fn list_other_peers(node: &NodeHandle) -> Result<BTreeSet<String>, ApiErro
         node.network().peers().await?.into_iter().map(|known| known.peer.uri).collect();
     uris.extend(node.network().members().members.iter().map(|member| member.uri.clone()));
     let tls = node.registers().settings().tls.as_ref();
-    let excluded = tls.map(|tls| tls.current().excluded_peers()).unwrap_or_default();
+    let excluded = tls.map_or_default(|tls| tls.current().excluded_peers());
     let own = &node.identity().uri;
     uris.retain(|uri| {
         uri != own && trust_domain_of(uri) == trust_domain_of(own) && !excluded.contains(&PeerId::of_uri(uri))

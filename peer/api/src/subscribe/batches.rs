@@ -201,7 +201,7 @@ async fn take_next(
         messages.push(v1::SubscribeEvent { event: Some(message) });
     }
     Ok(v1::Batch {
-        batch: unsent.batch.take().map(name_batch).unwrap_or_default(),
+        batch: unsent.batch.take().map_or_default(name_batch),
         events: messages,
         resume: must_resume,
         warning: warning.or_else(|| warn_of_filter(context, open)).unwrap_or_default(),

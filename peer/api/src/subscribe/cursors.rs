@@ -56,7 +56,7 @@ async fn read(context: &RequestContext, name: Option<String>) -> Result<Vec<v1::
         let may_count = context.access.may_read_all(filter.as_ref().unwrap_or(&all));
         let (behind, gap) = if may_count { (behind, has_gap) } else { (0, false) };
         let CursorStatus { is_subscribed: subscribed, generation, consumers } = context.cursors.status(&name);
-        let served_by = server.map(|server| name_keeper(&context.node, &server)).unwrap_or_default();
+        let served_by = server.map_or_default(|server| name_keeper(&context.node, &server));
         let name = context.access.visible_cursor(&name)?.to_owned();
         let position = state.position;
         filter_bytes += filter.as_ref().map_or(0, CursorFilter::encoded_len);

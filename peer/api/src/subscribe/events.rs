@@ -110,5 +110,5 @@ async fn describe_origin(node: &NodeHandle, origin: &PeerId) -> String {
 fn duplicate_mark(stored: &StoredTransaction, described: &v1::Transaction) -> Bytes {
     let key = stored.envelope.header().shared_key.as_ref();
     let mark = key.and_then(|key| key.duplicate_mark(&described.origin, &described.register));
-    mark.map(|mark| Bytes::copy_from_slice(&mark)).unwrap_or_default()
+    mark.map_or_default(|mark| Bytes::copy_from_slice(&mark))
 }

@@ -132,7 +132,7 @@ impl PeerWithPort {
         let mut roots = RootCertStore::empty();
         let root = certificates_from_pem(self.root.certificate_pem().as_bytes()).expect("PEM").remove(0);
         roots.add(root.into()).expect("a root");
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(Arc::new(sorcha_tls::crypto_provider()));
         let builder = builder.with_protocol_versions(&[version]).expect("supported");
         let mut config = builder.with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];

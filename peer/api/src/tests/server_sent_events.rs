@@ -53,7 +53,7 @@ impl Stream {
                 self.text = rest;
                 let field = |name: &str| {
                     let found = block.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-                    found.map(|value| value.trim_start().to_owned()).unwrap_or_default()
+                    found.map_or_default(|value| value.trim_start().to_owned())
                 };
                 let name = field("event");
                 let id = field("id");

@@ -144,7 +144,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         quarantined: view.quarantined as u64,
         bootstrap: view.bootstrap.iter().map(bootstrap).collect(),
         reach: Some(reach(node.network().reach().view())),
-        duplicate: view.duplicate.as_ref().map(ToString::to_string).unwrap_or_default(),
+        duplicate: view.duplicate.as_ref().map_or_default(ToString::to_string),
         bans: view.bans as u32,
         certificate_fault: readiness.certificate_fault(wall_now()).unwrap_or_default(),
         damaged: stats.damaged,
@@ -295,7 +295,7 @@ fn reach(view: ReachView) -> v1::Reach {
             .into_iter()
             .map(|it| v1::Outside { address: it.address.to_string(), nat: it.kind.as_str().to_owned() })
             .collect(),
-        mapped: mapping.external.map(|external| external.to_string()).unwrap_or_default(),
+        mapped: mapping.external.map_or_default(|external| external.to_string()),
         mapping_fault: mapping.error.unwrap_or_default(),
     }
 }
@@ -303,7 +303,7 @@ fn reach(view: ReachView) -> v1::Reach {
 fn bootstrap(view: &BootstrapView) -> v1::BootstrapAddress {
     v1::BootstrapAddress {
         address: view.address.to_string(),
-        peer_id: view.peer.map(|peer| peer.as_bytes().to_vec().into()).unwrap_or_default(),
+        peer_id: view.peer.map_or_default(|peer| peer.as_bytes().to_vec().into()),
         failures: view.failures,
         last_error: view.last_error.clone(),
     }
@@ -322,7 +322,7 @@ pub(crate) fn peer(node: &NodeHandle, known: &PeerWithTraffic) -> v1::PeerInfo {
         name: name_of(&view.uri).to_owned(),
         linked: link.is_some(),
         dialled: link.is_some_and(|link| link.dialled),
-        address: address.map(ToString::to_string).unwrap_or_default(),
+        address: address.map_or_default(ToString::to_string),
         transport: link.map_or("", |link| link.transport.as_str()).to_owned(),
         rtt_us: link.and_then(|link| link.rtt).map_or(0, |rtt| rtt.as_micros() as u64),
         row: view.row,
@@ -340,7 +340,7 @@ pub(crate) fn peer(node: &NodeHandle, known: &PeerWithTraffic) -> v1::PeerInfo {
         lacks: link.iter().flat_map(|link| &link.lacks).map(|feature| feature.as_str().to_owned()).collect(),
         path: path_name(view).to_owned(),
         via: detour.and_then(|detour| detour.via.clone()).unwrap_or_default(),
-        path_advice: detour.map(|detour| detour.obstacle.advice(port)).unwrap_or_default(),
+        path_advice: detour.map_or_default(|detour| detour.obstacle.advice(port)),
     }
 }
 

@@ -119,7 +119,7 @@ impl World {
     }
 
     async fn finish(&self) {
-        let ending = self.keys.current().map(|id| format!(".{id}")).unwrap_or_default();
+        let ending = self.keys.current().map_or_default(|id| format!(".{id}"));
         for _ in 0..REPAIRS_MAX {
             self.note("Final repair".to_owned());
             let is_whole = Box::pin(self.repair()).await;

@@ -53,9 +53,7 @@ pub(super) struct Revocations<'a> {
 }
 
 fn parse_revocations(text: &str, uri: &str) -> Revoked {
-    uri.parse()
-        .map(|own: SpiffeId| Denied::parse_valid_lines(text.as_bytes(), &own).0.revoked)
-        .unwrap_or_default()
+    uri.parse().map_or_default(|own: SpiffeId| Denied::parse_valid_lines(text.as_bytes(), &own).0.revoked)
 }
 
 impl<'a> Revocations<'a> {

@@ -69,7 +69,7 @@ impl Evidence {
     pub(crate) async fn read_existing(repository: &Repository) -> Result<Self, Failure> {
         let evidence = Self::read(repository).await?;
         if evidence.series.is_empty() {
-            let remark = evidence.remarks.warning.map(|warning| format!(" ({warning})")).unwrap_or_default();
+            let remark = evidence.remarks.warning.map_or_default(|warning| format!(" ({warning})"));
             return Err(Failure::Failed(format!(
                 "{repository} has no backup: give the same location that you gave to `backup write`{remark}"
             )));

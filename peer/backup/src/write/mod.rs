@@ -225,7 +225,7 @@ impl Writer {
         report: &mut BackupReport,
     ) -> Result<Result<OpenSeries, String>, Failure> {
         // The earlier evidence saves searching the same packs for erased bodies again.
-        let mut evidence = self.open.take().map(|open| open.evidence).unwrap_or_default();
+        let mut evidence = self.open.take().map_or_default(|open| open.evidence);
         evidence.refresh(repo).await?;
         evidence.require_keys()?;
         let vanished = self.last_series.as_ref().filter(|name| {

@@ -263,7 +263,7 @@ impl Payload {
         if is_hex {
             return self.hash.to_ascii_lowercase();
         }
-        decode_base64(&self.hash).map(hex::encode).unwrap_or_default()
+        decode_base64(&self.hash).map_or_default(hex::encode)
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) struct RedisClient {
 impl RedisClient {
     pub(super) fn new(address: RedisAddress) -> Self {
         // The library uses the default provider of the process. This fails only if one is installed already.
-        drop(rustls::crypto::ring::default_provider().install_default());
+        drop(sorcha_tls::crypto_provider().install_default());
         Self { address, connection: Mutex::default() }
     }
 

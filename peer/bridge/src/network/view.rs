@@ -92,11 +92,7 @@ impl PeerView {
             floor_unix_ms: status.floor_unix_ms,
             peers: node.list_peers(ListPeersRequest {}).await?.into_inner().peers,
             // An application's token may not list them.
-            bans: node
-                .list_bans(ListBansRequest {})
-                .await
-                .map(|bans| bans.into_inner().bans)
-                .unwrap_or_default(),
+            bans: node.list_bans(ListBansRequest {}).await.map_or_default(|bans| bans.into_inner().bans),
             shares: find_shares(&registers),
             uri: status.uri,
         })

@@ -173,7 +173,7 @@ async fn subscribe(
     let is_open = present.is_none() && bridge.config.sharing.organisation.is_none();
     let organisation = caller.org_id.filter(|_| is_open).and_then(|id| parse_organisation(&id).ok());
     subscribe::subscribe(&supervisor, &id, SubscribeRequest { from: None, organisation }).await?;
-    let status = bridge.register(&id).map(|register| bridge.status(&register)).unwrap_or_default();
+    let status = bridge.register(&id).map_or_default(|register| bridge.status(&register));
     Ok((StatusCode::CREATED, Json(describe_subscription(&status))))
 }
 

@@ -212,7 +212,7 @@ async fn send_home(
     };
     // Sorcha uses the hash of the payload as the id of an action, so a refused transaction has the same id
     // when it is submitted again. The time of the refused attempt makes the idempotency key differ.
-    let attempt = refused_attempt.map(|unix_ms| unix_ms.to_string()).unwrap_or_default();
+    let attempt = refused_attempt.map_or_default(|unix_ms| unix_ms.to_string());
     let home = &register.assignment.home;
     let key = key_of(&["submission", register.id(), id, &attempt]);
     let publish = async {

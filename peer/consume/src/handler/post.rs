@@ -86,7 +86,7 @@ impl WebService {
         }
         let response = self.client.request(request).await.map_err(|error| {
             // The rest of the URL may hold a secret.
-            let server = self.url.authority().map(ToString::to_string).unwrap_or_default();
+            let server = self.url.authority().map_or_default(ToString::to_string);
             let cause = error_chain(&error);
             if error.is_connect() {
                 HandlerError::Unavailable(format!("the service at {server} cannot be reached: {cause}"))
@@ -104,7 +104,7 @@ impl WebService {
         if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
             return Err(HandlerError::Busy { reason: format!("the service answered {status}"), wait });
         }
-        let text = text.map(http_body_util::Collected::to_bytes).unwrap_or_default();
+        let text = text.map_or_default(http_body_util::Collected::to_bytes);
         let text = String::from_utf8_lossy(&text).split_whitespace().collect::<Vec<_>>().join(" ");
         // The response may quote a private body, and an erasure does not reach logs.
         let is_private = matches!(delivery, Delivery::Transaction(transaction) if transaction.private);

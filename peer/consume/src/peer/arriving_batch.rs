@@ -27,8 +27,9 @@ pub(super) struct ArrivingBatch<'a> {
 impl ArrivingBatch<'_> {
     /// Runs until it is dropped. `beginning` gets the first bytes of the answer.
     pub(super) async fn extend_leases(mut self, beginning: oneshot::Receiver<Bytes>) -> Infallible {
-        let Some(arriving) = beginning.await.ok().and_then(|bytes| parse_batch_name(&bytes)) else {
-            return std::future::pending().await;
+        let arriving = match beginning.await.ok().and_then(|bytes| parse_batch_name(&bytes)) {
+            Some(name) => name,
+            None => std::future::pending().await,
         };
         let held = self.held;
         loop {

@@ -159,7 +159,7 @@ impl ErasureTable {
     }
 
     fn count_of(&self, register: &RegisterId) -> ErasureCount {
-        self.get(register).map(|known| known.count).unwrap_or_default()
+        self.get(register).map_or_default(|known| known.count)
     }
 
     /// Returns a message for the user if the register has no room for a new erasure. Only the peer at which

@@ -297,7 +297,7 @@ impl Feed {
 mod tests {
     use std::iter;
 
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
     use rand_chacha::ChaCha8Rng;
 
     use super::*;

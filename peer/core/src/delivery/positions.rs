@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_machine_without_a_clock_can_start_100_000_times() {
-        use rand::{Rng as _, SeedableRng as _};
+        use rand::{RngExt as _, SeedableRng as _};
         let unset = WallTime::from_unix_ms(60_000);
         let mut rng = rand_chacha::ChaCha8Rng::seed_from_u64(1);
         let last = (0..100_000)

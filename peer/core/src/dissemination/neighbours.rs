@@ -49,7 +49,7 @@ impl Neighbour {
             live: !session.is_suspect(now, interval) && !ctx.reputation.is_graylisted(&session.peer.id, now),
             reachable: session.reachable,
             is_exposed: session.location.is_exposed,
-            site: ctx.sites.foreign(session.location.site).map(|site| site.id).unwrap_or_default(),
+            site: ctx.sites.foreign(session.location.site).map_or_default(|site| site.id),
             round_trip: session.rtt.smoothed().unwrap_or(Duration::MAX),
         }
     }

@@ -33,7 +33,7 @@ impl<'a> CopyJudge<'a> {
     /// The judge for the copies at `peer`, which need not be linked any more.
     pub(super) fn new(peer: &PeerId, links: &'a Links, ctx: &Context) -> Self {
         let session = links.active_link_to(peer);
-        let apart = session.map(|session| session.apart).unwrap_or_default();
+        let apart = session.map_or_default(|session| session.apart);
         // This runs for every acknowledgement, so the clocks are compared only if a window may depend on
         // them.
         let time = if ctx.config.retention.age.is_none() && ctx.registers.is_empty() {

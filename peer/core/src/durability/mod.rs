@@ -406,7 +406,7 @@ impl Durability {
 
     /// The requests that a drain makes of staying peers now; empty without a drain.
     pub(crate) fn hand_over(&mut self, links: &Links, ctx: &mut Context) -> Vec<HandOver> {
-        self.drain.as_mut().map(|drain| hand_over::plan(drain, links, ctx)).unwrap_or_default()
+        self.drain.as_mut().map_or_default(|drain| hand_over::plan(drain, links, ctx))
     }
 
     pub(crate) fn drain_view(&self, links: &Links, ctx: &Context) -> Option<DrainView> {

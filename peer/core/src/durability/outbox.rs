@@ -541,7 +541,7 @@ impl Outbox {
             let since = tracked.map_or(now.wall, |tracked| tracked.published);
             let tracked_for = now.time.since(*at);
             let obstacle = tracked.and_then(|tracked| tracked.obstacle(now, ctx));
-            let undeliverable = obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default();
+            let undeliverable = obstacle.map_or_default(|obstacle| obstacle.to_string());
             let register = tracked.and_then(|tracked| ctx.registers.get(&tracked.private?));
             let private = register.map(|register| register.name.to_string());
             let age = Duration::from_millis(now.wall.as_unix_ms().saturating_sub(since.as_unix_ms()));
@@ -552,7 +552,7 @@ impl Outbox {
             OutboxView {
                 id: *id,
                 age: age.max(tracked_for),
-                held_back_for: tracked.map(|tracked| tracked.held_back_for(now.wall)).unwrap_or_default(),
+                held_back_for: tracked.map_or_default(|tracked| tracked.held_back_for(now.wall)),
                 denied,
                 denied_in_all: denied.saturating_add(tracked.map_or(0, |tracked| tracked.denied_earlier)),
                 route: if undeliverable.is_empty() { route } else { route.min(OutboxRoute::Linked) },

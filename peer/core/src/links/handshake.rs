@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::heartbeats::Heartbeats;
 use super::session::{AckTiming, Capabilities, LinkPhase, Session};

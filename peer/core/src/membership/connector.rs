@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::backoff::{Retry, cut_off_wait_max};
 use super::dial_scheduler::{DIAL_PAUSE, DialPurpose, DialScheduler, HIGHER_ID_WAIT};

@@ -181,7 +181,7 @@ impl Exchange {
         // First report the peers that the requester still lists, although they are gone.
         let suspected = contacts.suspected();
         let missed = suspected.filter(|(_, contact)| contact.is_gone).map(|(peer, _)| peer);
-        let gone = known.map(|known| directory.members.gone_but_listed(known, missed)).unwrap_or_default();
+        let gone = known.map_or_default(|known| directory.members.gone_but_listed(known, missed));
         if !gone.is_empty() {
             links.send(link, SendPriority::Control, Message::Missed { peers: gone }, ctx);
         }

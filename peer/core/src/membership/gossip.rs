@@ -132,7 +132,7 @@ impl Gossip {
             leaving_count = leaving_count.min(fan_out);
             news = NEWS_FAN_OUT;
             // `partial_shuffle` puts the chosen links at the end.
-            all.partial_shuffle(&mut ctx.rng, leaving_count);
+            let _chosen = all.partial_shuffle(&mut ctx.rng, leaving_count);
         }
         let peers = self.take_missed();
         let missed_count = if is_large { leaving_count.min(LEAVING_FAN_OUT) } else { leaving_count };

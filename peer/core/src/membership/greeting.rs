@@ -23,7 +23,7 @@ pub(super) fn locate_peer(session: &mut Session, hello: &Hello, directory: &Dire
     let record = member.map(|member| &member.record).or(hello.record.as_ref()).map(|signed| &signed.record);
     let location = member.map(|member| member.location).or_else(|| record.map(Record::location));
     session.location = location.unwrap_or(ctx.sites.location);
-    session.apart = record.map(|record| FailureDomains::between(&ctx.config, record)).unwrap_or_default();
+    session.apart = record.map_or_default(|record| FailureDomains::between(&ctx.config, record));
 }
 
 /// The messages that make the remote peer sign a newer record, if its present one would not be believed.

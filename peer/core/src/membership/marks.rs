@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::data::envelope::{SignedRecord, mark};
 use crate::message::Marks;
@@ -30,7 +30,7 @@ pub(crate) fn short_id(record: &SignedRecord) -> [u8; 8] {
 
 /// Chooses the range of peer ids that a request covers: all ids if the marks of `count` records fit in a
 /// frame, or else a random part. The result lists no marks yet.
-pub(crate) fn choose_part(count: usize, rng: &mut impl Rng) -> Marks {
+pub(crate) fn choose_part(count: usize, rng: &mut impl RngExt) -> Marks {
     // Ids are hashes: a part is seldom larger than twice its share.
     let part_bits = (2 * count).div_ceil(RECORD_MARKS_MAX).next_power_of_two().trailing_zeros();
     let part_bits = if count <= RECORD_MARKS_MAX { 0 } else { part_bits.min(PART_BITS_MAX) };
@@ -49,7 +49,7 @@ pub(crate) fn compare<'a>(
     known: Option<&Marks>,
     records: impl Iterator<Item = MarkedRecord<'a>>,
 ) -> Difference {
-    let mut theirs = known.map(|known| known.marks.clone()).unwrap_or_default();
+    let mut theirs = known.map_or_default(|known| known.marks.clone());
     theirs.sort_unstable();
     theirs.dedup();
     let mut missing_remotely = Vec::new();

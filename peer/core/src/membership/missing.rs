@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::dial_scheduler::DIAL_PAUSE;
 use super::directory::Directory;

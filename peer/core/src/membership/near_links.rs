@@ -77,7 +77,7 @@ impl NearLinks {
             }
             self.trying = visits.iter().copied().collect();
         }
-        ctx.wake_at(Timer::Dial, Some(self.next_round).filter(|_| self.rounds_left > 0));
+        ctx.wake_at(Timer::Dial, (self.rounds_left > 0).then_some(self.next_round));
         visits
     }
 

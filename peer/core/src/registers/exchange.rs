@@ -168,7 +168,7 @@ pub(super) fn notify_if_removed(
 
 /// The registers that are shared with the remote peer of a link, with their digests.
 fn entries(link: LinkId, links: &Links, ctx: &Context) -> Vec<(RegisterId, u64)> {
-    let shared = links.get(link).map(|session| session.shared_registers(ctx)).unwrap_or_default();
+    let shared = links.get(link).map_or_default(|session| session.shared_registers(ctx));
     shared.into_iter().filter_map(|id| Some((id, ctx.registers.get(&id)?.digest))).collect()
 }
 
@@ -190,7 +190,7 @@ pub(crate) fn send_digest(peer: &PeerId, links: &mut Links, ctx: &mut Context) {
 /// which this peer trusts an owner without proof of its appointment.
 pub(crate) fn link_ready(link: LinkId, peer: &PeerId, links: &mut Links, ctx: &mut Context) {
     send_digest(peer, links, ctx);
-    let shared = links.get(link).map(|session| session.shared_registers(ctx)).unwrap_or_default();
+    let shared = links.get(link).map_or_default(|session| session.shared_registers(ctx));
     request_proofs(link, shared, links, ctx);
 }
 
@@ -215,8 +215,7 @@ pub(super) fn request_proofs(
 /// an untrusted signer. Their senders would otherwise wait a minute before offering them again.
 pub(crate) fn request_untrusted(links: &mut Links, ctx: &mut Context) {
     for link in links.ids() {
-        let wanted =
-            links.get_mut(link).map(|session| session.registers.take_untrusted()).unwrap_or_default();
+        let wanted = links.get_mut(link).map_or_default(|session| session.registers.take_untrusted());
         Outgoing { wanted, ..Outgoing::default() }.send(link, links, ctx);
     }
 }

@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::context::Context;
 use crate::data::register::RegisterId;

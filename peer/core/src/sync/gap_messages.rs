@@ -5,7 +5,7 @@
 //! batch of lists, this peer asks its store for the next transaction that it holds, which is where the gap
 //! ends.
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::gap::AfterList;
 use super::ranges::Step;

@@ -36,7 +36,7 @@ mod sources;
 mod sweeps;
 mod tiles;
 
-use rand::Rng;
+use rand::RngExt;
 
 use self::agreement::Agreement;
 use self::catch_up::CatchUp;

@@ -15,7 +15,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::ranges::Step;
 use super::requests::{StepKind, is_new, request, send_step};

@@ -67,7 +67,7 @@ impl OtherFamily {
         };
         let peer = introducer.peer.id;
         let mut addresses =
-            directory.record_of(&peer).map(|signed| signed.record.addresses.clone()).unwrap_or_default();
+            directory.record_of(&peer).map_or_default(|signed| signed.record.addresses.clone());
         if introducer.dialled && !addresses.contains(&introducer.address) {
             addresses.push(introducer.address.clone());
         }

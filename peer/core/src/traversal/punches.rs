@@ -13,7 +13,7 @@ use core::ops::Range;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use super::attempt_log::AttemptLog;
 use super::known_paths::KnownPaths;
@@ -281,7 +281,7 @@ impl Punches {
         net: &mut Topology<'_>,
     ) {
         let now = net.ctx.now.time;
-        let stage = self.pairs.get(&peer).map(|pair| pair.stage).unwrap_or_default();
+        let stage = self.pairs.get(&peer).map_or_default(|pair| pair.stage);
         match (step, stage, step.own_address().or(address)) {
             // Of two requests that have crossed, the one from the lower id goes on.
             (_, Stage::Requested { .. }, _) if step.is_request() && net.ctx.me < peer => {}

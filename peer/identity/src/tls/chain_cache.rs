@@ -79,7 +79,7 @@ impl ChainCache {
     /// When the roster last removed each name, by URI, in Unix milliseconds; also names that have returned.
     /// What a name was granted before is void. A reinstall without a removal is not listed.
     pub fn last_removals(&self) -> BTreeMap<String, u64> {
-        self.members.as_ref().map(MemberKeys::last_removals).unwrap_or_default()
+        self.members.as_ref().map_or_default(MemberKeys::last_removals)
     }
 
     /// Checks a certificate that signed something at that time, by all roots and by the roster's removals.

@@ -203,8 +203,7 @@ pub fn connect_parts(
         partners: partners.clone(),
         transport: Arc::default(),
     };
-    let routes =
-        roster_exchange.clone().map(RosterExchange::router).unwrap_or_default().merge(services(port.clone()));
+    let routes = roster_exchange.clone().map_or_default(RosterExchange::router).merge(services(port.clone()));
     let (inputs, network) = mpsc::channel(INPUTS_MAX);
     let (transport, peer_address) =
         Transport::start(settings::transport_config(config), port.tls, inputs.clone(), routes)

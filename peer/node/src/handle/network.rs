@@ -52,11 +52,7 @@ impl NetworkHandle {
         self.queue
             .inspect(|own| {
                 let add_traffic = |peer: PeerView| PeerWithTraffic {
-                    traffic: peer
-                        .link
-                        .as_ref()
-                        .map(|link| own.transport.traffic(link.link))
-                        .unwrap_or_default(),
+                    traffic: peer.link.as_ref().map_or_default(|link| own.transport.traffic(link.link)),
                     peer,
                 };
                 own.view.peers(own.now).into_iter().map(add_traffic).collect()

@@ -39,7 +39,7 @@ impl ProblemBoard {
 
     /// The mutes that other peers and the operator apply to the list of the whole network.
     pub fn shared_mutes(&self) -> Vec<Mute> {
-        self.last.borrow().as_ref().map(|check| check.shared_mutes.clone()).unwrap_or_default()
+        self.last.borrow().as_ref().map_or_default(|check| check.shared_mutes.clone())
     }
 
     /// Requests a check, and waits at most `wait` for its result. Concurrent callers share a check.

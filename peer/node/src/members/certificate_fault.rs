@@ -90,7 +90,7 @@ pub(super) fn certificate_fault(
 ) -> Option<String> {
     let member = roster.member(name)?;
     let Some(valid) = roster.valid_certificate(name, now) else {
-        let error = call_error.map(|error| format!(" (last error: {error})")).unwrap_or_default();
+        let error = call_error.map_or_default(|error| format!(" (last error: {error})"));
         let waiting = format!("this peer is waiting to get a new one from any peer in the network{error}");
         return Some(match &member.certificate {
             Some(known) if now < known.not_before => format!(

@@ -22,7 +22,7 @@ const SHOWN_TO_PARTNERS: [Code; 5] = [
 pub(super) fn report_problems(problems: &[Problem], name: &str) -> v1::Report {
     let public = public_forms(problems, name);
     let own = public.iter().find(|problem| problem.subject == name && !problem.is_muted());
-    let problem = own.map(|problem| printable(&problem.message)).unwrap_or_default();
+    let problem = own.map_or_default(|problem| printable(&problem.message));
     let mut bytes = 0;
     let fitting = public.into_iter().take(PROBLEMS_MAX).map(v1::Problem::from).take_while(|problem| {
         bytes += problem.encoded_len();
@@ -48,8 +48,7 @@ pub(super) fn restrict_to_partner(mut report: v1::Report) -> v1::Report {
             let is_about_reporter = problem.seen_by.contains(&problem.subject);
             is_about_reporter && SHOWN_TO_PARTNERS.iter().any(|code| problem.code == code.as_str())
         };
-        report.problem =
-            report.problems.iter().find(is_shown).map(|it| it.message.clone()).unwrap_or_default();
+        report.problem = report.problems.iter().find(is_shown).map_or_default(|it| it.message.clone());
     }
     report.spare_paths = None;
     remove_list(report)

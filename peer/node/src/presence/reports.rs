@@ -154,7 +154,7 @@ impl Reports {
             mutes: self.node.problems().shared_mutes(),
             admin_address: self.admin_address.clone(),
             root_digests: roots.map(|root| root.sha256().to_vec().into()).collect(),
-            ..problems.map(|list| report_problems(&list, &self.node.identity().name)).unwrap_or_default()
+            ..problems.map_or_default(|list| report_problems(&list, &self.node.identity().name))
         }
     }
 

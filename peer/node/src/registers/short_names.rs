@@ -105,7 +105,7 @@ pub async fn resolve_short_names(
     let unknown_peers = summarize_names(unknown.iter().map(String::as_str)).map(|peers| {
         let similar: BTreeSet<&str> =
             unknown.iter().flat_map(|uri| namesakes(known.iter().map(String::as_str), uri)).collect();
-        let similar = summarize_names(similar).map(|uris| format!("; it knows {uris}")).unwrap_or_default();
+        let similar = summarize_names(similar).map_or_default(|uris| format!("; it knows {uris}"));
         format!("unknown peer: this peer has never seen {peers}, or not lately{similar}")
     });
     if let Some(warning) = &unknown_peers {

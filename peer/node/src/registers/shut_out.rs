@@ -24,7 +24,7 @@ impl ShutOut {
 
     /// As this peer knows them now.
     pub fn at(node: &NodeHandle) -> Self {
-        node.registers().settings().tls.as_ref().map(|tls| Self::by(&tls.current())).unwrap_or_default()
+        node.registers().settings().tls.as_ref().map_or_default(|tls| Self::by(&tls.current()))
     }
 
     /// Whether the roles of a member have ended: it is shut out now, or its name was removed after the grant.

@@ -72,7 +72,7 @@ fn an_issuer_in_1970_makes_no_root_and_no_certificate_but_still_removes() {
         Err(IssueError::ClockBehind { .. })
     ));
     assert_eq!(office.renew(&mut roster, NETWORK, now), Ok(Vec::new()));
-    assert!(roster == before);
+    assert_eq!(roster, before);
     assert_eq!(office.remove(&mut roster, "laptop", now), Ok(true));
     assert_eq!(roster.last_removal("laptop"), Some(day(0)));
 }

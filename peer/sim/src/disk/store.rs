@@ -295,7 +295,7 @@ impl Store {
         let saved_at = self.log.head();
         let before = self.registers.remove(&update.id);
         let recoveries_before = before.as_ref().map_or(0, |saved| saved.declarations.merged().recoveries);
-        let mut removals = before.map(|saved| saved.removals).unwrap_or_default();
+        let mut removals = before.map_or_default(|saved| saved.removals);
         if let Some(declarations) = Declarations::restore(update.declarations.clone(), &update.bases) {
             let known = declarations.merged();
             if known.recoveries > recoveries_before {

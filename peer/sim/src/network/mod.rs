@@ -374,8 +374,8 @@ impl Network {
             from.stalled += 1;
             return None;
         }
-        Some(from.flight.pop_front().expect("one arrival is planned for each item in flight"))
-            .filter(|_| !is_broken)
+        let item = from.flight.pop_front().expect("one arrival is planned for each item in flight");
+        (!is_broken).then_some(item)
     }
 
     /// Sets or heals a partition. Returns the arrivals that the caller must schedule, as (time, link end).

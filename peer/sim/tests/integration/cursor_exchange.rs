@@ -34,8 +34,7 @@ impl Pair {
     }
 
     fn store(&mut self, keeper: usize, update: &CursorReplica) {
-        let mut merged =
-            self.replicas[keeper].get(NAME).map(|it| CursorReplica::clone(it)).unwrap_or_default();
+        let mut merged = self.replicas[keeper].get(NAME).map_or_default(|it| CursorReplica::clone(it));
         merged.merge(update);
         self.replicas[keeper].insert(NAME.to_owned(), Arc::new(merged));
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::config::INCARNATION_SPREAD_MS;
@@ -42,7 +42,7 @@ fn sign(origin: u8, incarnation: u64, sequence: u64, published: WallTime) -> Arc
 
 /// Generates the arrivals of several origins over several incarnations, each with a random delay; a
 /// random share never arrives.
-fn arrivals_of(rng: &mut impl Rng, apart: Micros) -> Vec<(Micros, Arc<Envelope>)> {
+fn arrivals_of(rng: &mut impl RngExt, apart: Micros) -> Vec<(Micros, Arc<Envelope>)> {
     let mut arrivals = Vec::new();
     let lost = rng.random_range(0.0..0.1);
     let stray = rng.random_range(0..3_000_000);

@@ -63,7 +63,7 @@ pub(in crate::cli) async fn remove(args: &RemoveArgs, console: &mut Console<'_>)
     let is_clock_set = issuer.check_clock(Timestamp::now()).is_ok();
     let slow_clock = status.ok().and_then(|status| SlowClock::detect(&status)).filter(|_| is_clock_set);
     let apply = |roster: &mut Roster| -> Result<bool, IssueError> {
-        let now = Timestamp::now() + slow_clock.map(|clock| clock.correction).unwrap_or_default();
+        let now = Timestamp::now() + slow_clock.map_or_default(|clock| clock.correction);
         let is_removed = issuer.remove(roster, &name, now)?;
         for removed in &issuers {
             let key = key.as_ref().expect("read for issuers");
@@ -166,7 +166,7 @@ impl RemovalPlan<'_> {
         let listed = running_peer::ask_within(config, REPORT_TIMEOUT, async |client| {
             client.answer(client.node().list_members(ListMembersRequest {})).await
         });
-        let members = listed.await.map(|listed| listed.members).unwrap_or_default();
+        let members = listed.await.map_or_default(|listed| listed.members);
         if let Some(member) = members.iter().find(|member| member.name == name && member.outbox > 0) {
             let unsent = text::count(member.outbox, "transaction");
             doubts.push(format!(

@@ -364,7 +364,7 @@ impl Part {
         table.scan(0, u64::MAX, |row, _| ids.push(self.held.contains(row.position).then_some(row.key.id)))?;
         let mut sums = vec![Fingerprint::default()];
         let mut sum = Fingerprint::default();
-        for slots in table.slots_in(order, table.ranks(order))?.chunks_exact(SUM_INTERVAL as usize) {
+        for slots in table.slots_in(order, table.ranks(order))?.as_chunks::<{ SUM_INTERVAL as usize }>().0 {
             slots.iter().filter_map(|slot| ids[*slot as usize]).for_each(|id| sum.add(&id));
             sums.push(sum);
         }

@@ -139,7 +139,7 @@ fn describe_labels(
 fn sums(transactions: &[Entry], order: &[u32]) -> Vec<Fingerprint> {
     let mut sums = vec![Fingerprint::default()];
     let mut sum = Fingerprint::default();
-    for slots in order.chunks_exact(SUM_INTERVAL as usize) {
+    for slots in order.as_chunks::<{ SUM_INTERVAL as usize }>().0 {
         for slot in slots {
             sum.add(&transactions[*slot as usize].row.key.id);
         }

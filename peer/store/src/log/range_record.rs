@@ -77,7 +77,7 @@ impl StreamRecord {
             origin: stream.origin.as_bytes().to_vec(),
             incarnation: stream.incarnation,
             register: register.clone(),
-            private_id: stream.private().map(|id| id.0.to_vec()).unwrap_or_default(),
+            private_id: stream.private().map_or_default(|id| id.0.to_vec()),
             ranges: ranges.iter().flat_map(to_values).collect(),
         }
     }

@@ -83,7 +83,7 @@ impl RegisterRecord {
             declarations: lz4_flex::block::compress_prepend_size(&plain).into(),
             follows_first,
             last_valid: last_valid.collect(),
-            name: first.map(|first| first.declaration.name.clone()).unwrap_or_default(),
+            name: first.map_or_default(|first| first.declaration.name.clone()),
             revision: 0,
             ignored_expiry_unix_ms: update.ignored_expiry.as_unix_ms(),
             reports: update.reports.to_vec(),

@@ -194,7 +194,7 @@ impl SegmentWriter {
             enters_outbox: placement.enters_outbox,
             is_set_aside: placement.is_set_aside,
             moved_from: placement.moved_from,
-            key_digest: key.map(|digest| Bytes::copy_from_slice(&digest)).unwrap_or_default(),
+            key_digest: key.map_or_default(|digest| Bytes::copy_from_slice(&digest)),
             is_erased: matches!(body, StoredBody::Erased),
         };
         Ok(self.append_frame(Kind::Transaction, |content| record.encode(content).expect("a vector has room")))

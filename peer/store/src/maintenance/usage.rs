@@ -45,7 +45,7 @@ impl Written {
             return Self {
                 transaction_bytes: entries.transaction_bytes,
                 change_bytes: entries.change_bytes,
-                newest_key: entries.keys.last().map(|key| key.accepted).unwrap_or_default(),
+                newest_key: entries.keys.last().map_or_default(|key| key.accepted),
                 is_damaged: false,
             };
         }

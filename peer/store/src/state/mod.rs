@@ -208,8 +208,7 @@ impl State {
         if let Some(losses) = &summary.losses {
             self.losses.apply(losses);
         }
-        self.reasons.clean |=
-            summary.without_reasons.as_ref().map(PositionSet::decode_positions).unwrap_or_default();
+        self.reasons.clean |= summary.without_reasons.as_ref().map_or_default(PositionSet::decode_positions);
         self.outbox |= summary.outbox.decode_positions();
         self.is_outbox_lost |= summary.is_outbox_lost;
         self.floor = self.floor.max(WallTime::from_unix_ms(summary.floor_unix_ms));

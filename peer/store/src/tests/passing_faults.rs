@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::io::Errno;
 
 use super::faulty_disk::{
@@ -257,7 +257,7 @@ fn what_is_taken_back_obeys_the_erasures_and_removals_since_its_loss() {
 
     let store = open_idle(disk.path());
     let bodies = all.each_ref().map(|(envelope, _)| store.body(&envelope.id()).expect("readable"));
-    assert!(bodies == [None, Some(all[1].1.bytes().clone()), None, Some(all[3].1.bytes().clone())]);
+    assert_eq!(bodies, [None, Some(all[1].1.bytes().clone()), None, Some(all[3].1.bytes().clone())]);
     assert_eq!((store.stats().transactions, store.stats().damaged_missing), (3, 0));
     store.close();
     assert_intact(disk.path());

@@ -47,7 +47,7 @@ fn the_bytes_in_the_queue_are_bounded_but_one_large_body_always_fits() {
     resume.send(()).expect("the writer waits");
     assert_eq!(before.recv_timeout(TIMEOUT), Ok(Ok(2)));
     assert_eq!(first.recv_timeout(TIMEOUT), Ok(Ok(3)));
-    assert!(store.body(&large.0.id()).expect("readable").as_ref() == Some(large.1.bytes()));
+    assert_eq!(store.body(&large.0.id()).expect("readable").as_ref(), Some(large.1.bytes()));
     store.close();
 }
 

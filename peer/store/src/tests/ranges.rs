@@ -1,7 +1,7 @@
 //! Queries about ranges of the open transactions are answered as a scan of all ids would.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sorcha_peer_core::event::{RangeDetail, RangeQuery, RangeView};
 use sorcha_peer_core::message::{Fingerprint, SyncBound};
 use sorcha_peer_core::register::Selection;

@@ -2,7 +2,7 @@
 //! correct.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sorcha_peer_core::event::{RangeDetail, RangeQuery, RetentionStep};
 use sorcha_peer_core::message::{Fingerprint, SyncBound};
 
@@ -77,7 +77,7 @@ fn older_transactions_are_removed_from_every_index() {
             let mut sum = Fingerprint::default();
             sum.add(&small(9_999).0.id());
             for (envelope, body) in &kept {
-                assert!(store.body(&envelope.id()).expect("readable").as_ref() == Some(body.bytes()));
+                assert_eq!(store.body(&envelope.id()).expect("readable").as_ref(), Some(body.bytes()));
                 sum.add(&envelope.id());
             }
             let all = RangeQuery {

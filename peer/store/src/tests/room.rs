@@ -2,7 +2,7 @@
 //! and it loses nothing.
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::faulty_disk::{FaultyDisk, assert_intact, read_position, seeds};
 use super::retention::expire;

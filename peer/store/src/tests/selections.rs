@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use sorcha_peer_core::event::{RangeDetail, RangeQuery};
 use sorcha_peer_core::message::SyncBound;
 use sorcha_peer_core::register::Selection;

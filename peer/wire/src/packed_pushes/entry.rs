@@ -221,8 +221,8 @@ fn with_header(mut fields: Fields, header: &Header) -> Fields {
     fields[StringField::Origin] = copy(header.origin.as_bytes());
     fields[StringField::Register] = copy(header.register.as_bytes());
     fields[StringField::PrivateId] = id_bytes(header.private.as_slice());
-    fields[StringField::IdempotencyHash] = key.map(|key| copy(&key.hash)).unwrap_or_default();
-    fields[StringField::ServingPeers] = key.map(|key| copy(key.peers.as_bytes())).unwrap_or_default();
+    fields[StringField::IdempotencyHash] = key.map_or_default(|key| copy(&key.hash));
+    fields[StringField::ServingPeers] = key.map_or_default(|key| copy(key.peers.as_bytes()));
     fields[StringField::Headers] = copy(header.headers.encoded().as_bytes());
     fields[StringField::VerbatimHeader] = Bytes::new();
     fields

@@ -94,7 +94,7 @@ fn a_year_of_daily_starts_is_stored_densely_and_an_earlier_release_reads_the_lat
         }
     }
     let encoded = encode_replica("shop/orders", &replica);
-    assert!(decode_replica(&encoded).expect("valid").1 == replica);
+    assert_eq!(decode_replica(&encoded).expect("valid").1, replica);
     let fields = v1::CursorUpdate::decode(encoded.as_slice()).expect("protobuf");
     assert_eq!(fields.acknowledged.len(), 8_192);
     assert_eq!(

@@ -1,7 +1,7 @@
 //! Plays the history of one seed, and writes down its story.
 
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use sorcha_registers::{Declaration, Declarations, Edit, Provenance, Role, Roles};
 

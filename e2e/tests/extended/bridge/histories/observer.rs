@@ -55,7 +55,7 @@ pub(super) fn observe(installations: [&Installation; SITES], id: &str, is_over: 
             difference
                 .take_if(|it| it.lacked.is_some() && it.lacked <= numbers[1] && numbers[1] < numbers[0]);
             // Taken before the request, so that a slow answer does not count.
-            let time = difference.as_ref().map(|it| it.since.elapsed_without_load()).unwrap_or_default();
+            let time = difference.as_ref().map_or_default(|it| it.since.elapsed_without_load());
             let status = (heads[0] != heads[1]).then(|| read_status(installations[site], id)).flatten();
             let Some(status) = status.filter(|status| status["state"] == "current") else {
                 *difference = None;

@@ -35,7 +35,7 @@ pub(crate) fn text(value: &Value) -> &str {
 
 /// The items of a JSON array; none for any other value.
 pub(crate) fn items(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
+    value.as_array().map_or_default(Vec::as_slice)
 }
 
 /// The body of the request that writes a docket.

@@ -243,8 +243,7 @@ async fn read_docket(
 
 async fn read_transactions(State(service): Shared, Path((id, number)): Path<(String, u64)>) -> Response {
     let store = lock(&service.store);
-    Json(store.registers.get(&id).map(|register| register.transactions_of(number)).unwrap_or_default())
-        .into_response()
+    Json(store.registers.get(&id).map_or_default(|register| register.transactions_of(number))).into_response()
 }
 
 async fn read_transaction(

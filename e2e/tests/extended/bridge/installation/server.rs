@@ -128,7 +128,7 @@ pub(crate) fn send(
     token: Option<&str>,
     body: &str,
 ) -> anyhow::Result<Answer> {
-    let token = token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
+    let token = token.map_or_default(|token| format!("authorization: Bearer {token}\r\n"));
     let headers = format!("connection: close\r\ncontent-type: application/json\r\n{token}");
     Connection::open(address, ANSWER_WITHIN)?.send(method, path, &headers, body.as_bytes())
 }

@@ -178,7 +178,7 @@ async fn introspect(
 ) -> Result<Json<Value>, StatusCode> {
     tokens.demand(&headers, Claims::is_service)?;
     let claims = tokens.verify(request["token"].as_str().ok_or(StatusCode::BAD_REQUEST)?);
-    let claims = claims.map(|claims| claims.0).unwrap_or_default();
+    let claims = claims.map_or_default(|claims| claims.0);
     let roles = claims["role"].as_array().filter(|roles| !roles.is_empty());
     Ok(Json(json!({
         "active": !claims.is_null(), "sub": claims["sub"], "clientId": claims["client_id"], "exp": claims["exp"],

@@ -216,7 +216,7 @@ impl Service {
     fn seal(&self, id: &str, transactions: &[Value], is_announced: bool) -> bool {
         let head = lock(&self.store).registers.get(id).map(|register| {
             let latest = register.height().checked_sub(1).and_then(|number| register.dockets.get(&number));
-            (register.height(), latest.map(|docket| text(&docket["hash"]).to_owned()).unwrap_or_default())
+            (register.height(), latest.map_or_default(|docket| text(&docket["hash"]).to_owned()))
         });
         let Some((number, previous)) = head else { return false };
         let mut docket = docket::build(id, number, &previous, &now(), transactions);

@@ -19,7 +19,7 @@ fn with_store(spec: &str, live_bytes: u64) -> Cluster {
 
 fn degraded(cluster: &Cluster) -> String {
     let condition = cluster.status.as_ref().and_then(|status| status.condition("Degraded"));
-    condition.map(|it| format!("{}: {}", it.reason, it.message)).unwrap_or_default()
+    condition.map_or_default(|it| format!("{}: {}", it.reason, it.message))
 }
 
 #[test]

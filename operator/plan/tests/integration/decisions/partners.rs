@@ -57,7 +57,7 @@ fn link(cluster: &mut Cluster, ordinal: u32, trusted_roots: &[&str]) {
     partner.is_linked = true;
     partner.has_silent_peers = trusted_roots.is_empty();
     partner.trusted_roots =
-        Some(trusted_roots.iter().map(ToString::to_string).collect()).filter(|_| !trusted_roots.is_empty());
+        (!trusted_roots.is_empty()).then_some(trusted_roots.iter().map(ToString::to_string).collect());
 }
 
 fn status_now(cluster: &Cluster) -> SorchaPeerNetworkStatus {
@@ -66,7 +66,7 @@ fn status_now(cluster: &Cluster) -> SorchaPeerNetworkStatus {
 }
 
 fn reason(cluster: &Cluster, condition: &str) -> String {
-    status_now(cluster).condition(condition).map(|it| it.reason.clone()).unwrap_or_default()
+    status_now(cluster).condition(condition).map_or_default(|it| it.reason.clone())
 }
 
 /// Announces root 2, which all own peers trust.

@@ -5,7 +5,7 @@ use crate::decisions::{Cluster, change, manifest};
 
 fn warnings(cluster: &Cluster) -> String {
     let condition = cluster.status.as_ref().and_then(|status| status.condition("Warnings"));
-    condition.map(|condition| condition.message.clone()).unwrap_or_default()
+    condition.map_or_default(|condition| condition.message.clone())
 }
 
 fn peer_with(source: &str) -> String {

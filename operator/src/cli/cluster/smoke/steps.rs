@@ -10,7 +10,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, PostParams, Preconditions};
 use kube::{Client, ResourceExt as _};
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use sorcha_cli::Failure;
 use sorcha_crds::SorchaPeerNetwork;

@@ -88,7 +88,7 @@ fn no_links(facts: &Facts) -> Problem {
         );
         return Problem::new(Code::NoLinks, name, message).with_command(step, Command::peer(["status"]));
     }
-    let error = facts.network.dial_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+    let error = facts.network.dial_error.as_ref().map_or_default(|error| format!(": {error}"));
     let message = sentence(&format!("{name} is not connected to any other peer{waiting}{error}"));
     let problem = Problem::new(Code::NoLinks, name, message);
     if facts.network.is_certificate_refused {

@@ -56,7 +56,7 @@ impl Http {
                 .map_err(|error| Failure::Usage(format!("{}: {error}", file.display())))?;
             roots.add_parsable_certificates(further.into_iter().map(Into::into));
         }
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = ClientConfig::builder_with_provider(Arc::new(sorcha_tls::crypto_provider()));
         let tls = tls
             .with_safe_default_protocol_versions()
             .map_err(Failure::failed)?
@@ -80,7 +80,7 @@ impl Http {
 
     /// Sends a request, with retries. A redirect is an error, because a signature is valid for one host only.
     pub(super) async fn send(&self, request: &HttpRequest) -> Result<Response<Bytes>, HttpError> {
-        let server = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        let server = request.uri().authority().map_or_default(ToString::to_string);
         let response = self.retrier.run(&server, || self.send_once(request.clone())).await?;
         if response.status().is_redirection() {
             return Err(HttpError::new(HttpErrorKind::Unknown, Redirect::from_headers(response.headers())));

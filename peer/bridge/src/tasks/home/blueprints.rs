@@ -111,7 +111,7 @@ impl BlueprintKeeper {
 
     fn note_searched(&self, number: u64) {
         let is_next = |height| (height == number).then_some(number + 1);
-        self.searched_height.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_next).unwrap_or_default();
+        self.searched_height.try_update(Ordering::Relaxed, Ordering::Relaxed, is_next).unwrap_or_default();
     }
 
     async fn add_all(

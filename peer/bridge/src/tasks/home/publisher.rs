@@ -90,7 +90,7 @@ impl Publisher {
                     TaskError::Peer(PeerError::Unreachable(_) | PeerError::Ended) | TaskError::Moved
                 )
             });
-            self.problem = lasting.map(|error| shorten(&error.to_string())).unwrap_or_default();
+            self.problem = lasting.map_or_default(|error| shorten(&error.to_string()));
             register.observed.lock().fork = self.fork.as_ref().map(|(fork, _)| *fork);
             self.publish_note().await;
             if matches!(result, Ok(()) | Err(TaskError::Stuck(_))) {

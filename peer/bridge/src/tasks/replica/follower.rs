@@ -246,7 +246,7 @@ impl<'a> Follower<'a> {
     /// The replica as its home is told of it. A docket of the local validator is reported as a fork, which a
     /// home of 0.2.0 understands too.
     fn chain(&self) -> Chain {
-        let cause = self.cause.map(|(_, cause)| cause).unwrap_or_default();
+        let cause = self.cause.map_or_default(|(_, cause)| cause);
         let chain = Chain { height: self.writer.next, fork: self.fork, cause };
         let home_height = self.head.as_ref().map_or(chain.height, |head| head.height);
         Chain { fork: compare(chain, home_height, None).fork(), ..chain }

@@ -16,7 +16,7 @@ mod sparse;
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 
 use self::queue::{
     AGE_MS_MAX, Announcements, BATCH_DELAY, BATCH_DELAY_DIRECT, BATCH_DELAY_SUCCESSORS, WAVES, WAVES_LOSSY,

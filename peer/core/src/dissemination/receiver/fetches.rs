@@ -105,7 +105,7 @@ impl<K: Ord + Copy> Fetches<K> {
 
     /// Cancels the fetch of a transaction that has arrived. Returns the links that announced it.
     pub(crate) fn arrived(&mut self, key: &K) -> Vec<LinkId> {
-        self.missing.remove(key).map(|missing| missing.announcers).unwrap_or_default()
+        self.missing.remove(key).map_or_default(|missing| missing.announcers)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -8,7 +8,7 @@
 //! A neighbour is a peer that this peer has a link to. Chunks are preferably requested from *near*
 //! neighbours, those with a short round trip.
 
-use rand::Rng;
+use rand::RngExt;
 
 use crate::context::Context;
 use crate::context::timers::Timer;

@@ -507,7 +507,7 @@ pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &m
 
 /// Replaces link `old` by `new`, and resends the pushes that `old` has not acknowledged.
 pub(crate) fn replace_link(old: LinkId, new: LinkId, net: &mut Network<'_>) {
-    let pushes = net.links.get_mut(old).map(Session::unacknowledged).unwrap_or_default();
+    let pushes = net.links.get_mut(old).map_or_default(Session::unacknowledged);
     net.links.retire(old, GoodbyeReason::Duplicate, net.ctx);
     for push in pushes {
         send_push(new, Arc::new(push), None, 1, net);

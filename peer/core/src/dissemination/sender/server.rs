@@ -218,7 +218,7 @@ impl Server {
         } else {
             send_item(link, item, found, tables, net);
         }
-        let mut group = net.links.get_mut(link).map(|session| session.bulk.take_group()).unwrap_or_default();
+        let mut group = net.links.get_mut(link).map_or_default(|session| session.bulk.take_group());
         // Sort the group by origin and sequence number: loads end in any order, and transactions of the same
         // millisecond are listed by id.
         group.sort_by_key(|(_, found)| match found {

@@ -220,7 +220,7 @@ impl Intake {
     /// Takes the buffered chunks.
     pub(crate) fn take_early(&mut self, id: &TxId) -> Vec<(u32, ReceivedChunk)> {
         self.early.remove(id);
-        self.pending.get_mut(id).map(|incoming| std::mem::take(&mut incoming.early)).unwrap_or_default()
+        self.pending.get_mut(id).map_or_default(|incoming| std::mem::take(&mut incoming.early))
     }
 
     /// Records another copy of an arriving transaction. Returns whether the frame `ack` will be acknowledged.

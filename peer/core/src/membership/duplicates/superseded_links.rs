@@ -118,7 +118,7 @@ impl SupersededLinks {
             let earlier = record
                 .map_or_else(|| vec![session.address.clone()], |record| record.record.addresses.clone());
             let known = directory.members.get(&peer);
-            let later = known.map(|member| member.record.record.addresses.clone()).unwrap_or_default();
+            let later = known.map_or_default(|member| member.record.record.addresses.clone());
             let detail = duplicate_warning(&session.peer.uri, &earlier, &later);
             ctx.event(Event::DuplicateIdentity { peer, uri: session.peer.uri.clone(), detail });
         }

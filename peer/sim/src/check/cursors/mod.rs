@@ -202,8 +202,7 @@ impl CursorChecker {
 
     /// The subscription of a cursor that a keeper serves now, to a worker that has asked for these registers.
     pub fn source(&self, keeper: &Machine, name: &str, registers: RegisterSet) -> Source {
-        let tenure =
-            self.subscriptions[keeper.number].get(name).map(|(_, tenure)| *tenure).unwrap_or_default();
+        let tenure = self.subscriptions[keeper.number].get(name).map_or_default(|(_, tenure)| *tenure);
         Source { disk: DiskId::of(keeper), tenure, registers }
     }
 

@@ -106,7 +106,7 @@ impl ProgressCheck<'_> {
         self.account.record(tenure.identity).claims.entry(tenure.claim).or_insert(at);
         self.note_filter(tenure, old_cursor.is_none(), machines);
         let replica = store.cursors.replica(self.name).unwrap_or_default();
-        let old_state = old_cursor.map(|old| old.state.clone()).unwrap_or_default();
+        let old_state = old_cursor.map_or_default(|old| old.state.clone());
         let skipped = self.find_skipped_position(tenure.identity, &replica, &cursor.state, &old_state);
         if skipped.is_some() || before.has_same_replica(store, self.name) {
             return skipped;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use clap::Args;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use serde::{Deserialize, Serialize};
 use sorcha_peer_core::KnownRecords;

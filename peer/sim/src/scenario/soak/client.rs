@@ -2,7 +2,7 @@
 //! submissions that have an idempotency key, with the same key: those that were not accepted, and some that
 //! were.
 
-use rand::RngCore;
+use rand::Rng;
 use sorcha_peer_core::KnownRecords;
 
 use crate::random;

@@ -1,7 +1,7 @@
 //! Adds erasures (orders to remove transaction bodies) to a `soak` run. Owners erase random transactions of
 //! their private registers. Peers that are not owners try the same, and must be refused.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::erasure::Erasure;

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use rand::Rng;
+use rand::RngExt;
 use serde::{Deserialize, Serialize};
 use sorcha_peer_core::failover::KEEPERS_MAX;
 

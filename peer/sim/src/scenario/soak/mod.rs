@@ -27,7 +27,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use rand::Rng;
+use rand::RngExt;
 use sorcha_peer_core::config::ProtocolConfig;
 
 use self::mix::{Mix, PEERS_WITH_REGISTERS};
@@ -267,7 +267,7 @@ impl Soak {
             submitted: world.state.ledger.submissions.len(),
             acknowledged: checker.holdings.acknowledged.len(),
             faults,
-            workers: checker.cursors.map(|cursors| cursors.counts).unwrap_or_default(),
+            workers: checker.cursors.map_or_default(|cursors| cursors.counts),
             local_links: world.state.ledger.local_links,
             punched_links: world.state.ledger.punched_links,
             converged_after_s: (converged - healed) as f64 / 1e6,

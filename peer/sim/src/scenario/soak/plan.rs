@@ -2,7 +2,7 @@
 //! (the rates of the faults) before the run starts. `play` executes it.
 
 use clap::ValueEnum;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::KnownRecords;

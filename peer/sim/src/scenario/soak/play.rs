@@ -2,7 +2,7 @@
 //! peers' stores are equal ("convergence"). Depending on the run's `Mix`, it then lets the workers finish,
 //! removes a member from a private register, and lets a peer drain and leave.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::event::Input;

@@ -2,7 +2,7 @@
 //! and change their members at random. Only members get a private register's transactions; each change is a
 //! new signed declaration of members and roles.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::register::{Declaration, OpenRegisters, RegisterId, Role};

@@ -229,7 +229,7 @@ impl InjectedFaultReport {
         let mut violations = report.runs.iter().flat_map(|run| &run.violations);
         let found =
             violations.find(|violation| property.is_none_or(|property| violation.property == property));
-        let message = found.map(|violation| violation.message.clone()).unwrap_or_default();
+        let message = found.map_or_default(|violation| violation.message.clone());
         Self { injected, property, seed, runs: report.runs.len(), message }
     }
 }

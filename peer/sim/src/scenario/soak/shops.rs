@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::KnownRecords;
@@ -83,7 +83,7 @@ impl Shops {
             checker.violations.push(Violation::of_panic(state.now, &*panic));
             0
         });
-        let plant = self.injected.map(|injected| format!(" --plant {}", injected.name())).unwrap_or_default();
+        let plant = self.injected.map_or_default(|injected| format!(" --plant {}", injected.name()));
         Ok(SoakRun {
             seed,
             peers: state.machines.len(),

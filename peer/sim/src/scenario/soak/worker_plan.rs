@@ -1,7 +1,7 @@
 //! Adds to the schedule of a `soak` run what concerns its workers: the administrator's requests, changes of
 //! filters, and further faults of the *keepers*, the peers that store the workers' cursors.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use sorcha_peer_core::register::Declaration;
 use sorcha_registers::{Edit, Roles};

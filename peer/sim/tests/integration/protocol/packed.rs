@@ -99,6 +99,6 @@ fn packed_bytes_that_do_not_unpack_are_a_bad_body_and_come_from_another() {
             if *peer == origin && detail.ends_with("it is a bomb"))
     };
     assert!(network.machines[2].journal.count(is_bomb_evidence) >= 2);
-    assert!(network.machines[1].journal.count(is_bomb_evidence) == 0);
+    assert_eq!(network.machines[1].journal.count(is_bomb_evidence), 0);
     assert_eq!(network.linked(), [1, 2, 1], "who sends many is banned; what it publishes comes by another");
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rand::RngCore as _;
+use rand::Rng as _;
 use sorcha_peer_core::message::Message;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_sim::random;

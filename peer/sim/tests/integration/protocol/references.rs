@@ -21,7 +21,7 @@ const AT_ONCE: Duration = Duration::from_millis(100);
 /// Peers that have known one another for longer than `AFTER`; those in `older` do not support references.
 fn linked(count: usize, older: &[usize]) -> Network {
     let mut network = Network::with(count, |at, config| {
-        config.references_after = Some(AFTER).filter(|_| !older.contains(&at));
+        config.references_after = (!older.contains(&at)).then_some(AFTER);
     });
     know_one_another(&mut network);
     network

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::delivery::CursorState;
@@ -327,7 +327,7 @@ impl History {
                     (envelope.id(), entry)
                 };
                 update.parked =
-                    self.sent.iter().choose_multiple(&mut self.rng, 6).into_iter().map(to_parked).collect();
+                    self.sent.iter().sample(&mut self.rng, 6).into_iter().map(to_parked).collect();
             }
             _ => {}
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prost::Message as _;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::delivery::{LogItem, Run, StartWindow, StoredTransaction};
@@ -111,7 +111,7 @@ impl Reads<'_> {
         let model = &disk.store;
         assert_eq!(Ok(self.ids.iter().map(|id| model.presence(id)).collect()), real.presence(&self.ids));
         assert_eq!(Ok(disk.outbox(7)), wait(|reply| real.list_outbox(7, reply)));
-        for id in self.ids.choose_multiple(self.rng, 4) {
+        for id in self.ids.sample(self.rng, 4) {
             let key = id.to_string();
             assert_eq!(Ok(vec![model.accepted.get(&key).copied()]), real.find_idempotency_keys(&[&key]));
             let loaded = model.load(id, &LoadWhat::Envelope).map(|loaded| match loaded {
@@ -204,7 +204,7 @@ impl Reads<'_> {
         );
         let positions = window.iter().map(|stored| stored.position).collect();
         assert_eq!(read(LogRead::Positions(positions)), describe_all(&window));
-        let ids: Vec<TxId> = self.ids.choose_multiple(self.rng, 5).copied().collect();
+        let ids: Vec<TxId> = self.ids.sample(self.rng, 5).copied().collect();
         let found: Vec<_> = real.transactions(&ids, 0).expect("readable").into_iter().flatten().collect();
         assert_eq!(read(LogRead::Ids(ids)), describe_all(&found));
         let runs = vec![(position / 2, position), (position + 3, head + 5)];

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::config::{ProtocolConfig, RetentionSection};
 use sorcha_peer_core::view::RegisterView;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use sorcha_peer_core::delivery::is_reconciled;
 use sorcha_peer_core::message::SyncBound;

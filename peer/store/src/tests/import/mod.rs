@@ -392,7 +392,7 @@ fn other_formats_and_foreign_files_are_refused_unchanged() {
             repair(path).err(),
         ];
         for refusal in refusals {
-            let message = refusal.as_ref().map(OpenError::to_string).unwrap_or_default();
+            let message = refusal.as_ref().map_or_default(OpenError::to_string);
             assert!(message.contains(expected), "'{message}' lacks '{expected}'");
         }
         assert!(Image::read(path) == image && !path.join(STORE_FOLDER).exists(), "{expected}");
