@@ -227,7 +227,7 @@ def moment(tag, content):
     """A time of a certificate as ms since the Unix epoch."""
     import datetime
     form = "%y%m%d%H%M%SZ" if tag == 0x17 else "%Y%m%d%H%M%SZ"
-    at = datetime.datetime.strptime(content.decode(), form).replace(tzinfo=datetime.timezone.utc)
+    at = datetime.datetime.strptime(content.decode(), form).replace(tzinfo=datetime.UTC)
     return int(at.timestamp()) * 1000
 
 

@@ -223,7 +223,7 @@ def bill(peer: Peer, cursor: str, path: str) -> None:
 class UncountedDriver:
     rowcount = -1
 
-    def cursor(self) -> "UncountedDriver":
+    def cursor(self) -> UncountedDriver:
         return self
 
     def execute(self, *_: object) -> None:
