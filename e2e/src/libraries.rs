@@ -53,8 +53,8 @@ const PYTHON: Recipe = Recipe {
     // Debian's Python has pip only in a virtual environment, which takes seconds to make.
     fetch: r#"cd ..; python=python3
         python3 -c 'import pip' || { python3 -m venv venv; python=venv/bin/python; }
-        "$python" -m pip install --quiet --no-compile --target packages psycopg==3.2.12 \
-            asyncpg==0.32.0 django==5.2.20 gevent==26.9.0 'gunicorn[gevent]==27.0.1' sqlalchemy==2.1.10"#,
+        "$python" -m pip install --quiet --no-compile --target packages psycopg==3.3.11 \
+            asyncpg==0.32.0 django==6.1.4 gevent==26.9.0 'gunicorn[gevent]==27.0.1' sqlalchemy==2.1.11"#,
     // The interpreter itself, because a version manager's wrapper takes longer to start than the worker.
     compile: r#"cp -R "$LIBRARY/python/src" "$WORKER"/*.py .
         ln -s "$(python3 -c 'import sys; print(sys.executable)')" python3"#,
@@ -66,12 +66,14 @@ const TYPESCRIPT: Recipe = Recipe {
     library: "typescript",
     describe_tools: "node --version",
     fetch: r#"cd ..; cp "$LIBRARY"/typescript/package*.json .
-        npm install --silent --no-audit --no-fund node-sqlite3-wasm@0.8.60 pg@8.16.3"#,
-    // Today's library builds itself when it is packed. The released ones do not.
+        npm install --silent --no-audit --no-fund pg@8.23.1"#,
+    // Today's library builds itself when it is packed. The released ones do not, and were written for an
+    // older compiler.
     compile: r#"cp "$WORKER"/*.mjs .; echo {} >package.json
         if [ -n "$BUILT" ]; then cp -R "$BUILT/node_modules" .; exit; fi
         mkdir library; cp -R "$LIBRARY/typescript/src" "$LIBRARY"/typescript/*.json library
-        [ "$(basename "$PWD")" = current ] || (cd library; npm run --silent build -- --skipLibCheck)
+        [ "$(basename "$PWD")" = current ] || (cd library
+            sed -i 's/"compilerOptions": {/& "types": ["node"], "noCheck": true,/' tsconfig.json; npm run --silent build)
         (cd library; npm pack --loglevel=error)
         npm install --loglevel=error --offline --no-audit --no-fund ./library/*.tgz"#,
 };

@@ -34,8 +34,7 @@ pub(crate) fn submit_events(peer: &Solo, numbers: std::ops::Range<u32>) -> anyho
 
 /// Events in a worker's database, and how many of them are different.
 pub(crate) fn count_handled(client: &Client, database: &Path) -> anyhow::Result<(u32, u32)> {
-    // The SQLite of worker.mjs has locks of its own. A reader of the original files would take a running
-    // commit for a crashed one, and roll it back.
+    // A copy, so that the count does not compete with the worker for SQLite's locks.
     let directory = tempfile::tempdir()?;
     for suffix in ["", "-journal", "-wal"] {
         if let Ok(bytes) = std::fs::read(format!("{}{suffix}", database.display())) {

@@ -32,9 +32,9 @@ fn a_generated_client_submits_and_takes_a_batch() -> anyhow::Result<()> {
     if let Err(reason) = needs::program("python3") {
         skip!(test, reason);
     }
-    let check = "import ensurepip, sys; assert sys.version_info >= (3, 11)";
+    let check = "import ensurepip, sys; assert sys.version_info >= (3, 15)";
     if programs::run(Command::new("python3").args(["-c", check]))?.code != Some(0) {
-        skip!(test, "the generator needs Python 3.11 or later, with venv");
+        skip!(test, "the generator needs Python 3.15 or later, with venv");
     }
     let peer = Solo::prepare("described")?;
     let write = |name: &str, text: &str| std::fs::write(peer.path().join(name), text);

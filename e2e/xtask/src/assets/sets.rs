@@ -152,10 +152,11 @@ pub(super) const GITOPS_HEALTH: Set = Set {
     ..COMMON
 };
 
-/// What `cargo xtask bench jetstream` compares with. Later releases need Go 1.27.
+/// What `cargo xtask bench jetstream` compares with.
 pub(super) const NATS_SERVER: Set = Set {
     what: "NATS",
-    version: "2.15.3",
+    version: "2.15.4",
+    go: (1, 27),
     directory: "nats",
     module: "github.com/nats-io/nats-server/v2",
     programs: &[("github.com/nats-io/nats-server/v2", "nats-server")],

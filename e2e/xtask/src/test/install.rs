@@ -59,7 +59,7 @@ const NEEDED: &[(&str, &str)] = &[
 ];
 
 /// The version of axe-core, which checks the dashboards' accessibility.
-const AXE_VERSION: &str = "4.14.1";
+const AXE_VERSION: &str = "4.14.2";
 
 /// The packages of conda-forge that build and run the .NET client library.
 const DOTNET_PACKAGES: [&str; 2] = ["dotnet-sdk=10.0", "dotnet-runtime=10.0"];
