@@ -11,8 +11,14 @@ pub fn directory() -> PathBuf {
     if let Some(directory) = std::env::var_os("SORCHA_BIN_DIR") {
         return Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(directory);
     }
+    profile_directory()
+}
+
+/// The directory in which cargo has built this test's profile, such as `target/debug`.
+pub(crate) fn profile_directory() -> PathBuf {
     let test = std::env::current_exe().expect("a running test knows its executable");
-    test.ancestors().nth(2).expect("tests run from <target>/<profile>/deps").to_owned()
+    let profile = test.ancestors().find(|directory| directory.join(".cargo-lock").exists());
+    profile.expect("tests run below the directory of their profile").to_owned()
 }
 
 /// A command for one of our programs.

@@ -126,9 +126,7 @@ impl Release {
             bytes += given.join(&file).metadata()?.len();
             files.push((name, file));
         }
-        let test = std::env::current_exe()?;
-        let parent =
-            test.ancestors().nth(2).context("tests run from <target>/<profile>/deps")?.join("released");
+        let parent = crate::programs::profile_directory().join("released");
         // The size tells two builds of one commit apart.
         let directory = parent.join(format!("{self}-{bytes}"));
         if directory.is_dir() {

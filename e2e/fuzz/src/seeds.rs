@@ -231,7 +231,7 @@ fn configuration() -> Vec<Vec<u8>> {
                 listen: {peer: '0.0.0.0:7450', api: '127.0.0.1:7451'}\n\
                 bootstrap: {addresses: ['peers-0.example:7450']}\nlimits: {linksMax: 100}\nstate: {cacheBytesMax: 64MiB}\n";
     let minimal = "networkId: payments\ntrustDomain: example.org\n";
-    vec![of("", "", yaml), of("LIMITS_LINKS_MAX", "12", yaml), of("NAME", "bob", minimal)]
+    vec![of("SITE", "", yaml), of("LIMITS_LINKS_MAX", "12", yaml), of("NAME", "bob", minimal)]
 }
 
 fn manifests() -> Vec<Vec<u8>> {

@@ -75,7 +75,12 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     output(merge.args(["merge", "--sparse", "--failure-mode=all", "-o"]).arg(&merged).args(counters))?;
 
     let mut programs = executables(&target.join("debug"))?;
-    programs.extend(executables(&target.join("debug/deps"))?);
+    for package in files_of(&target.join("debug/build"))? {
+        for unit in files_of(&package)?.map(|unit| unit.join("out")).filter(|out| out.is_dir()) {
+            let is_test = |program: &PathBuf| !program.to_string_lossy().contains("/build_script");
+            programs.extend(executables(&unit)?.into_iter().filter(is_test));
+        }
+    }
     let mut export = Command::new(tools.join("llvm-cov"));
     export.args(["export", "--format=lcov", "--instr-profile"]).arg(&merged);
     for program in &programs {

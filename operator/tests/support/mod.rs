@@ -228,9 +228,7 @@ pub(crate) fn until(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// The example that stands in for the peer; `cargo test` builds it beside the tests.
 fn stand_in() -> PathBuf {
-    let own = std::env::current_exe().expect("tests have a path");
-    let target = own.parent().and_then(Path::parent).expect("target/debug/deps/test");
-    let path = target.join("examples/stand_in_peer");
+    let path = Path::new(env!("CARGO_BIN_EXE_sorcha-operator")).with_file_name("examples/stand_in_peer");
     assert!(path.exists(), "{} is missing: run `cargo build --examples -p sorcha-operator`", path.display());
     path
 }

@@ -393,14 +393,15 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_warns_if_it_changes_the_root() {
+    fn a_renewal_that_changes_the_root_needs_confirmation() {
         let parent = tempfile::tempdir().expect("a temporary directory");
         let [directory, other] = ["apps", "other"].map(|name| parent.path().join(name));
-        let warns =
-            |directory: &Path| run(directory, &["a=a.example.org"]).expect("written").contains("warning");
-        assert!(!warns(&directory) && !warns(&other));
+        let is_refused = |directory: &Path| {
+            run(directory, &["a=a.example.org"]).err().is_some_and(|error| error.contains("--yes"))
+        };
+        assert!(!is_refused(&directory) && !is_refused(&other));
         std::fs::copy(other.join(CERTIFICATE_FILE), directory.join(CERTIFICATE_FILE)).expect("copied");
-        assert!(warns(&directory) && !warns(&other));
+        assert!(is_refused(&directory) && !is_refused(&other));
     }
 
     #[test]
