@@ -85,7 +85,7 @@ const GO: Recipe = Recipe {
     describe_tools: "go env GOVERSION GOFLAGS CGO_ENABLED",
     fetch: r#"cd "$WORKER/go"; go list -buildvcs=false -deps . >/dev/null"#,
     compile: r#"cp -R "$LIBRARY/go" library; cp "$WORKER"/go/* .
-        go mod edit -replace sorcha.org/peer=./library; go build -buildvcs=false -o worker ."#,
+        go mod edit -replace sorcha.org/peer=./library; go build -mod=mod -buildvcs=false -o worker ."#,
 };
 
 const DOTNET: Recipe = Recipe {

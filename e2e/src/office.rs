@@ -134,7 +134,7 @@ impl Office {
     }
 
     /// The admin token's file, once the peer has created it.
-    fn token_file(&self) -> Option<String> {
+    pub(crate) fn token_file(&self) -> Option<String> {
         Some(self.path("state/admin.token")).filter(|file| std::path::Path::new(file).exists())
     }
 

@@ -48,6 +48,8 @@ pub fn request(
 pub struct Connection {
     address: SocketAddr,
     stream: TcpStream,
+    /// The header line with the token; empty without a token.
+    authorization: String,
 }
 
 impl Connection {
@@ -57,15 +59,22 @@ impl Connection {
         let stream = TcpStream::connect_timeout(&address, CONNECT_MAX)?;
         stream.set_read_timeout(Some(answer_max))?;
         stream.set_write_timeout(Some(answer_max))?;
-        Ok(Self { address, stream })
+        Ok(Self { address, stream, authorization: String::new() })
+    }
+
+    /// Sends this token with every request.
+    #[must_use]
+    pub fn with_token(self, token: &str) -> Self {
+        Self { authorization: format!("authorization: Bearer {}\r\n", token.trim()), ..self }
     }
 
     /// Sends a request and reads the response. `headers`: further header lines, each with its CRLF.
     pub fn send(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) -> anyhow::Result<Answer> {
         let address = self.address;
+        let authorization = &self.authorization;
         let length = body.len();
         let head = format!(
-            "{method} {path} HTTP/1.1\r\nhost: {address}\r\n{headers}content-length: {length}\r\n\r\n"
+            "{method} {path} HTTP/1.1\r\nhost: {address}\r\n{authorization}{headers}content-length: {length}\r\n\r\n"
         );
         self.stream.write_all(&[head.as_bytes(), body].concat())?;
         let mut answer = Vec::new();
@@ -87,12 +96,12 @@ impl Connection {
     }
 }
 
-/// Whether the response has a Content-Length and has been received in full.
+/// Whether the response has a Content-Length, or a status without a body, and has been received in full.
 fn is_whole(answer: &[u8]) -> bool {
     let Some(end) = answer.windows(4).position(|part| part == b"\r\n\r\n") else { return false };
     let head = String::from_utf8_lossy(&answer[..end]).to_ascii_lowercase();
     let length = head.lines().find_map(|line| line.strip_prefix("content-length:")?.trim().parse().ok());
-    length.is_some_and(|length: usize| answer.len() >= end + 4 + length)
+    head.starts_with("http/1.1 204") || length.is_some_and(|length: usize| answer.len() >= end + 4 + length)
 }
 
 /// Sends a GET and returns status and body; `None` if there is no response.

@@ -185,9 +185,9 @@ fn a_bootstrap_address_that_is_added_or_removed_restarts_the_peers() {
 #[test]
 fn a_doubtful_value_gets_a_notice() {
     let place = Place::new(1);
-    place.write(1, "  bans: ['198.51.100']\n");
+    place.write(1, "  applications: [{name: shop, tokenSecret: shop, read: [all]}]\n");
     let mut supervisor = place.launch(&[]);
-    supervisor.wait_for("notice", |it| it["field"] == "spec.bans[0]");
+    supervisor.wait_for("notice", |it| it["field"] == "spec.applications[0].read");
     supervisor.wait_for("ready", |_| true);
     supervisor.stop();
 }

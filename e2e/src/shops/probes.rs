@@ -23,7 +23,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 fn connect(machine: &Office) -> anyhow::Result<Connection> {
-    machine.host.enter(|| Connection::open("127.0.0.1:7451", SOON))?
+    let connection = machine.host.enter(|| Connection::open("127.0.0.1:7451", SOON))??;
+    let Some(file) = machine.token_file() else { return Ok(connection) };
+    Ok(connection.with_token(&std::fs::read_to_string(file)?))
 }
 
 /// The peers that a machine knows, as in `peers -o json`.

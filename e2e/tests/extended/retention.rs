@@ -33,7 +33,7 @@ fn a_peer_that_missed_the_last_transactions_warns_until_it_restarts_and_a_newcom
     create_open(&[origin], OPEN)?;
     run_register_command(
         origin,
-        &["create", "orders", "--members", "holder,away", "--retention-age", "60s"],
+        &["create", "orders", "--members", "holder,away", "--retention-age", "60s", "--yes"],
     )?;
     for peer in [holder, away] {
         await_register(peer, PRIVATE, |known| known["isMember"] == true)?;

@@ -100,7 +100,7 @@ pub(super) const HELP: Help = Help {
         ("Rehearse a restore", "backup drill /mnt/backup --key-file backup.key"),
         (
             "Serve applications on other machines",
-            "application init apps --serving-peer office=office.example.org --read orders",
+            "application init apps --serving-peer office=10.0.0.2 --read orders",
         ),
         ("Add an application with its token", "application add apps --application till --write orders"),
         ("Check a file before you restart the peer", "config check peer.yaml"),

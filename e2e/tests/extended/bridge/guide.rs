@@ -124,7 +124,7 @@ impl Machine {
 
     fn type_until_ok(&mut self, line: &str) -> anyhow::Result<String> {
         let mut last = None;
-        let may_be_early = [" invite ", " subscribe "].iter().any(|verb| line.contains(verb));
+        let may_be_early = [" invite ", " share ", " subscribe "].iter().any(|verb| line.contains(verb));
         wait::until(line, SOON, || {
             let output = self.type_line(line).and_then(|output| output.map(ProgramOutput::ok).transpose());
             (last.insert(output).is_ok() || !may_be_early).then_some(())

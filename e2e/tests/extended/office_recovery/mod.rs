@@ -426,6 +426,7 @@ fn a_removal_names_the_roles_that_it_ends_and_the_commands_of_readmit_bring_them
             "{said}"
         );
     }
+    berlin.cli(&["register", "create-open", "news"])?.ok()?;
     await_warning(&berlin, "news", "reaches no other peer")?;
     let for_berlin = await_warning(&office, "acme/pair", "their roles ended")?;
     shop.await_state("berlin", "removed")?;
