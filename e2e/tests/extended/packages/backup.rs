@@ -94,7 +94,7 @@ fn the_service_backs_up_across_a_reboot_and_complains_when_the_location_is_gone(
     await_complaint(&machine, "does not exist")?;
     // The missing directory neither keeps the peer from starting, nor is it replaced by an empty one.
     let machine = reboot(machine)?;
-    await_complaint(&machine, "missing or read-only")?;
+    await_complaint(&machine, "does not exist")?;
     machine.shell(&format!("sorcha-peer submit --text third; test ! -e {LOCATION}"))?;
 
     machine.shell(&format!("mv /srv/gone {LOCATION}; systemctl restart sorcha-peer"))?;

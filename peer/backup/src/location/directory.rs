@@ -99,6 +99,9 @@ impl Directory {
             ErrorKind::NotFound => {
                 format!("the directory {root} does not exist: check its name, and that its volume is mounted")
             }
+            ErrorKind::PermissionDenied if matches!(self.root.try_exists(), Ok(false)) => format!(
+                "the directory {root} does not exist, and this user may not create it: check its name, and that its volume is mounted"
+            ),
             ErrorKind::PermissionDenied => {
                 format!("this user may not use the directory {root}: change its owner or its mode")
             }
