@@ -58,15 +58,15 @@ fn expect_service(machine: &Machine, wanted: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Tries an upgrade that must be aborted and leave the peer running. Returns what it prints.
+/// Tries an upgrade that must be aborted and leave the old program running. Returns what it prints.
 fn expect_abort(machine: &Machine, package: &Path) -> anyhow::Result<String> {
     let describe = || {
-        machine.shell("systemctl show --property MainPID sorcha-peer; dpkg-query --show --showformat '${Version} ${Status}' sorcha-peer")
+        machine.shell("systemctl is-active sorcha-peer; sorcha-peer --version; dpkg-query --show --showformat '${Version} ${Status}' sorcha-peer")
     };
     let before = describe()?;
     machine.copy_in(package, "package.deb")?;
     let refused = machine.run(&["dpkg", "--install", "package.deb"])?;
-    ensure!(refused.code == Some(1) && describe()? == before, "{before}: {refused:?}");
+    ensure!(refused.code == Some(1) && describe()? == before, "{before}: {}", refused.err);
     Ok(refused.err)
 }
 
@@ -199,8 +199,12 @@ fn an_upgrade_without_room_for_the_import_is_aborted_unless_the_peer_is_stopped(
          sorcha-peer submit --text kept; fallocate --length 50M /mnt/disk/filler"
     ))?;
 
+    let main_process = || machine.shell("systemctl show --property MainPID sorcha-peer");
+    let before = main_process()?;
+
     create_token_as_told(&machine, &current)?;
     let printed = expect_abort(&machine, &current)?;
+    ensure!(main_process()? == before, "the peer was restarted");
     for words in ["17 MiB of free space", "4 MiB more", STATE, "--via"] {
         ensure!(printed.contains(words), "{printed}");
     }
