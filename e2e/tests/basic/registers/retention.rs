@@ -94,6 +94,8 @@ fn the_loss_of_the_last_full_member_is_announced_and_reported() -> anyhow::Resul
     ensure!(shortened.code == Some(4) && shortened.err.contains("that it cannot count"), "{shortened:?}");
     run_register_command(first, &["remove", ORDERS, "office", "--yes"])?;
     await_register(second, ORDERS, is_warned)?;
-    await_answer(second, "/v1/problems", |problems| problems.to_string().contains("keeps all of it"))
-        .map(drop)
+    await_answer_within(second, "/v1/problems", SOON * 2, |problems| {
+        problems.to_string().contains("keeps all of it")
+    })
+    .map(drop)
 }
