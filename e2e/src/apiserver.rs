@@ -270,8 +270,8 @@ impl ApiServer {
 
     /// Writes a server certificate, a token for the tests, and a kubeconfig that uses both.
     fn write_credentials(&self) -> anyhow::Result<()> {
-        let root_key = KeyPair::generate()?;
-        let key = KeyPair::generate()?;
+        let root_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let root = params.self_signed(&root_key)?;

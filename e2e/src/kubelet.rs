@@ -51,7 +51,7 @@ pub fn start(rest: &Rest) -> anyhow::Result<()> {
 
 /// Uses a self-signed certificate: an API server without a kubelet CA accepts any certificate.
 fn acceptor() -> anyhow::Result<TlsAcceptor> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = CertificateParams::new(vec!["127.0.0.1".to_owned()])?.self_signed(&key)?;
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let config = rustls::ServerConfig::builder_with_provider(Arc::new(crate::rest::crypto_provider()))

@@ -122,7 +122,7 @@ pub(crate) fn join_token(space: &Space<'_>, peer: &str, valid_for: &str) -> anyh
 /// Gives network `a` a CA that has been valid for a year, so that tests can backdate certificates by weeks.
 /// Call it before the operator starts. The CA has the form that `sorcha-peer cert create-ca` makes.
 pub(crate) fn bring_authority(space: &Space<'_>) -> anyhow::Result<()> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::default();
     let begin = (Timestamp::now() - 365 * DAY).as_second().unsigned_abs();
     params.not_before = date_time_ymd(1970, 1, 1) + Duration::from_secs(begin);
@@ -224,7 +224,7 @@ fn by_token(space: &Space<'_>, mut court: Court<'_>) -> anyhow::Result<()> {
     court.refuses("an expired token", &with(&aged(&good, &issuer)?)?, UNAUTHENTICATED, "expired")?;
     let [header, claims, _] = good.split('.').collect::<Vec<_>>()[..] else { anyhow::bail!("three parts") };
     let claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims)?)?;
-    let forged = resigned(header, &claims, &KeyPair::generate()?)?;
+    let forged = resigned(header, &claims, &KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?;
     court.refuses("a forged token", &with(&forged)?, UNAUTHENTICATED, "the token is refused")?;
     court.refuses("no token", &with("a.b")?, UNAUTHENTICATED, "not a service account token")?;
     let free = token(space, "a", "sorcha-enrol", None)?;

@@ -15,7 +15,7 @@ use crate::bridge::{REGISTER, SOON};
 
 /// Writes a self-signed certificate for 127.0.0.1, followed by its key.
 fn write_certificate(file: &Path) -> anyhow::Result<()> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = CertificateParams::new(["127.0.0.1".to_owned()])?.self_signed(&key)?;
     Ok(std::fs::write(file, certificate.pem() + &key.serialize_pem())?)
 }

@@ -24,7 +24,7 @@ pub(crate) struct Root {
 impl Root {
     pub(crate) fn new() -> anyhow::Result<Self> {
         let mut params = CertificateParams::default();
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         params.distinguished_name.push(DnType::CommonName, "applications");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -34,7 +34,7 @@ impl Root {
     /// A certificate for 127.0.0.1, and not for `localhost`.
     pub(crate) fn issue(&self) -> anyhow::Result<(Certificate, KeyPair)> {
         let mut params = CertificateParams::new(["127.0.0.1".to_owned()])?;
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         params.use_authority_key_identifier_extension = true;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         Ok((params.signed_by(&key, &self.issuer)?, key))

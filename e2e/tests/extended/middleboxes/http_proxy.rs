@@ -118,7 +118,7 @@ fn a_proxy_that_opens_tls_carries_calls_with_the_peers_own_tls_inside() -> anyho
     let path = directory.path().display();
     let mut own = rcgen::CertificateParams::new(Vec::new())?;
     own.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let key = rcgen::KeyPair::generate()?;
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     std::fs::write(directory.path().join("ca.pem"), own.self_signed(&key)?.pem() + &key.serialize_pem())?;
     run(Command::new(&generator).args(["-c", "-s", &format!("{path}/certificates"), "-M", "4MB"]))?;
     let listen = format!(

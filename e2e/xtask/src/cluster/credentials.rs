@@ -25,7 +25,7 @@ const USERS: [(&str, &str, &str); 5] = [
 /// Writes the CA, the certificates, the token file and a kubeconfig for each user.
 pub(super) fn write(layout: &Layout) -> Result<()> {
     std::fs::create_dir_all(layout.path("pki"))?;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.distinguished_name.push(DnType::CommonName, "Sorcha test cluster");
@@ -59,7 +59,9 @@ pub(super) fn write(layout: &Layout) -> Result<()> {
     let mut tokens = String::new();
     for (name, user, group) in USERS {
         // A fresh key serves as the source of randomness.
-        let token = hex::encode(Sha256::digest(KeyPair::generate()?.serialize_der()));
+        let token = hex::encode(Sha256::digest(
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_der(),
+        ));
         writeln!(tokens, "{token},{user},{user},{group}")?;
         write_private(layout.credentials(name).as_ref(), &kubeconfig(&root, NODE_ADDRESS, &token))?;
         if name == "admin" {
@@ -76,7 +78,7 @@ fn issue(
     params: &CertificateParams,
     issuer: &Issuer<'_, KeyPair>,
 ) -> Result<()> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     write_private(&layout.path(&format!("pki/{name}.crt")), &params.signed_by(&key, issuer)?.pem())?;
     write_private(&layout.path(&format!("pki/{name}.key")), &key.serialize_pem())
 }
