@@ -107,6 +107,7 @@ impl Peer {
             context: Context::new(config, identity, incarnation, seed, store, now),
         };
         let ctx = &mut peer.context;
+        ctx.clock.resume_count(start.counted_time.unwrap_or(now.wall));
         peer.registers.start(registers, ctx);
         ctx.registers.accept_expired(start.accepts_expired_before);
         ctx.erasures = ErasureTable::load(erasures);

@@ -54,6 +54,12 @@ impl std::ops::Add<Duration> for Time {
 pub struct WallTime(u64);
 
 impl WallTime {
+    /// How many milliseconds this time lies after `other`; negative if it lies before.
+    pub(crate) fn ms_after(self, other: Self) -> i64 {
+        let signed = |time: Self| i64::try_from(time.as_unix_ms()).unwrap_or(i64::MAX);
+        signed(self) - signed(other)
+    }
+
     /// 2025-12-01, a date before the first release. A clock that shows an earlier time has not been set since
     /// the machine was switched on.
     pub const CLOCK_SET_MIN: Self = Self(1_764_547_200_000);

@@ -15,6 +15,7 @@
 //! | `bans/` | parses, loads and saves bans |
 //! | `admin_log/` | keeps the log of administrative actions |
 //! | `address_book/` | remembers the addresses of other peers across restarts |
+//! | `counted_time` | remembers the time across restarts, so that a wrong clock deletes nothing |
 //!
 //! A folder imports only those listed after it.
 
@@ -25,6 +26,7 @@ pub mod assembly;
 pub mod awaited_origins;
 pub mod bans;
 pub mod certificates;
+mod counted_time;
 pub mod driver;
 pub mod handle;
 pub mod members;

@@ -1,13 +1,16 @@
 //! What has expired in a private register stays expired when its retention is lengthened or lifted. A member
 //! with `retention.privateAge` keeps less than the register declares.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 use serde_json::Value;
 use sorcha_e2e::client::{
-    SOON, await_answer, await_answer_within, await_register, items, run_register_command, submit,
+    SOON, await_answer, await_answer_within, await_count, await_empty_outbox, await_register, items,
+    run_register_command, submit,
 };
 use sorcha_e2e::clock::Clock;
-use sorcha_e2e::peers::{bootstrap, certify, network, start_linked};
+use sorcha_e2e::peers::{bootstrap, certify, configure, network, start_linked};
 
 use crate::registers::harness::{ORDERS, create, stored_ids};
 
@@ -98,4 +101,37 @@ fn the_loss_of_the_last_full_member_is_announced_and_reported() -> anyhow::Resul
         problems.to_string().contains("keeps all of it")
     })
     .map(drop)
+}
+
+/// The peer records what has expired when a retention is lifted, and deletes that without the wait for a
+/// steady clock. This shows within seconds by which time it deletes.
+#[test]
+fn a_lone_peer_that_restarts_ten_days_ahead_expires_nothing() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let clock = Clock::make(folder.path())?;
+    let [office, shop] = network(["office", "shop"])?;
+    let office = office.with_clock(&clock);
+    configure(&[&office, &shop], "")?;
+    let running = start_linked([&office, &shop])?;
+    create(&office, ORDERS, &[&shop])?;
+    submit(&office, &format!("{ORDERS}&ack=1"), b"a sale")?;
+    await_empty_outbox(&office)?;
+    running.into_iter().try_for_each(|running| running.stop().map(drop))?;
+
+    clock.set(10 * 24 * 3600)?;
+    // An earlier version has left no `clock.json`.
+    for has_file in [true, false] {
+        if !has_file {
+            std::fs::remove_file(office.state().join("clock.json"))?;
+        }
+        let running = office.start()?;
+        for age in ["7d", "none"] {
+            run_register_command(&office, &["set", ORDERS, "--retention-age", age, "--yes"])?;
+        }
+        // Retention runs every 5 s.
+        std::thread::sleep(Duration::from_secs(7));
+        await_count(&office, 1)?;
+        running.stop()?;
+    }
+    Ok(())
 }

@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::await_empty_outbox;
+use sorcha_e2e::client::{await_answer, await_empty_outbox};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peers::certify;
 use sorcha_e2e::{plain, programs, wait};
@@ -276,6 +276,8 @@ fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> 
     home.peer.process.kill();
     clock.set(0)?;
     home.peer.start()?;
+    // The hour counts once the other peer has confirmed it.
+    await_answer(&home.peer.solo, "/v1/status", |status| status["clockPeers"] == 1)?;
     // What has expired is removed at once when the retention is lifted, and otherwise only after the clock
     // was stable for a while.
     for age in ["600s", "none"] {

@@ -12,7 +12,8 @@ pub const STEADY_AFTER: Duration = Duration::from_secs(600);
 /// Bounds on the true time. Both equal the wall clock while nothing contradicts it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TimeBounds {
-    /// The wall clock without a recent jump forward, and no later than the time of most linked peers.
+    /// The wall clock without a recent jump forward, and no later than the counted time or the time of most
+    /// linked peers.
     pub earliest: WallTime,
     /// The wall clock, or the time of most linked peers if that is later.
     pub latest: WallTime,
@@ -45,8 +46,8 @@ impl TimeBounds {
     }
 }
 
-/// A time that a steady clock has reached, and that most linked peers do not dispute. Only [`TimeBounds`]
-/// creates one, so a function that takes it cannot be called with an unchecked clock.
+/// A time that a steady clock has reached, and that the peer has counted or had confirmed. Only
+/// [`TimeBounds`] creates one, so a function that takes it cannot be called with an unchecked clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TrustedTime(WallTime);
 

@@ -5,8 +5,10 @@
 //! even if the links are lost.
 
 use super::bounds::{STEADY_AFTER, TimeBounds};
-use super::linked::{OUTVOTING_PEERS_MIN, extrapolate, remove_lead};
-use crate::types::{Now, Time};
+use super::counted::CountedTime;
+use super::linked::{LinkedClocks, OUTVOTING_PEERS_MIN, extrapolate, measure_lead_ms, remove_lead};
+use crate::types::bounds::CLOCK_OFFSET_MS_MAX;
+use crate::types::{Now, Time, WallTime};
 
 /// Largest drift of the wall clock between two readings that does not count as a jump: more than any gradual
 /// correction.
@@ -22,11 +24,23 @@ pub(crate) struct ClockTrust {
     before_jumps: Option<Now>,
     /// How far the clock is ahead of most linked peers (negative: behind); 0 unless they outvote it.
     lead_ms: i64,
+    counted: CountedTime,
 }
 
 impl ClockTrust {
     pub(crate) fn new(now: Now) -> Self {
-        Self { last_reading: now, jumped_at: now.time, before_jumps: None, lead_ms: 0 }
+        let counted = CountedTime::new(now.wall, now.wall);
+        Self { last_reading: now, jumped_at: now.time, before_jumps: None, lead_ms: 0, counted }
+    }
+
+    /// Counts on from the time that an earlier run has saved.
+    pub(crate) fn resume_count(&mut self, saved: WallTime) {
+        self.counted = CountedTime::new(saved, self.last_reading.wall);
+    }
+
+    /// The counted time, if it is due to be saved.
+    pub(crate) fn take_unsaved_count(&mut self) -> Option<WallTime> {
+        self.counted.take_unsaved(self.last_reading.wall)
     }
 
     /// Takes a reading of both clocks. Returns whether the wall clock has jumped since the last one.
@@ -40,8 +54,22 @@ impl ClockTrust {
             self.before_jumps.get_or_insert(previous);
             self.jumped_at = now.time;
             self.lead_ms = 0;
+            self.counted.skip_jump(measure_lead_ms(previous, now));
         }
         is_jump
+    }
+
+    /// Handles the time that a linked peer has just sent. `readings` has the last reading of each linked
+    /// peer's clock, including this one.
+    pub(crate) fn receive_time(&mut self, theirs: WallTime, readings: impl Iterator<Item = Option<Now>>) {
+        let now = self.last_reading;
+        if self.counted.is_confirmed() && now.wall.ms_after(theirs).unsigned_abs() <= CLOCK_OFFSET_MS_MAX {
+            return;
+        }
+        // If the jump was a sleep of this machine, the readings from before it are out of date.
+        let recent = readings.map(|reading| reading.filter(|reading| reading.time >= self.jumped_at));
+        let clocks = LinkedClocks::new(recent, now);
+        self.counted.compare(&clocks);
     }
 
     /// Records a comparison with the linked peers' clocks. `lead_ms` is the median of how far the local clock
@@ -56,13 +84,23 @@ impl ClockTrust {
         }
     }
 
+    /// The earliest time, but without the wait for a confirmation. It ends a ban, which deletes nothing, and
+    /// may itself keep out the only peer that could confirm the time.
+    pub(crate) fn presumed_time(&self) -> WallTime {
+        let now = self.last_reading;
+        now.wall.min(remove_lead(now.wall, self.lead_ms)).min(self.leave_out_recent_jumps(now))
+    }
+
+    fn leave_out_recent_jumps(&self, now: Now) -> WallTime {
+        self.before_jumps.map_or(now.wall, |reading| extrapolate(reading, now.time))
+    }
+
     /// The bounds at `now`, which may be later than the last reading.
     pub(crate) fn bounds(mut self, now: Now) -> TimeBounds {
         self.observe(now);
         let time_of_peers = remove_lead(now.wall, self.lead_ms);
-        let undisputed = now.wall.min(time_of_peers);
-        let without_jumps = self.before_jumps.map_or(now.wall, |reading| extrapolate(reading, now.time));
-        let earliest = undisputed.min(without_jumps);
+        let undisputed = now.wall.min(time_of_peers).min(self.counted.at(now.wall));
+        let earliest = undisputed.min(self.leave_out_recent_jumps(now));
         TimeBounds {
             earliest,
             latest: now.wall.max(time_of_peers),
@@ -84,7 +122,6 @@ mod tests {
 
     use super::super::bounds::TrustedTime;
     use super::*;
-    use crate::types::WallTime;
 
     const DAY_MS: i64 = 86_400_000;
 
@@ -94,8 +131,14 @@ mod tests {
         Now { time: Time::from_micros(minute * 60_000_000), wall }
     }
 
+    /// A single linked peer sends the time that the local clock shows.
+    fn confirm(clock: &mut ClockTrust, now: Now) {
+        clock.observe(now);
+        clock.receive_time(now.wall, [Some(now)].into_iter());
+    }
+
     #[test]
-    fn a_jump_forward_counts_only_after_ten_steady_minutes() {
+    fn a_confirmed_jump_forward_counts_only_after_ten_steady_minutes() {
         let mut clock = ClockTrust::new(reading(0, 0));
         for (minute, ahead_ms, counted_ms, is_steady) in [
             (9, 0, 0, false),
@@ -108,20 +151,30 @@ mod tests {
         ] {
             let now = reading(minute, ahead_ms);
             let earliest = reading(minute, counted_ms).wall;
+            confirm(&mut clock, now);
             let time = clock.bounds(now);
             assert_eq!([time.earliest, time.latest], [earliest, now.wall], "{minute}");
             assert_eq!(time.trusted().map(TrustedTime::date), is_steady.then_some(earliest), "{minute}");
-            clock.observe(now);
         }
     }
 
     #[test]
     fn a_short_period_shortens_the_wait_after_a_jump() {
         let mut clock = ClockTrust::new(reading(0, 0));
-        clock.observe(reading(20, DAY_MS));
+        confirm(&mut clock, reading(20, DAY_MS));
         let trusted = |minute| clock.bounds(reading(minute, DAY_MS)).trusted_for(Duration::from_secs(120));
         assert_eq!(trusted(21), None);
         assert_eq!(trusted(22).map(TrustedTime::date), Some(reading(22, DAY_MS).wall));
+    }
+
+    #[test]
+    fn an_unconfirmed_jump_ends_bans_but_deletes_nothing() {
+        let mut clock = ClockTrust::new(reading(0, 0));
+        clock.observe(reading(20, DAY_MS));
+        let now = reading(90, DAY_MS);
+        clock.observe(now);
+        assert_eq!(clock.bounds(now).trusted().map(TrustedTime::date), Some(reading(90, 0).wall));
+        assert_eq!(clock.presumed_time(), now.wall);
     }
 
     #[test]

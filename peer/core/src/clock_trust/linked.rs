@@ -41,7 +41,7 @@ pub(crate) enum DateVerdict {
 ///
 /// If the local clock jumps, these leads show it at once, while the next vote needs new replies to pings. But
 /// waking from sleep looks like a jump too, and the readings from before the sleep are then out of date. So
-/// these leads serve only the current decision, and never enter the lasting result of the vote.
+/// such readings serve only the current decision, and never enter what `ClockTrust` keeps.
 #[derive(Debug)]
 pub(crate) struct LinkedClocks {
     leads_ms: Vec<i64>,
@@ -80,6 +80,19 @@ impl LinkedClocks {
         TimeBounds { latest: time.wall.max(remove_lead(time.wall, lead_ms)), ..time }
     }
 
+    /// The lead over most of the linked peers, if at least two clocks show their time. The local clock may be
+    /// one of the two. Clocks agree if each would take the other's transactions.
+    pub(super) fn find_agreed_lead_ms(&self) -> Option<i64> {
+        let median_ms = median_lead_ms(&mut self.leads_ms.clone())?;
+        let agrees = |lead_ms: &&i64| lead_ms.abs_diff(median_ms) <= PUBLISHED_AHEAD_MS_MAX;
+        (self.leads_ms.iter().chain(&[0]).filter(agrees).count() >= 2).then_some(median_ms)
+    }
+
+    /// The lead over the clock that shows the earliest time.
+    pub(super) fn largest_lead_ms(&self) -> Option<i64> {
+        self.leads_ms.iter().copied().max()
+    }
+
     /// Whether the linked peers would take a transaction that the local clock dates now.
     pub(crate) fn judge_own_date(&self) -> DateVerdict {
         match self.leads_ms.iter().min().filter(|_| self.unknown == 0) {
@@ -90,10 +103,9 @@ impl LinkedClocks {
     }
 }
 
-/// How far the local clock is ahead of a linked peer's clock, whose last reading is advanced to `now`.
-fn measure_lead_ms(reading: Now, now: Now) -> i64 {
-    let signed = |time: WallTime| i64::try_from(time.as_unix_ms()).unwrap_or(i64::MAX);
-    signed(now.wall) - signed(extrapolate(reading, now.time))
+/// How far the local clock is ahead of a clock whose last reading is advanced to `now`.
+pub(super) fn measure_lead_ms(reading: Now, now: Now) -> i64 {
+    now.wall.ms_after(extrapolate(reading, now.time))
 }
 
 /// What a clock shows that the local `wall` clock leads by `lead_ms`.
@@ -133,6 +145,23 @@ mod tests {
             let time =
                 with_leads(&leads_ms).refresh_latest(TimeBounds::new(NOW.wall, NOW.wall, Duration::ZERO));
             assert_eq!(time.latest.as_unix_ms() - NOW.wall.as_unix_ms(), advance_ms, "{leads_ms:?}");
+        }
+    }
+
+    #[test]
+    fn a_time_is_agreed_only_if_two_clocks_show_it() {
+        const DAY_MS: i64 = 86_400_000;
+        for (leads_ms, expected) in [
+            (vec![], None),
+            (vec![120_000], Some(120_000)),
+            (vec![DAY_MS], None),
+            (vec![0, DAY_MS], Some(0)),
+            (vec![-DAY_MS, DAY_MS], None),
+            (vec![DAY_MS, 9 * DAY_MS], None),
+            (vec![0, DAY_MS, DAY_MS], Some(DAY_MS)),
+        ] {
+            let clocks = with_leads(&Vec::from_iter(leads_ms.iter().copied().map(Some)));
+            assert_eq!(clocks.find_agreed_lead_ms(), expected, "{leads_ms:?}");
         }
     }
 

@@ -5,12 +5,14 @@
 //! The monotonic clock shows when the wall clock jumps, and the linked peers show when it stays wrong.
 //!
 //! A date has surely passed once the earliest time has reached it, and may have passed once the latest time
-//! has. Deleting by age needs more: a [`TrustedTime`], which exists only after the clock has run without a
-//! jump for a while. Other peers can therefore delay a deletion, but never make it happen sooner.
+//! has. The earliest time follows a jump, or the pause between two runs, only once a linked peer confirms it
+//! (`counted.rs`). Deleting by age needs more: a [`TrustedTime`], which exists only after the clock has run
+//! without a jump for a while. Other peers can delay a deletion, but never make it precede the local clock.
 //!
 //! See docs/internals/clocks.md.
 
 mod bounds;
+mod counted;
 mod evidence;
 mod linked;
 

@@ -301,7 +301,11 @@ impl Context {
             self.store.open_changes += 1;
             self.wake_in(Timer::Retention, RUN_INTERVAL);
         }
-        self.clock.observe(now)
+        let has_jumped = self.clock.observe(now);
+        if let Some(counted) = self.clock.take_unsaved_count() {
+            self.output(Output::SaveCountedTime(counted));
+        }
+        has_jumped
     }
 
     /// What is known of the true time of the current input.

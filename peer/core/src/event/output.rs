@@ -92,6 +92,8 @@ pub enum Output {
     /// Replace the stored facts about the peers that this peer's transactions may have to wait for, for
     /// [`Start::holders`](crate::Start::holders); not answered.
     SaveHolders(Vec<KnownHolder>),
+    /// Replace the stored time, for [`Start::counted_time`](crate::Start::counted_time); not answered.
+    SaveCountedTime(WallTime),
     /// Send the frames that are queued on a link, then close it.
     Close {
         /// The link; `LinkDown` follows.

@@ -204,6 +204,9 @@ impl Heartbeats {
         let jump_ms = offset_ms.zip(session.clock_offset_ms).map_or(0, |(new, old)| new.abs_diff(old));
         session.clock_offset_ms = offset_ms.or(session.clock_offset_ms);
         session.remote_clock = clock.map(|wall| Now { time: now, wall });
+        if let Some(theirs) = clock {
+            ctx.clock.receive_time(theirs, links.active().map(|session| session.remote_clock));
+        }
         if jump_ms > CLOCK_OFFSET_MS_MAX / 2 {
             // One of the two clocks was set. The alarm pings all links, and their pongs show which clock it
             // was.

@@ -58,8 +58,7 @@ impl<'a> BanEnforcer<'a> {
 
     /// Lifts the bans whose time is over.
     pub(super) fn expire(&mut self) {
-        // Use the earliest that the true time can be, so that a clock that is ahead does not end a ban early.
-        let ended = self.trust.bans.ended(self.ctx.time_bounds().earliest);
+        let ended = self.trust.bans.ended(self.ctx.clock.presumed_time());
         self.lift(ended);
         self.trust.plan_end_of_bans(self.ctx);
     }

@@ -26,6 +26,9 @@ pub struct Start {
     pub punched_paths: Vec<PunchedPath>,
     /// The last [`Output::SaveHolders`](crate::Output::SaveHolders) of an earlier run.
     pub holders: Vec<KnownHolder>,
+    /// The last [`Output::SaveCountedTime`](crate::Output::SaveCountedTime) of an earlier run. With `None`,
+    /// the peer counts from its wall clock.
+    pub counted_time: Option<WallTime>,
     /// Number of transactions in the store.
     pub held: u64,
     /// Number of stored transactions that are not known to be delivered, see

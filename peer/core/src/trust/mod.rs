@@ -66,8 +66,7 @@ impl Trust {
     /// Schedules the next check for expired bans.
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
-            // Use the lower bound of the real time, so that a wall clock that is ahead ends no ban early.
-            let now = ctx.time_bounds().earliest;
+            let now = ctx.clock.presumed_time();
             let left = Duration::from_millis(end.as_unix_ms().saturating_sub(now.as_unix_ms()));
             let interval =
                 if now < ctx.now.wall { DOUBTED_CLOCK_CHECK_INTERVAL } else { EXPIRY_CHECK_INTERVAL_MAX };

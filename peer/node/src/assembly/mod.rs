@@ -10,6 +10,7 @@ use axum::Router;
 use sorcha_config::Config;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::peer::Peer;
+use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::{Input, Start};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_identity::verify::{HeaderSigner, SignaturePool};
@@ -27,6 +28,7 @@ pub use self::settings::{TEST_REGISTER, count_processors};
 use crate::address_book::{AddressBook, SavedAddresses};
 use crate::awaited_origins::AwaitedOrigins;
 use crate::bans::{self, BanFile};
+use crate::counted_time::CountedTimeFile;
 use crate::driver::{Batch, Completions, Driver, Effects, InputChannels, Stop};
 use crate::handle::history::EventHistory;
 use crate::handle::{Command, HandleSetup, NodeHandle, OwnLabels};
@@ -68,6 +70,7 @@ pub struct SavedState {
     bans: Vec<Ban>,
     address_book: AddressBook,
     addresses: SavedAddresses,
+    counted_time: CountedTimeFile,
 }
 
 impl SavedState {
@@ -85,7 +88,8 @@ impl SavedState {
                 store.clone(),
                 std::mem::take(&mut recovered.records),
             );
-            Ok(Self { store, recovered, own_labels, bans, address_book, addresses })
+            let counted_time = CountedTimeFile::open(&options.directory, &store);
+            Ok(Self { store, recovered, own_labels, bans, address_book, addresses, counted_time })
         };
         tokio::task::spawn_blocking(open).await.map_err(std::io::Error::from)?
     }
@@ -177,7 +181,7 @@ pub fn connect_parts(
     state: SavedState,
     services: impl FnOnce(PeerPortParts) -> Router,
 ) -> Result<(Parts, MainLoop), AssemblyError> {
-    let SavedState { store, recovered, own_labels, bans, address_book, addresses } = state;
+    let SavedState { store, recovered, own_labels, bans, address_book, addresses, counted_time } = state;
     let readiness = Readiness::new(Arc::clone(&tls));
 
     let current_bans = watch::Sender::new(bans.clone());
@@ -227,8 +231,8 @@ pub fn connect_parts(
 
     let bans = parts.enforce_bans(bans);
     let clock = Clock::start();
-    let core = parts.create_core(config, recovered, bans, addresses, clock);
-    let effects = parts.create_effects(current_bans)?;
+    let core = parts.create_core(config, recovered, bans, addresses, counted_time.at_start, clock);
+    let effects = parts.create_effects(current_bans, counted_time)?;
     let history = parts.node.history().clone();
     let awaited_origins = parts.node.sync().awaited_origins().clone();
     Ok((parts, MainLoop { core, clock, effects, history, awaited_origins, network, commands }))
@@ -249,6 +253,7 @@ impl Parts {
         recovered: RecoveredState,
         bans: Vec<Ban>,
         addresses: SavedAddresses,
+        counted_time: WallTime,
         clock: Clock,
     ) -> Peer {
         Peer::new(
@@ -265,6 +270,7 @@ impl Parts {
                 neighbours: addresses.neighbours,
                 punched_paths: addresses.punched_paths,
                 holders: addresses.holders,
+                counted_time: Some(counted_time),
                 registers: recovered.registers,
                 erasures: recovered.erasures,
                 accepts_expired_before: recovered.accepts_expired_before,
@@ -273,9 +279,13 @@ impl Parts {
         )
     }
 
-    /// Starts the threads that verify signatures and the task that saves the address book, and has the store
-    /// report damaged transactions to the core.
-    fn create_effects(&self, bans: watch::Sender<Vec<Ban>>) -> std::io::Result<Effects> {
+    /// Starts the threads that verify signatures and the tasks that save the address book and the counted
+    /// time, and has the store report damaged transactions to the core.
+    fn create_effects(
+        &self,
+        bans: watch::Sender<Vec<Ban>>,
+        counted_time: CountedTimeFile,
+    ) -> std::io::Result<Effects> {
         let store = self.node.store().clone();
         let completions = self.completions.clone();
         store.on_damaged_transaction(move |id| completions.send(Input::Damaged { ids: vec![id] }));
@@ -289,6 +299,7 @@ impl Parts {
             signatures: SignaturePool::start(Arc::clone(&self.tls), count_processors())?,
             compresses: self.node.transactions().settings().compresses,
             bans,
+            counted_time: counted_time.start_saving(),
             failover: self.node.serving().failover.subscribe(),
             signer: HeaderSigner::new(Arc::clone(&self.tls)),
             completions: self.completions.clone(),

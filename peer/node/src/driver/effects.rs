@@ -64,6 +64,8 @@ pub struct Effects {
     pub compresses: bool,
     /// The current bans, for the task that saves them.
     pub bans: watch::Sender<Vec<Ban>>,
+    /// The counted time, for the task that saves it.
+    pub counted_time: watch::Sender<WallTime>,
     /// The origins whose idempotency keys count here.
     pub failover: watch::Receiver<Failover>,
     /// Carries the results back to the driver.
@@ -93,6 +95,9 @@ impl Effects {
             Output::SetPacking { link, is_on } => self.transport.set_packing(link, is_on),
             Output::SendBeacon => self.lan.send_beacon(),
             Output::SaveHolders(holders) => self.address_book.set_holders(holders),
+            Output::SaveCountedTime(counted) => {
+                self.counted_time.send_replace(counted);
+            }
             Output::SaveNeighbours(neighbours) => self.address_book.set_neighbours(neighbours),
             Output::Close { link, reason } => self.transport.close(link, reason),
             Output::RenewLink { link, certificate } => self.transport.certificate_seen(link, &certificate),

@@ -4,7 +4,6 @@
 //! - to remove members that are revoked, banned by the configuration, or were removed from the network since
 //!   their grant,
 //! - to fix the last valid transaction of a removed writer, as the members report what they hold,
-//! - to shorten the retention when its wait is over,
 //! - to repeat the removals of a removed owner,
 //! - to replace a declaration that it signed while its clock was ahead,
 //! - when the root certificate behind the existing signature is being replaced.

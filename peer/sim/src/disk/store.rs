@@ -86,6 +86,8 @@ pub struct Store {
     pub punched_paths: Vec<PunchedPath>,
     /// The peers that its transactions may have to wait for, which are in such a file too.
     pub holders: Vec<KnownHolder>,
+    /// The time up to which the peer has counted, which is in such a file too.
+    pub counted_time: Option<WallTime>,
     /// Since when the peer expects the transactions of each register, which is in such a file too.
     pub expected_times: Option<ExpectedTimes>,
     /// The retention floor: transactions published before it are removed, except those in the outbox.

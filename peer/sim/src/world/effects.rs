@@ -36,6 +36,7 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         Output::SavePunchedPaths(all) => state.machines[peer].disk.store.punched_paths = all,
         Output::SendBeacon => shortcuts::send_beacon(state, peer),
         Output::SaveHolders(all) => state.machines[peer].disk.store.holders = all,
+        Output::SaveCountedTime(time) => state.machines[peer].disk.store.counted_time = Some(time),
         Output::SaveNeighbours(all) => state.machines[peer].disk.store.neighbours = all,
         Output::Close { link, reason } => transport::close(state, peer, link, reason),
         Output::Sign { op, header } => {

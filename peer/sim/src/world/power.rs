@@ -33,6 +33,7 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
     let incarnation = machine.disk.begin_incarnation(now.wall, machine.is_steady, entropy);
     machine.disk.store.peer = machine.id;
     machine.disk.store.is_partial = machine.holds.is_partial();
+    machine.disk.store.counted_time.get_or_insert(now.wall);
     let store = &machine.disk.store;
     let known = if store.records.is_empty() {
         known.clone()
@@ -63,6 +64,7 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
         neighbours: store.neighbours.clone(),
         punched_paths: store.punched_paths.clone(),
         holders: store.holders.clone(),
+        counted_time: store.counted_time,
         held: store.transactions.len() as u64,
         outbox: machine.disk.outbox(0).len,
         floor: store.floor,

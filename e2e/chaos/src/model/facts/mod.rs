@@ -278,15 +278,33 @@ impl<'a> Facts<'a> {
         retentions.filter(|(register, _)| *register == order.register).map(|(_, age_ms)| age_ms).min()
     }
 
-    /// Whether a retention may have removed the order by this time. An order looks older if its origin's
+    /// Whether a peer may have found the order too old by this time. An order looks older if its origin's
     /// clock was behind, or if the clock of a peer that holds it was ahead.
     pub(super) fn may_have_expired(&self, order: &Order<'a>, by_ms: u64) -> bool {
+        self.may_look_expired(order, by_ms, |life| {
+            self.network(order.firm).map(|peer| peer.clock_ahead_ms(life)).max().unwrap_or(0)
+        })
+    }
+
+    /// Whether a retention may have deleted the order by this time. A peer deletes by a clock that is ahead
+    /// only if a second clock confirms it.
+    pub(super) fn may_be_deleted(&self, order: &Order<'a>, by_ms: u64) -> bool {
+        self.may_look_expired(order, by_ms, |life| {
+            let mut ahead_ms = Vec::from_iter(self.peers.values().map(|peer| peer.clock_ahead_ms(life)));
+            ahead_ms.sort_unstable();
+            let largest_ms = ahead_ms.pop().unwrap_or(0);
+            let tolerated_ms = if largest_ms <= CLOCK_TOLERANCE_MS { largest_ms } else { 0 };
+            tolerated_ms.max(ahead_ms.pop().unwrap_or(0))
+        })
+    }
+
+    /// `ahead_ms` says how far the time that judges the order was ahead during the order's life.
+    fn may_look_expired(&self, order: &Order<'a>, by_ms: u64, ahead_ms: impl Fn(Period) -> u64) -> bool {
         let life = order.life_until(by_ms).with_lead(NOTICE_MS);
         let clock_error_ms = || {
             let behind =
                 self.origins(order).map(|peer| peer.clock_behind_ms(order.call.with_lead(NOTICE_MS)));
-            let ahead = self.network(order.firm).map(|peer| peer.clock_ahead_ms(life));
-            behind.max().unwrap_or(0) + ahead.max().unwrap_or(0)
+            behind.max().unwrap_or(0) + ahead_ms(life)
         };
         let age_ms = order.life_until(by_ms).length_ms();
         self.retention_ms(order, by_ms).is_some_and(|limit_ms| {

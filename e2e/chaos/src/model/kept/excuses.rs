@@ -11,7 +11,7 @@ use crate::model::verdict::{Excuse, RELEASED};
 
 /// Why the member may lack the order.
 pub(super) fn excuse_copy(case: &OrderCase, member: &PeerFacts) -> Option<Excuse> {
-    if case.facts.may_have_expired(case.order, case.life.to_ms) && !is_owed_to_archive(case, member) {
+    if case.facts.may_be_deleted(case.order, case.life.to_ms) && !is_owed_to_archive(case, member) {
         Some("expired")
     } else if case.is_erased_at(member) {
         Some("erased")

@@ -275,6 +275,15 @@ mod tests {
     }
 
     #[test]
+    fn only_two_fast_clocks_excuse_an_early_deletion() {
+        let fast = Impairment::Clock { ahead_ms: 86_400_000 };
+        let retention = || Event::Retention { register: REGISTER.into(), age_ms: Some(60_000) };
+        let submitted = || Script::new().then(retention()).submit(Ack::Local).wait(1).impair("b", fast);
+        assert_eq!(submitted().calm(&["a", "c"]).broken(check), 1);
+        assert_eq!(submitted().impair("c", fast).calm(&["a", "c"]).broken(check), 0);
+    }
+
+    #[test]
     fn an_order_is_not_from_the_future_if_a_peer_with_a_correct_clock_lists_it() {
         let submitted =
             || Script::new().impair("a", Impairment::Clock { ahead_ms: 600_000 }).submit(Ack::Local);

@@ -242,8 +242,10 @@ fn a_peer_whose_clock_was_weeks_ahead_works_as_soon_as_the_clock_is_set() {
     // It keeps running, restarts, or restarts without retention.
     for restart in [None, Some(Some(60 * MINUTE)), Some(None)] {
         let mut network = keeping(2, &[(0, 60 * MINUTE)]);
-        network.machines[0].wall_ahead_ms = 20 * DAY_MS;
+        // The other peer confirms the wrong time, and is corrected first.
+        network.set_clocks_ahead(Duration::from_secs(20 * 86_400));
         network.run_for(11 * MINUTE);
+        network.machines[1].wall_ahead_ms = 0;
         network.submit(1, 0, b"refused as too old".to_vec());
         network.run_for(MINUTE);
         assert_eq!(held(&network), [0, 1]);
@@ -316,6 +318,67 @@ fn a_clock_that_stays_ahead_of_two_peers_expires_by_their_time() {
     assert_eq!(held(&network), [5, 5, 5]);
     network.run_for(4 * MINUTE);
     assert_eq!(held(&network), [0, 5, 5]);
+}
+
+/// An office that keeps transactions for `age`, and holds five of its only shop.
+fn office_with_five_sales(age: Duration) -> Network {
+    let mut network = keeping(2, &[(0, age)]);
+    network.run_for(11 * MINUTE);
+    submit_every_second(&mut network, 1, 0..5);
+    network
+}
+
+fn restart_with_clock(network: &mut Network, at: usize, ahead_ms: i64) {
+    network.kill(at);
+    network.machines[at].wall_ahead_ms = ahead_ms;
+    network.start(at);
+}
+
+#[test]
+fn a_clock_that_is_ahead_and_unconfirmed_expires_by_the_running_time() {
+    for is_linked in [true, false] {
+        for restarts in 0..3 {
+            let mut network = office_with_five_sales(90 * MINUTE);
+            if !is_linked {
+                network.kill(1);
+            }
+            network.machines[0].wall_ahead_ms = 10 * DAY_MS;
+            for run in 0..2 {
+                if run < restarts {
+                    restart_with_clock(&mut network, 0, 10 * DAY_MS);
+                }
+                network.run_for(44 * MINUTE);
+                assert_eq!(held(&network), [5, 5], "linked: {is_linked}, {restarts} restarts");
+            }
+            network.run_for(13 * MINUTE);
+            assert_eq!(held(&network), [0, 5], "linked: {is_linked}, {restarts} restarts");
+        }
+    }
+}
+
+#[test]
+fn a_contradiction_outlasts_the_link_and_a_restart() {
+    let mut network = keeping(2, &[(0, 90 * MINUTE)]);
+    // The clock is wrong from the first start on.
+    network.machines[0].disk.store.counted_time = None;
+    restart_with_clock(&mut network, 0, 10 * DAY_MS);
+    submit_every_second(&mut network, 1, 0..5);
+    network.run_for(20 * MINUTE);
+    network.kill(1);
+    restart_with_clock(&mut network, 0, 10 * DAY_MS);
+    network.run_for(20 * MINUTE);
+    assert_eq!(held(&network), [5, 5]);
+}
+
+#[test]
+fn days_without_power_count_once_a_linked_peer_confirms_them() {
+    let mut network = office_with_five_sales(90 * MINUTE);
+    network.kill(1);
+    restart_with_clock(&mut network, 0, 10 * DAY_MS);
+    network.run_for(20 * MINUTE);
+    assert_eq!(held(&network), [5, 5]);
+    restart_with_clock(&mut network, 1, 10 * DAY_MS);
+    network.run_until(MINUTE, "they have expired", |network| held(network) == [0, 5]);
 }
 
 #[test]
