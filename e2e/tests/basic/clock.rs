@@ -1,10 +1,10 @@
 //! A peer with a wrong clock reports it, and accepts the transactions that it held back once the clock is
-//! corrected.
+//! corrected. The transactions of a peer whose clock is ahead reach the others.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use sorcha_e2e::client::{text, try_submit};
+use sorcha_e2e::client::{await_answer, await_count, try_submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{certify, configure, network, start_linked};
@@ -86,8 +86,7 @@ fn a_peer_reports_its_wrong_clock_until_it_is_set() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_submission_gets_a_warning_while_the_clock_is_ahead_of_the_other_peers() -> anyhow::Result<()> {
-    const WARNING: &str = "this peer's clock is ahead";
+fn the_sales_of_a_till_whose_clock_is_ahead_reach_the_office() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     clock.set(9 * 3600)?;
@@ -96,12 +95,12 @@ fn a_submission_gets_a_warning_while_the_clock_is_ahead_of_the_other_peers() -> 
     configure(&[&office, &till], "discovery: {heartbeatInterval: 1s}\n")?;
     let _running = start_linked([&office, &till])?;
 
-    // The till learns the office's time from the next heartbeat.
-    let sell = || anyhow::Ok(try_submit(&till, "sales", b"a sale")?.json());
-    wait::for_answer("the receipt", SOON, sell, |receipt| text(&receipt["warning"]).contains(WARNING))?;
-    let typed = till.cli(&["submit", "--text", "a sale"])?.ok()?;
-    ensure!(typed.err.contains(WARNING), "{typed:?}");
-    let receipt = try_submit(&office, "prices", b"a price")?.json();
-    ensure!(receipt["warning"] == "", "{receipt}");
-    Ok(())
+    await_answer(&till, "/v1/status", |status| status["clockPeers"] == 1)?;
+    // The clock is ahead from the start, jumps further ahead, and is corrected.
+    for hours in [9, 30, 0] {
+        clock.set(hours * 3600)?;
+        let receipt = try_submit(&till, "sales&ack=1", b"a sale")?.json();
+        ensure!(receipt["holders"] == 1 && receipt["warning"] == "", "{hours} h: {receipt}");
+    }
+    await_count(&office, 3)
 }

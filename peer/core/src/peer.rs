@@ -128,10 +128,8 @@ impl Peer {
     /// Changes the state once; drain `poll_output` afterwards.
     pub fn handle(&mut self, now: Now, input: Input) {
         let has_jumped = self.context.set_time(now);
-        // Transactions dated in the future are held back until their date. After a jump of the wall clock,
-        // that date may have come.
-        if has_jumped && self.dissemination.intake.next_release().is_some() {
-            self.context.wake_at(Timer::HeldBack, now.time);
+        if has_jumped {
+            link_events::handle_clock_jump(self);
         }
         self.dispatch_input(input);
         signals::deliver(self);

@@ -33,9 +33,6 @@ use crate::store_reads::read_store;
 /// headers to say that in.
 const STRANDED: &str = "the transaction is dated in the future, so other peers hold it back: submit it at another peer with the same key";
 
-/// The warning of a submission while the linked peers show that this peer's clock is ahead.
-const DATED_AHEAD: &str = "this peer's clock is ahead, so the transaction stays on this disk alone until its date: correct the clock now";
-
 /// The warning of a duplicate whose first transaction is gone.
 const NOT_COMPARED: &str = "retention has deleted the first transaction of this idempotency key, so the peer takes the submission for a retry: if it is a new transaction, use a new key";
 
@@ -75,14 +72,8 @@ impl DurableSubmission {
         let id = id.as_bytes().to_vec().into();
         let pending = holders < wanted;
         let is_stranded = pending && is_dated_ahead(self.dated_unix_ms);
-        let warnings: Vec<&str> = [
-            self.warning.as_deref(),
-            self.accepted.is_dated_ahead.then_some(DATED_AHEAD),
-            is_stranded.then_some(STRANDED),
-        ]
-        .into_iter()
-        .flatten()
-        .collect();
+        let warnings: Vec<&str> =
+            [self.warning.as_deref(), is_stranded.then_some(STRANDED)].into_iter().flatten().collect();
         let private = Some(is_private);
         let warning = warnings.join("; ");
         let response = v1::SubmitResponse {

@@ -19,6 +19,8 @@ pub struct TimeBounds {
     pub latest: WallTime,
     /// What the local clock shows.
     pub(crate) wall: WallTime,
+    /// The date that a transaction of this peer gets now.
+    pub(crate) own_date: WallTime,
     /// The size of a recent jump forward that `earliest` leaves out. `trusted_for` adds it back once the
     /// clock has been steady for long enough.
     pub(super) doubted_jump_ms: u64,
@@ -29,7 +31,7 @@ pub struct TimeBounds {
 impl TimeBounds {
     /// The bounds of a clock that shows `latest`, and has run for `steady_for` without a jump.
     pub fn new(earliest: WallTime, latest: WallTime, steady_for: Duration) -> Self {
-        Self { earliest, latest, wall: latest, doubted_jump_ms: 0, steady_for }
+        Self { earliest, latest, wall: latest, own_date: latest, doubted_jump_ms: 0, steady_for }
     }
 
     /// The time for an action that cannot be undone, or `None` if the action must wait for a steady clock.

@@ -7,6 +7,7 @@
 use super::bounds::{STEADY_AFTER, TimeBounds};
 use super::counted::CountedTime;
 use super::linked::{LinkedClocks, OUTVOTING_PEERS_MIN, extrapolate, measure_lead_ms, remove_lead};
+use super::own_dates::OwnDates;
 use crate::types::bounds::CLOCK_OFFSET_MS_MAX;
 use crate::types::{Now, Time, WallTime};
 
@@ -25,12 +26,19 @@ pub(crate) struct ClockTrust {
     /// How far the clock is ahead of most linked peers (negative: behind); 0 unless they outvote it.
     lead_ms: i64,
     counted: CountedTime,
+    own_dates: OwnDates,
 }
 
 impl ClockTrust {
     pub(crate) fn new(now: Now) -> Self {
-        let counted = CountedTime::new(now.wall, now.wall);
-        Self { last_reading: now, jumped_at: now.time, before_jumps: None, lead_ms: 0, counted }
+        Self {
+            last_reading: now,
+            jumped_at: now.time,
+            before_jumps: None,
+            lead_ms: 0,
+            counted: CountedTime::new(now.wall, now.wall),
+            own_dates: OwnDates::default(),
+        }
     }
 
     /// Counts on from the time that an earlier run has saved.
@@ -54,7 +62,9 @@ impl ClockTrust {
             self.before_jumps.get_or_insert(previous);
             self.jumped_at = now.time;
             self.lead_ms = 0;
-            self.counted.skip_jump(measure_lead_ms(previous, now));
+            let jump_ms = measure_lead_ms(previous, now);
+            self.counted.skip_jump(jump_ms);
+            self.own_dates.follow_jump(jump_ms);
         }
         is_jump
     }
@@ -63,13 +73,35 @@ impl ClockTrust {
     /// peer's clock, including this one.
     pub(crate) fn receive_time(&mut self, theirs: WallTime, readings: impl Iterator<Item = Option<Now>>) {
         let now = self.last_reading;
-        if self.counted.is_confirmed() && now.wall.ms_after(theirs).unsigned_abs() <= CLOCK_OFFSET_MS_MAX {
+        let is_settled = self.counted.is_confirmed() && !self.is_date_corrected() && !self.awaits_time();
+        if is_settled && now.wall.ms_after(theirs).unsigned_abs() <= CLOCK_OFFSET_MS_MAX {
             return;
         }
         // If the jump was a sleep of this machine, the readings from before it are out of date.
         let recent = readings.map(|reading| reading.filter(|reading| reading.time >= self.jumped_at));
         let clocks = LinkedClocks::new(recent, now);
         self.counted.compare(&clocks);
+        self.own_dates.compare(&clocks);
+    }
+
+    /// The date that a transaction of this peer gets now.
+    pub(crate) fn own_date(&self) -> WallTime {
+        self.own_dates.at(self.last_reading.wall)
+    }
+
+    /// Whether [`Self::own_date`] is the linked peers' time, because the wall clock is far ahead of it.
+    pub(crate) fn is_date_corrected(&self) -> bool {
+        self.own_dates.is_corrected()
+    }
+
+    /// Makes submissions wait briefly for the next time that a linked peer sends.
+    pub(crate) fn await_time(&mut self) {
+        self.own_dates.await_comparison(self.last_reading);
+    }
+
+    /// Whether submissions wait for a linked peer's time.
+    pub(crate) fn awaits_time(&self) -> bool {
+        self.own_dates.awaits_comparison(self.last_reading)
     }
 
     /// Records a comparison with the linked peers' clocks. `lead_ms` is the median of how far the local clock
@@ -105,6 +137,7 @@ impl ClockTrust {
             earliest,
             latest: now.wall.max(time_of_peers),
             wall: now.wall,
+            own_date: self.own_date(),
             doubted_jump_ms: undisputed.as_unix_ms() - earliest.as_unix_ms(),
             steady_for: now.time.since(self.jumped_at),
         }

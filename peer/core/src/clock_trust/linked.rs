@@ -63,14 +63,6 @@ impl LinkedClocks {
         clocks
     }
 
-    /// Whether [`Self::judge_own_date`] would find the date too far ahead. This runs for each submission, so
-    /// it allocates nothing, and stops at the first clock that agrees.
-    pub(crate) fn are_all_far_behind(readings: impl Iterator<Item = Option<Now>>, now: Now) -> bool {
-        let is_far_behind = |reading: Now| measure_lead_ms(reading, now) > PUBLISHED_AHEAD_MS_MAX as i64;
-        let mut readings = readings.peekable();
-        readings.peek().is_some() && readings.all(|reading| reading.is_some_and(is_far_behind))
-    }
-
     /// Recomputes `time.latest`, the upper bound on the true time, from the current links instead of the last
     /// vote. It becomes the linked peers' median time if at least two have sent their time and the median is
     /// later than the local clock. Otherwise it becomes the local clock.
@@ -80,10 +72,15 @@ impl LinkedClocks {
         TimeBounds { latest: time.wall.max(remove_lead(time.wall, lead_ms)), ..time }
     }
 
+    /// The lead over most of the linked peers; `None` if none has sent its time.
+    pub(super) fn find_median_lead_ms(&self) -> Option<i64> {
+        median_lead_ms(&mut self.leads_ms.clone())
+    }
+
     /// The lead over most of the linked peers, if at least two clocks show their time. The local clock may be
     /// one of the two. Clocks agree if each would take the other's transactions.
     pub(super) fn find_agreed_lead_ms(&self) -> Option<i64> {
-        let median_ms = median_lead_ms(&mut self.leads_ms.clone())?;
+        let median_ms = self.find_median_lead_ms()?;
         let agrees = |lead_ms: &&i64| lead_ms.abs_diff(median_ms) <= PUBLISHED_AHEAD_MS_MAX;
         (self.leads_ms.iter().chain(&[0]).filter(agrees).count() >= 2).then_some(median_ms)
     }
@@ -91,6 +88,11 @@ impl LinkedClocks {
     /// The lead over the clock that shows the earliest time.
     pub(super) fn largest_lead_ms(&self) -> Option<i64> {
         self.leads_ms.iter().copied().max()
+    }
+
+    /// Whether any linked peer would hold back a transaction that the local clock dates now.
+    pub(crate) fn is_any_far_behind(&self) -> bool {
+        self.largest_lead_ms().is_some_and(|lead_ms| lead_ms > PUBLISHED_AHEAD_MS_MAX as i64)
     }
 
     /// Whether the linked peers would take a transaction that the local clock dates now.

@@ -9,12 +9,15 @@
 //! (`counted.rs`). Deleting by age needs more: a [`TrustedTime`], which exists only after the clock has run
 //! without a jump for a while. Other peers can delay a deletion, but never make it precede the local clock.
 //!
+//! The peer dates its own transactions by the linked peers' time if its clock is far ahead (`own_dates.rs`).
+//!
 //! See docs/internals/clocks.md.
 
 mod bounds;
 mod counted;
 mod evidence;
 mod linked;
+mod own_dates;
 
 pub use self::bounds::{STEADY_AFTER, TimeBounds, TrustedTime};
 pub(crate) use self::evidence::{ClockTrust, has_jumped};

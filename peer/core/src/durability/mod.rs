@@ -89,12 +89,12 @@ pub(crate) enum DurabilityOperation {
     Write(Arc<Envelope>, Option<Payload>),
 }
 
-/// The publication time before which, by the local clock, a transaction is too old to be sent as it is.
+/// The publication time before which, by this peer's own date, a transaction is too old to be sent as it is.
 /// `private` is its register, or `None` for an open one. Returns `None` if this peer is not a member.
 fn own_cutoff(private: Option<RegisterId>, ctx: &Context) -> Option<WallTime> {
     let is_member =
         private.is_none_or(|id| ctx.registers.get(&id).is_some_and(|register| register.is_member));
-    is_member.then(|| ctx.retention_window(private).cutoff(ctx.now.wall))
+    is_member.then(|| ctx.retention_window(private).cutoff(ctx.clock.own_date()))
 }
 
 /// State of the durability subsystem.
@@ -364,6 +364,11 @@ impl Durability {
     ) {
         // A copy at a peer that stores nothing durably does not count, so its floor does not matter.
         if links.active_link_to(peer).is_some_and(|session| !session.capabilities.keeps) {
+            return;
+        }
+        // By the wall clock, a corrected date may be too old already. No copy would count, and the
+        // transaction would be republished over and over.
+        if ctx.clock.is_date_corrected() {
             return;
         }
         let own_floor = match links.clocks(ctx.now).judge_own_date() {

@@ -171,7 +171,7 @@ impl Durability {
         ctx: &mut Context,
     ) {
         let now = ctx.now.time;
-        let floors = |private| own_cutoff(private, ctx).filter(|cutoff| *cutoff <= ctx.now.wall);
+        let floors = |private| own_cutoff(private, ctx).filter(|cutoff| *cutoff <= ctx.clock.own_date());
         let is_too_old = |id: &TxId| self.outbox.is_below(id, floors);
         let Some((peer, _)) = questions.iter().find(|(_, ids)| ids.iter().any(is_too_old)) else { return };
         if links.clocks(ctx.now).judge_own_date() == DateVerdict::Plausible {

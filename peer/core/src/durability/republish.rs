@@ -23,7 +23,7 @@ impl Durability {
     pub(super) fn republish(&mut self, floor: WallTime, ctx: &mut Context) {
         // A floor in the future means that a clock is wrong, and a transaction published now would be refused
         // too.
-        self.republish_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
+        self.republish_before = if floor > ctx.clock.own_date() { WallTime::default() } else { floor };
         let floors = |private: Option<RegisterId>| match private {
             None => Some(self.republish_before),
             Some(_) => own_cutoff(private, ctx),
@@ -62,7 +62,7 @@ impl Durability {
                 let op = self.operations.begin(DurabilityOperation::Sign(id, body), ctx);
                 // The store keeps the new signature only if its date is later.
                 let later = WallTime::from_unix_ms(envelope.key().published.as_unix_ms().saturating_add(1));
-                ctx.output(Output::SignAgain { op, envelope, at: ctx.now.wall.max(later) });
+                ctx.output(Output::SignAgain { op, envelope, at: ctx.clock.own_date().max(later) });
             }
             (DurabilityOperation::Read(id), _) => self.renewed(id, None, ctx),
             _ => {}

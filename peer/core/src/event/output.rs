@@ -399,8 +399,6 @@ pub struct Accepted {
     /// Whether the transaction might not reach any other member of that private register, because of a name
     /// conflict or a removal from the network.
     pub may_be_isolated: bool,
-    /// This peer's clock is so far ahead that all linked peers hold the transaction back until its date.
-    pub is_dated_ahead: bool,
 }
 
 /// Why a submission was not accepted. Nothing was stored; [`Self::is_temporary`] says whether trying again

@@ -261,11 +261,6 @@ impl Links {
         LinkedClocks::new(self.active().map(|session| session.remote_clock), now)
     }
 
-    /// Whether all linked peers would hold back a transaction that the local clock dates now.
-    pub(crate) fn is_clock_too_far_ahead(&self, now: Now) -> bool {
-        LinkedClocks::are_all_far_behind(self.active().map(|session| session.remote_clock), now)
-    }
-
     /// The median, over the responsive linked peers, of the number of sent or deferred transactions (pushes)
     /// that a peer has yet to acknowledge. Flow control delays new submissions by this number.
     pub(crate) fn count_backlog(&self, ctx: &Context) -> usize {

@@ -6,7 +6,7 @@ use super::Peer;
 use super::holders::HolderTracker;
 use crate::context::timers::Timer;
 use crate::dissemination;
-use crate::event::{Event, LinkOrigin, LinkUp};
+use crate::event::{Event, LinkOrigin, LinkUp, SendPriority};
 use crate::links::{LinkChoice, Session, handshake, hubs};
 use crate::message::{GoodbyeReason, Hello};
 use crate::registers;
@@ -124,5 +124,25 @@ pub(super) fn check_liveness(local: &mut Peer, due: Time) {
     }
     if clock.check(links.clock_offsets_ms(), ctx) {
         dissemination.release_held_back(links, ctx);
+    }
+}
+
+/// Handles a jump of the wall clock.
+pub(super) fn handle_clock_jump(local: &mut Peer) {
+    let Peer { context: ctx, links, membership, dissemination, .. } = local;
+    let now = ctx.now;
+    // Transactions dated in the future are held back until their date, which may have come.
+    if dissemination.intake.next_release().is_some() {
+        ctx.wake_at(Timer::HeldBack, now.time);
+    }
+    // Either the clock is ahead now, or the machine has slept. Only a new pong shows which date is right.
+    if links.clocks(now).is_any_far_behind() {
+        ctx.clock.await_time();
+        let members = membership.directory.checksum();
+        for link in Vec::from_iter(links.active().map(|session| session.link)) {
+            if let Some(ping) = links.get_mut(link).map(|session| session.ping(members, now.time)) {
+                links.send(link, SendPriority::Control, ping, ctx);
+            }
+        }
     }
 }

@@ -72,9 +72,7 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
                 // The id was marked as arriving when the transaction was signed. Remove that mark.
                 dissemination.seen.release(&id);
             }
-        } else if let Some((envelope, submit)) =
-            submissions.persisted(op, links.is_clock_too_far_ahead(ctx.now), ctx)
-        {
+        } else if let Some((envelope, submit)) = submissions.persisted(op, ctx) {
             // Other peers learn of an own transaction only now that it is durable.
             dissemination.own_persisted(&envelope, ctx);
             durability.accepted(&envelope, submit.holders_wanted, ctx);

@@ -111,11 +111,11 @@ impl RetentionWindow {
         let cutoff = self.cutoff(time.latest);
         if published >= cutoff {
             value
-        } else if is_destination && cutoff <= time.wall {
+        } else if is_destination && cutoff <= time.own_date {
             CopyValue::Expiring
         } else {
-            // Either the holder is no destination, or the local clock is so far behind that even a new date
-            // would be too old.
+            // Either the holder is no destination, or the clocks differ so much that even a new date would be
+            // too old.
             CopyValue::Ignored
         }
     }

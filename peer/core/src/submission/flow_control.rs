@@ -4,6 +4,8 @@
 //! The *backlog* is the number of sent transactions (pushes) that most peers have not acknowledged yet.
 //! Submissions always proceed at a minimum rate, so a slow network cannot block an application that only
 //! waits for its own peer's disk.
+//!
+//! After a jump of the clock, submissions also wait here until their date is known.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -37,8 +39,8 @@ impl FlowControl {
     }
 
     /// Whether a new submission must be delayed. It never overtakes a delayed one.
-    pub(super) fn must_delay(&self, backlog: usize) -> bool {
-        !self.0.is_empty() || backlog >= WINDOW_PUSHES
+    pub(super) fn must_delay(&self, backlog: usize, ctx: &Context) -> bool {
+        !self.0.is_empty() || backlog >= WINDOW_PUSHES || ctx.clock.awaits_time()
     }
 
     pub(super) fn delay(&mut self, op: OpId, ctx: &mut Context) {
@@ -49,7 +51,11 @@ impl FlowControl {
     /// Takes the submissions that may start now. `started` is the number of submissions that have started but
     /// are not pushed yet, and so will add to the backlog.
     pub(super) fn release(&mut self, started: usize, backlog: usize, ctx: &mut Context) -> Vec<OpId> {
-        let room = WINDOW_PUSHES.saturating_sub(backlog + started).max(RELEASED_MIN);
+        let room = if ctx.clock.awaits_time() {
+            0
+        } else {
+            WINDOW_PUSHES.saturating_sub(backlog + started).max(RELEASED_MIN)
+        };
         if room < self.0.len() {
             ctx.wake_in(Timer::FlowControl, RELEASE_INTERVAL);
         }

@@ -77,7 +77,7 @@ impl Submissions {
         match self.admit(submit, privacy, ctx) {
             Err(refused) => ctx.output(Output::SubmitReply { token, result: Err(refused) }),
             Ok(None) => {}
-            Ok(Some(new)) if self.flow_control.must_delay(backlog) => {
+            Ok(Some(new)) if self.flow_control.must_delay(backlog, ctx) => {
                 let op = self.wait(new, ctx);
                 self.flow_control.delay(op, ctx);
             }
@@ -212,14 +212,8 @@ impl Submissions {
             Ok(Some(id)) => {
                 let is_private = ctx.registers.named(&submission.submit.register).is_some();
                 let may_be_isolated = may_be_isolated(&submission, ctx);
-                let accepted = Accepted {
-                    id,
-                    duplicate: true,
-                    published_unix_ms: 0,
-                    is_private,
-                    may_be_isolated,
-                    is_dated_ahead: false,
-                };
+                let accepted =
+                    Accepted { id, duplicate: true, published_unix_ms: 0, is_private, may_be_isolated };
                 answer(&submission, Ok(accepted), ctx);
             }
             Ok(None) => self.sign(submission, ctx),
@@ -239,6 +233,7 @@ impl Submissions {
         let numbers = self.numbering.take(private, &submission.submit.register);
         submission.numbers = Some(numbers);
         let Submit { register, body, shared_key, headers, .. } = &submission.submit;
+        let published = ctx.clock.own_date();
         let header = Header {
             network: ctx.config.network.clone(),
             origin: ctx.me,
@@ -247,10 +242,10 @@ impl Submissions {
             register: register.clone(),
             private,
             register_sequence: numbers.register_sequence,
-            published: ctx.now.wall,
+            published,
             body_bytes: body.bytes().len() as u64,
             body_root: body.root(),
-            shared_key: shared_key.as_ref().map(|key| key.for_header(ctx.now.wall)),
+            shared_key: shared_key.as_ref().map(|key| key.for_header(published)),
             headers: headers.clone(),
         };
         let op = self.wait(submission, ctx);
@@ -293,13 +288,8 @@ impl Submissions {
     }
 
     /// Answers the submission of a transaction that has become durable. Returns the transaction, to be
-    /// published. If it `is_dated_ahead`, the linked peers would hold it back.
-    pub(crate) fn persisted(
-        &mut self,
-        op: OpId,
-        is_dated_ahead: bool,
-        ctx: &mut Context,
-    ) -> Option<(Arc<Envelope>, Submit)> {
+    /// published.
+    pub(crate) fn persisted(&mut self, op: OpId, ctx: &mut Context) -> Option<(Arc<Envelope>, Submit)> {
         let submission = self.take(op)?;
         let envelope = submission.envelope.clone()?;
         let published_unix_ms = envelope.header().published.as_unix_ms();
@@ -313,7 +303,6 @@ impl Submissions {
                 published_unix_ms,
                 is_private,
                 may_be_isolated,
-                is_dated_ahead,
             }),
             ctx,
         );

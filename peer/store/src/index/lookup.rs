@@ -307,7 +307,13 @@ impl Lookup {
     ) {
         let mut recent = self.recent.lock();
         recent.ids.extend(ids.map(|(id, position)| (shorten(&id), InSegment { value: position, segment })));
-        recent.keys.extend(keys.map(|key| (key.digest, InSegment { value: key, segment })));
+        for key in keys {
+            // A backdated submission has its key twice, and the later time counts.
+            let known = recent.keys.get(&key.digest).map(|entry| entry.value);
+            if known.is_none_or(|known| known.id != key.id || known.accepted <= key.accepted) {
+                recent.keys.insert(key.digest, InSegment { value: key, segment });
+            }
+        }
     }
 
     /// Copies the in-memory entries of the segments after `segment` from another lookup.

@@ -82,3 +82,27 @@ fn one_clock_that_is_behind_does_not_shorten_the_life_of_a_shared_key() {
         assert_eq!(key_accepted_at(&header, at(90)), at(accepted));
     }
 }
+
+#[test]
+fn the_shared_key_of_a_submission_lives_from_its_arrival_also_if_its_date_is_much_earlier() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, now) = open_with_clock(directory.path());
+    let received_ms = now.load(Ordering::Relaxed);
+    let sale = with_header(small(1), |header| {
+        header.published = at(received_ms - KEY_AGE_MS / 2);
+        header.shared_key = Some(SharedKey { hash: [1; 16], peers: "a".into(), submitted: None });
+    });
+    let id = sale.0.id();
+    let answer = submit_at(&store, sale, "sale", at(received_ms));
+    answer.recv_timeout(TIMEOUT).expect("an answer comes").expect("durable");
+    now.fetch_add(KEY_AGE_MS - 1, Ordering::Relaxed);
+    assert_eq!(store.find_idempotency_key("sale"), Ok(Some(id)));
+    close_and_check(&store, directory.path());
+
+    let (store, now) = open_with_clock(directory.path());
+    now.fetch_add(KEY_AGE_MS - 1, Ordering::Relaxed);
+    assert_eq!(store.find_idempotency_key("sale"), Ok(Some(id)));
+    store.compact().expect("compacted");
+    assert_eq!(store.find_idempotency_key("sale"), Ok(Some(id)));
+    close_and_check(&store, directory.path());
+}

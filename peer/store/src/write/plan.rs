@@ -19,6 +19,7 @@ use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::RegisterUpdate;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::KNOWN_MEMBERS_MAX;
+use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
 use super::cursors::CursorPlanner;
@@ -132,7 +133,8 @@ impl Planner<'_> {
         received: WallTime,
     ) -> Planned {
         let id = envelope.id();
-        let accepted = key_accepted_at(envelope.header(), received);
+        let by_header = key_accepted_at(envelope.header(), received);
+        let accepted = if source.is_client() { received } else { by_header };
         // A new transaction is nearly always younger than everything in the sealed segments. Its id then
         // needs to be looked up only in memory.
         let may_be_sealed = envelope.header().published <= self.newest_sealed;
@@ -169,6 +171,13 @@ impl Planner<'_> {
                     Transaction { position, envelope, received, body, placement, key },
                     None,
                 );
+                // A peer whose clock is ahead dates the header by the time of other peers. Keys expire by the
+                // local clock, so the key that the transaction's record implies may have expired already.
+                let is_backdated = accepted.as_unix_ms() - by_header.as_unix_ms() > PUBLISHED_AHEAD_MS_MAX;
+                if let Some(digest) = key.filter(|_| is_backdated) {
+                    let key = IdempotencyKey { digest, accepted, id, position };
+                    self.group.records.push(Record::IdempotencyKey(key));
+                }
                 position
             }
         };

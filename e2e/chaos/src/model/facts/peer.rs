@@ -129,6 +129,11 @@ impl<'a> PeerFacts<'a> {
         self.impairments.during(period).next().is_none()
     }
 
+    /// Whether the peer had no other impairment in the period than a wrong clock.
+    pub(crate) fn had_only_wrong_clock(&self, period: Period) -> bool {
+        self.impairments.during(period).all(|had| matches!(had, Impairment::Clock { .. }))
+    }
+
     /// Whether the peer ran an earlier release at some moment of the period.
     pub(crate) fn ran_release(&self, period: Period) -> bool {
         self.released.during(period).any(|released| released)

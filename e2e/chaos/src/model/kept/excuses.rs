@@ -5,9 +5,12 @@ use super::case::OrderCase;
 use super::delivery::{is_owed_after_cut, is_owed_to_archive};
 use crate::journal::Ack;
 use crate::model::facts::{
-    CLOCK_TOLERANCE_MS, ConsumerFacts, Facts, Gap, NOTICE_MS, Order, PeerFacts, Period,
+    CLOCK_TOLERANCE_MS, ConsumerFacts, Facts, Gap, NOTICE_MS, Order, PeerFacts, Period, RECONNECT_MS,
 };
 use crate::model::verdict::{Excuse, RELEASED};
+
+/// A peer whose clock is further ahead may find the certificates of the others expired, and so have no link.
+const LINKABLE_AHEAD_MS_MAX: u64 = 86_400_000;
 
 /// Why the member may lack the order.
 pub(super) fn excuse_copy(case: &OrderCase, member: &PeerFacts) -> Option<Excuse> {
@@ -81,13 +84,27 @@ fn excuse_date(case: &OrderCase, origin: &PeerFacts) -> Option<Excuse> {
             && !peer.ran_release(life)
     });
     let latest_date_ms = order.call.to_ms + origin.clock_ahead_ms(order.call);
-    if !has_plausible_date && latest_date_ms + NOTICE_MS > calm.period.from_ms + CLOCK_TOLERANCE_MS {
+    let is_future = latest_date_ms + NOTICE_MS > calm.period.from_ms + CLOCK_TOLERANCE_MS;
+    if is_future && !has_plausible_date && !knew_the_time(case, origin) {
         return Some("dated in the future");
     }
     if facts.is_private(order) || origin.was_in_network(calm.period) {
         return None;
     }
     facts.excuse_by_removal_date(order, origin, life)
+}
+
+/// Whether linked peers had certainly told the origin the right time when it dated the order.
+fn knew_the_time(case: &OrderCase, origin: &PeerFacts) -> bool {
+    let OrderCase { facts, order, .. } = *case;
+    let period = order.call.with_lead(RECONNECT_MS);
+    let is_other = |peer: &&PeerFacts| peer.name != origin.name;
+    origin.had_only_wrong_clock(period)
+        && origin.clock_ahead_ms(period) <= LINKABLE_AHEAD_MS_MAX
+        && !origin.clock_jumped(order.call.with_lead(NOTICE_MS))
+        && !facts.stalled(period)
+        && facts.network(order.firm).filter(is_other).any(|peer| peer.was_in_network(period))
+        && facts.peers.values().filter(is_other).all(|peer| peer.was_healthy(period))
 }
 
 /// Why no member may have a copy left that it can pass on.

@@ -284,6 +284,13 @@ mod tests {
     }
 
     #[test]
+    fn an_origin_that_knows_of_its_fast_clock_dates_no_order_in_the_future() {
+        let fast = || Script::new().impair("a", Impairment::Clock { ahead_ms: 600_000 }).wait(20);
+        assert_eq!(fast().submit(Ack::Local).calm(&["a"]).broken(check), 2);
+        assert_eq!(fast().impair("a", Impairment::Isolated).submit(Ack::Local).calm(&["a"]).broken(check), 0);
+    }
+
+    #[test]
     fn an_order_is_not_from_the_future_if_a_peer_with_a_correct_clock_lists_it() {
         let submitted =
             || Script::new().impair("a", Impairment::Clock { ahead_ms: 600_000 }).submit(Ack::Local);

@@ -1,4 +1,4 @@
-//! Peers whose wall clocks differ: which of them reports a wrong clock, and for how long.
+//! Peers whose wall clocks differ: which of them reports a wrong clock, and how each dates its transactions.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use super::Network;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE_MS: i64 = 60_000;
+const HOUR_MS: i64 = 60 * MINUTE_MS;
 
 /// Peers with these clocks, after they have been linked for a while.
 fn with_clocks(offsets_ms: &[i64]) -> Network {
@@ -147,4 +148,55 @@ fn a_clock_that_is_set_before_it_was_reported_releases_what_it_held_back() {
     network.kill(0);
     network.machines[1].wall_ahead_ms = 0;
     network.run_until(20 * SECOND, "it is released", |network| held_back(network) == 0);
+}
+
+/// How far the date of a submission at the first peer lies behind that peer's clock, in whole minutes.
+fn submit_and_measure_backdating(network: &mut Network, token: u64) -> i64 {
+    network.submit(0, token, b"an order".to_vec());
+    network.run_for(3 * SECOND);
+    let id = network.accepted(0, token);
+    let published = network.machines[0].disk.store.transactions[&id].0.key().published;
+    (network.now_at(0).wall.as_unix_ms().cast_signed() - published.as_unix_ms().cast_signed()) / MINUTE_MS
+}
+
+#[test]
+fn the_orders_of_a_peer_whose_clock_is_ahead_reach_the_others_at_once() {
+    for offsets_ms in [&[9 * HOUR_MS, 0][..], &[9 * HOUR_MS, 0, 0], &[9 * HOUR_MS, 9 * HOUR_MS, 0, 0]] {
+        let mut network = with_clocks(offsets_ms);
+        assert_eq!(submit_and_measure_backdating(&mut network, 1), 9 * 60);
+        assert_eq!(network.holders(&network.accepted(0, 1)), offsets_ms.len());
+    }
+}
+
+#[test]
+fn the_first_order_after_each_jump_has_the_right_date() {
+    let mut network = with_clocks(&[0, 0, 0]);
+    for (token, hours) in (1..).zip([9, 30, 4, 0]) {
+        network.machines[0].wall_ahead_ms = hours * HOUR_MS;
+        assert_eq!(submit_and_measure_backdating(&mut network, token), hours * 60);
+        assert_eq!(network.holders(&network.accepted(0, token)), 3);
+    }
+}
+
+#[test]
+fn a_peer_that_has_slept_dates_by_its_own_clock() {
+    for is_answered in [true, false] {
+        let mut network = with_clocks(&[0, 0]);
+        if !is_answered {
+            network.switch_off(1);
+        }
+        network.set_clocks_ahead(Duration::from_hours(9));
+        assert_eq!(submit_and_measure_backdating(&mut network, 1), 0);
+    }
+}
+
+#[test]
+fn a_peer_remembers_offline_that_its_clock_is_ahead() {
+    let mut network = with_clocks(&[9 * HOUR_MS, 0]);
+    network.kill(1);
+    network.run_for(60 * SECOND);
+    assert_eq!(submit_and_measure_backdating(&mut network, 1), 9 * 60);
+    network.start(1);
+    let id = network.accepted(0, 1);
+    network.run_until(60 * SECOND, "both hold it", |network| network.holders(&id) == 2);
 }

@@ -382,6 +382,38 @@ fn days_without_power_count_once_a_linked_peer_confirms_them() {
 }
 
 #[test]
+fn an_order_dated_by_the_slow_clock_of_the_only_linked_peer_is_kept_and_published_again() {
+    let mut network = keeping(2, &[(0, 60 * MINUTE), (1, 60 * MINUTE)]);
+    network.machines[1].wall_ahead_ms = -DAY_MS;
+    network.run_for(11 * MINUTE);
+    network.submit(0, 1, b"an order".to_vec());
+    network.run_for(20 * MINUTE);
+    network.input(0, Input::Drain { leaving: Vec::new(), leave: false });
+    network.run_for(5 * SECOND);
+    let status = network.machines[0].peer().view().status();
+    assert_eq!((status.outbox, status.drain.expect("it drains").drained), (1, false));
+    network.input(0, Input::Resume);
+    network.machines[1].wall_ahead_ms = 0;
+    network.run_for(30 * MINUTE);
+    assert_eq!((held(&network), network.machines[0].peer().view().status().outbox), (vec![1, 1], 0));
+}
+
+#[test]
+fn an_order_of_a_clock_that_is_ahead_by_more_than_the_retention_reaches_all_peers() {
+    let mut network = keeping(3, &[(0, 60 * MINUTE), (1, 60 * MINUTE), (2, 60 * MINUTE)]);
+    network.machines[0].wall_ahead_ms = 10 * DAY_MS;
+    network.run_for(11 * MINUTE);
+    network.submit(0, 1, b"an order".to_vec());
+    network.run_for(20 * MINUTE);
+    assert_eq!(held(&network), [1, 1, 1]);
+    network.machines[0].wall_ahead_ms = 0;
+    network.run_until(2 * MINUTE, "it has left", |network| {
+        network.machines[0].peer().view().status().outbox == 0
+    });
+    assert_eq!(network.machines[0].journal.count(|event| matches!(event, Event::PublishedAgain { .. })), 0);
+}
+
+#[test]
 fn a_transaction_that_a_slow_clock_made_too_old_reaches_all_peers_once_the_clock_is_set() {
     let mut network = keeping(3, &[(0, 10 * MINUTE), (2, 10 * MINUTE)]);
     network.run_for(11 * MINUTE);
