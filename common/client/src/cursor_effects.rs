@@ -13,7 +13,6 @@ use sorcha_proto::v1::{
     Cursor, Delivery, ListCursorsRequest, ListParkedRequest, MoveCursorRequest, SubscribeOpen,
     SubscribeRequest, subscribe_request,
 };
-use sorcha_registers::wildcard::matches_pattern;
 
 use crate::client::Client;
 use crate::patterns::accepts_patterns;
@@ -28,7 +27,7 @@ const DISCONNECT_DELAY: Duration = Duration::from_millis(500);
 const SUGGESTED_MAX: usize = 3;
 
 /// The cursor of this name, if it exists.
-pub(crate) async fn find_cursor(client: &Client, name: &str) -> Result<Option<Cursor>, Failure> {
+async fn find_cursor(client: &Client, name: &str) -> Result<Option<Cursor>, Failure> {
     let listed = client.answer(client.node().list_cursors(ListCursorsRequest {})).await?;
     Ok(listed.cursors.into_iter().find(|cursor| cursor.name == name))
 }
@@ -118,31 +117,8 @@ pub(crate) async fn describe_reading(client: &Client, name: &str) -> Result<Effe
         )
     });
     let waiting = text::count(cursor.behind, "waiting transaction");
-    Ok(Effect::new(format!("take over cursor {name} with {waiting}, and acknowledge those that are printed"))
+    Ok(Effect::new(format!("take over cursor {name} with {waiting} in the registers that it last read, and acknowledge all that are printed"))
         .with_doubts(doubt))
-}
-
-/// The warning for a reader that asks for a register or pattern which the cursor has passed over so far, as
-/// after a mistyped name. Without `registers`, the reader asks for all.
-pub(crate) fn describe_added_register(cursor: &Cursor, registers: &[String]) -> Option<String> {
-    let earlier = [cursor.registers.as_slice(), cursor.register_patterns.as_slice()].concat();
-    if cursor.all_registers || earlier.is_empty() || cursor.position == 0 {
-        return None;
-    }
-    // A pattern that matches the text of another pattern also matches all registers of that one.
-    let was_read = |register: &String| {
-        cursor.registers.contains(register)
-            || cursor.register_patterns.iter().any(|pattern| matches_pattern(pattern, register))
-    };
-    let has_dropped_patterns = registers.is_empty() && !cursor.register_patterns.is_empty();
-    let added = registers.iter().find(|register| !was_read(register)).map(String::as_str);
-    let added = added.or(has_dropped_patterns.then_some("other registers"))?;
-    let name = &cursor.name;
-    Some(format!(
-        "cursor {name} last read only {}, so it may have passed transactions of {added}: to get all transactions again, run \
-         `cursors move {name} --to earliest`",
-        earlier.join(", ")
-    ))
 }
 
 /// `cursors delete`.

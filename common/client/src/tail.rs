@@ -186,12 +186,6 @@ pub async fn tail(
         if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
             return Ok(());
         }
-        let wanted = [args.registers.as_slice(), args.register_patterns.as_slice()].concat();
-        if let Ok(Some(cursor)) = cursor_effects::find_cursor(&client, &args.cursor).await
-            && let Some(warning) = cursor_effects::describe_added_register(&cursor, &wanted)
-        {
-            console.warn(&warning);
-        }
     }
     let args = if args.peek { start_at_cursor(&client, args, console).await? } else { args.clone() };
     Box::pin(print_transactions(connector, client, &args, console)).await

@@ -134,7 +134,10 @@ fn batches() -> Vec<Vec<u8>> {
 fn cursor_exchange() -> Vec<u8> {
     let peer = PeerId::from_bytes([1; 32]);
     let mut replica = CursorReplica::default().claimed_by(peer, None);
-    replica.acknowledged.add(Stream { incarnation: 2, origin: peer, series: Series::AllOpen }, &[(1, 9)]);
+    replica
+        .first
+        .acknowledged
+        .add(Stream { incarnation: 2, origin: peer, series: Series::AllOpen }, &[(1, 9)]);
     let changed = WallTime::from_unix_ms(3);
     let state = ParkedState::Parked;
     let reason = "failed".to_owned();

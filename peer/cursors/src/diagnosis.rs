@@ -218,11 +218,6 @@ impl Diagnosis<'_> {
             Some(format!(
                 "no further transaction can be parked: retry or drop those that `sorcha-peer cursors parked {name}` lists"
             ))
-        } else if self.session.held_runs() > 0 {
-            Some(format!(
-                "cursor '{name}' was read with another filter before, and transactions that only that filter selects are held back for up \
-                 to a day: unless the change is intended, check the registers and the rights, and give each job its own cursor"
-            ))
         } else {
             None
         }

@@ -14,8 +14,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use sorcha_peer_core::clock_trust::TimeBounds;
-use sorcha_peer_core::failover::CursorReplica;
+use sorcha_peer_core::failover::{CursorReplica, TrackId};
 use sorcha_peer_core::types::{Now, Time};
 
 use crate::error::CursorError;
@@ -33,7 +32,7 @@ pub(crate) enum ReadPurpose {
     /// by then.
     Group { generation: u64, read: GroupRead },
     /// The sequence numbers of transactions, to convert progress between positions and numbers.
-    Translation,
+    Translation(TrackId),
     /// The start position of a cursor that an update from another keeper creates at this peer. `message` is
     /// the inbox's number for the message that contains the update.
     Update { message: u64, update: Box<CursorReplica>, start: Start },
@@ -60,7 +59,7 @@ pub(crate) enum WritePurpose {
     /// Stores acknowledgements or parked transactions. The reply is sent once the write has succeeded.
     Progress(Option<(RequestId, Reply)>),
     /// Stores progress that was converted between positions and sequence numbers.
-    Translation,
+    Translation(TrackId),
     /// Stores an update from another keeper. `message` is the inbox's number for the message that contains
     /// it.
     Update { message: u64 },
@@ -120,9 +119,6 @@ impl Effects {
 /// What every part of the service gets while it handles an input.
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
-    /// Bounds of the real time, from the last `Input::Time`. A later jump of the wall clock does not affect
-    /// them.
-    pub(crate) time_bounds: TimeBounds,
     pub(crate) store: &'a dyn StoreView,
     pub(crate) effects: &'a mut Effects,
 }

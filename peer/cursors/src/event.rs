@@ -14,7 +14,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{ExchangeMessage, ParkedEntry};
 use sorcha_peer_core::register::RegisterId;
@@ -71,9 +70,6 @@ pub enum Input {
     Keepers(Vec<PeerId>),
     /// The caller sends this about once a second while there are other keepers.
     Health(PeerHealth),
-    /// Bounds of the real time, which the caller sends about once a second. They, and not the wall clock,
-    /// decide when a cursor stops holding back the transactions of an earlier filter.
-    Time(TimeBounds),
     /// A message from another keeper.
     Message(PeerId, ExchangeMessage),
     /// The answer to [`Output::CheckDisclosure`]: the private registers that each keeper may learn of, in the
@@ -123,10 +119,6 @@ pub enum Notice {
     /// A worker's lease has expired with so many open `events`. `unlogged` counts the cursor's leases that
     /// have expired without a notice since the previous one.
     LeaseExpired { cursor: Arc<str>, worker: Arc<str>, events: usize, unlogged: u64 },
-    /// The cursor holds back transactions that only an earlier filter selects.
-    HoldsBack(Arc<str>),
-    /// The cursor has stopped holding back the transactions of an earlier filter, and skips them.
-    Passes(Arc<str>),
     /// This peer's store is failing, so the peer lets the other keepers serve its cursors until the store
     /// works again.
     SteppedBack,

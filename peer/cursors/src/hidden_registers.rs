@@ -1,55 +1,28 @@
-//! Keeps a cursor from skipping transactions of private registers that are hidden in this peer's copy of its
-//! filters.
+//! Allows for the private registers that are hidden in this peer's copy of a cursor's filters.
 //!
-//! A cursor remembers its earlier filters, and holds back the transactions that only those select. The peers
-//! that store the cursor, its *keepers*, exchange this history. A keeper that is not a member of a private
-//! register gets each filter without that register. A member that has heard only from that keeper would then
-//! skip the register's transactions.
+//! The peers that store a cursor, its *keepers*, exchange the history of its filters. A keeper that is not a
+//! member of a private register gets each filter without that register, and so does a member that has heard
+//! only from that keeper.
 //!
 //! Each filter therefore carries the number of its private registers. A filter that lists fewer is
-//! *incomplete*, and is *widened*: treated as if it selected all private registers.
+//! *incomplete*. No subscriber continues its *track*, the progress under that filter. Where a keeper asks
+//! what the filter may select, the filter is *widened*: treated as if it selected all private registers.
 
-use sorcha_peer_core::failover::{CursorReplica, FilterHistory, FilterUse, RegisterLabel, Selection};
-use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::failover::{CursorReplica, FilterHistory, Selection, TrackId};
 
-use crate::storage::StoreView;
-
-/// The pattern that matches every private register, whose full name is `domain/name`.
-const ALL_PRIVATE: &str = "*/*";
-
-fn is_incomplete(filter: &FilterUse) -> bool {
-    filter.selection.labels.values().flatten().count() < filter.private_count as usize
-}
-
-fn widen_incomplete(history: &FilterHistory) -> FilterHistory {
-    let mut widened = history.clone();
-    for filter in widened.uses.values_mut().filter(|filter| is_incomplete(filter)) {
-        filter.selection.labels.insert(RegisterLabel::Pattern(ALL_PRIVATE.to_owned()), None);
-    }
-    widened
-}
-
-/// The earlier filters whose transactions the cursor holds back: [`FilterHistory::protected`], with
-/// incomplete filters widened.
-pub(crate) fn find_protected(history: &FilterHistory) -> Vec<Selection> {
-    widen_incomplete(history).protected()
-}
-
-/// All filters of a cursor, with incomplete ones widened. An empty list means that the filters are unknown.
+/// The filters of a track, widened. An empty list means that the track may want any transaction.
 ///
-/// The list is empty if this peer was not sent the filter of the keeper that claimed the cursor. That keeper
-/// may be a non-member, which does not count the private registers that it does not know.
-pub(crate) fn list_selections(replica: &CursorReplica) -> Vec<Selection> {
-    if replica.filter.is_none() {
-        return Vec::new();
-    }
-    widen_incomplete(&replica.history).uses.into_values().map(|filter| filter.selection).collect()
+/// The list is empty if this peer was not sent the filter of the keeper that claimed the cursor. A keeper
+/// before 0.5.0 does not count the private registers that it does not know.
+pub(crate) fn list_selections(replica: &CursorReplica, track: TrackId) -> Vec<Selection> {
+    let filters = replica.history.filters().filter(|(own, _)| *own == track && replica.filter.is_some());
+    filters.map(|(_, filter)| filter.widened()).collect()
 }
 
 /// Returns the replica's history for a subscriber that claims the cursor with `selection`.
 ///
-/// A keeper cannot count a private register that it does not know, for example on a new disk. The history
-/// then shows no private register, although the replica's filter is hidden because of one. If `selection`
+/// A keeper before 0.5.0 does not count a private register that it does not know. The history then
+/// shows no private register, although the replica's filter is hidden because of one. If `selection`
 /// names none either, the subscriber has dropped that register, so the current filter is incomplete.
 pub(crate) fn count_unknown_register(replica: &CursorReplica, selection: &Selection) -> FilterHistory {
     let names_private = |selection: &Selection| selection.labels.values().any(Option::is_some);
@@ -64,44 +37,12 @@ pub(crate) fn count_unknown_register(replica: &CursorReplica, selection: &Select
     history
 }
 
-/// Returns the history with `selection` as its current filter. Unlike [`FilterHistory::adopt`], it never
-/// mistakes an incomplete filter for `selection` because their visible registers are the same.
-pub(crate) fn adopt_selection(
-    history: &FilterHistory,
-    selection: &Selection,
-    author: u64,
-    now: WallTime,
-    store: &dyn StoreView,
-) -> FilterHistory {
-    let mut widened = widen_incomplete(history);
-    widened.adopt(selection, author, now);
-    // The widening serves only the comparison, so the other filters are copied from the original history.
-    let uses = widened.uses.into_iter().map(|(id, filter)| match history.uses.get(&id) {
-        Some(known) if !filter.selection.is_equivalent(selection) => (id, known.clone()),
-        _ => (id, identify_private_registers(filter, store)),
-    });
-    FilterHistory { creator: widened.creator, uses: uses.collect() }
-}
-
-/// Gives the filter the ids and the number of the private registers that this peer knows. The keeper that
-/// added the filter may not have known them, and a register without its id stays hidden even from members.
-fn identify_private_registers(mut filter: FilterUse, store: &dyn StoreView) -> FilterUse {
-    let mut count = 0;
-    for (label, id) in filter.selection.labels.iter_mut().filter(|(_, id)| id.is_some()) {
-        if let Some(known) = store.private_id(label.text()) {
-            *id = Some(known);
-            count += 1;
-        }
-    }
-    FilterUse { private_count: filter.private_count.max(count), ..filter }
-}
-
 /// Merges two histories like [`FilterHistory::merge`]. If two keepers began them independently, each keeper
 /// may have skipped the other's hidden registers. A filter's `passed` is the time at which it last began to
 /// skip the transactions of other filters. These times therefore come from a merge of the widened histories.
 pub(crate) fn merge_histories(history: &mut FilterHistory, other: &FilterHistory) {
-    let mut widened = widen_incomplete(history);
-    widened.merge(&widen_incomplete(other));
+    let mut widened = history.widened();
+    widened.merge(&other.widened());
     history.merge(other);
     for (id, filter) in &mut history.uses {
         filter.passed =
@@ -111,8 +52,9 @@ pub(crate) fn merge_histories(history: &mut FilterHistory, other: &FilterHistory
 
 #[cfg(test)]
 mod tests {
+    use sorcha_peer_core::failover::RegisterLabel;
     use sorcha_peer_core::register::RegisterId;
-    use sorcha_peer_core::types::PeerId;
+    use sorcha_peer_core::types::WallTime;
 
     use super::*;
 
@@ -131,17 +73,6 @@ mod tests {
             filter.private_count = private_count;
         }
         history
-    }
-
-    #[test]
-    fn a_private_register_that_a_non_member_has_left_out_of_an_earlier_filter_is_held_back() {
-        for (private_count, is_held_back) in [(0, false), (1, true)] {
-            let mut history = begin_history(1, &select_orders(), private_count);
-            history.adopt(&Selection::default(), 1, NOW);
-            let protected = find_protected(&history);
-            let selects_private = |earlier: &Selection| earlier.matches(&PeerId::of_uri("origin"), PRIVATE);
-            assert_eq!(protected.iter().any(selects_private), is_held_back);
-        }
     }
 
     #[test]

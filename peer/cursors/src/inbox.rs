@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::failover::{CursorChange, CursorIdentity, CursorReplica, ExchangeMessage};
+use sorcha_peer_core::delivery::CursorState;
+use sorcha_peer_core::failover::{CursorChange, CursorIdentity, CursorReplica, ExchangeMessage, TrackId};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
@@ -97,20 +98,17 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
         }
         // Mark as passed what retention has removed here before the cursor's start, so that it is no gap.
         leave_out_removed(cx.store, Some(known), &mut update);
-        // The cursor exists, so the start position 0 is not used.
-        return write_update(cx, message, name, update, 0);
+        cx.write(name, update.into(), WritePurpose::Update { message });
+        return;
     }
     let mut start = Start::Earliest;
     // `life` increases with each deletion and each new creation of the name.
-    if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life) {
-        // Two keepers have created the cursor independently. One replaces the other, but both subscribers'
-        // filters still count.
-        merge_histories(&mut update.history, &rival.history);
-        if let Some(identity) = find_common_start(rival.identity, update.identity) {
-            // A publishing peer with a slow clock can date a wanted transaction before the common start.
-            start = Start::ReceivedFrom(WallTime::from_unix_ms(identity.started_unix_ms));
-            update = CursorReplica { history: update.history, ..CursorReplica::empty(identity) };
-        }
+    if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life)
+        && let Some(identity) = find_common_start(rival.identity, update.identity)
+    {
+        // A publishing peer with a slow clock can date a wanted transaction before the common start.
+        start = Start::ReceivedFrom(WallTime::from_unix_ms(identity.started_unix_ms));
+        update = CursorReplica::empty(identity);
     }
     cx.read(name, LogRead::Start(start), ReadPurpose::Update { message, update: Box::new(update), start });
 }
@@ -122,18 +120,20 @@ pub(crate) fn write_new_replica(
     name: &Arc<str>,
     mut update: CursorReplica,
     start: Start,
-    mut position: u64,
+    position: u64,
 ) {
     leave_out_removed(cx.store, None, &mut update);
-    if start == Start::Earliest {
-        position = find_replica_start(cx.store, &update, position);
-    }
-    write_update(cx, message, name, update, position);
-}
-
-/// Stores an update. `start` is the position of the cursor if the update creates it.
-fn write_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, update: CursorReplica, start: u64) {
-    cx.write(name, CursorChange { start, ..update.into() }.into(), WritePurpose::Update { message });
+    let find_start = |track| match start {
+        Start::Earliest => find_replica_start(cx.store, &update, track, position),
+        _ => position,
+    };
+    let first = find_start(TrackId::FIRST);
+    let change = CursorChange {
+        start: find_start(TrackId::START).min(first),
+        positions: CursorState::at(first),
+        ..update.into()
+    };
+    cx.write(name, change.into(), WritePurpose::Update { message });
 }
 
 /// Two keepers have created the same cursor, and each cursor has skipped the transactions before its

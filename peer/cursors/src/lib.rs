@@ -17,8 +17,8 @@
 //! | `service` | dispatches the inputs |
 //! | `transition` | creates, claims, moves and deletes a cursor |
 //! | `session` | tracks what the current subscriber has acknowledged, and stores it |
-//! | `hidden_registers` | protects the private registers that are missing from this peer's copy of a filter |
-//! | `reader`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
+//! | `hidden_registers` | allows for the private registers that are missing from this peer's copy of a filter |
+//! | `reader`, `cursor_view`, `erasures` | turn the log into transactions, gaps and erasures for one subscription |
 //! | `group`, `batch_sender`, `lease` | answer the consumers of a cursor, and lease batches to them |
 //! | `pending_events`, `read_ahead`, `work_queue`, `parking` | hold what they have not acknowledged, count attempts, and park what keeps failing |
 //! | `workers` | divides the work between the consumers that have named themselves |
@@ -31,6 +31,7 @@
 
 mod awaited_workers;
 mod batch_sender;
+mod cursor_view;
 mod diagnosis;
 mod effects;
 mod erasures;

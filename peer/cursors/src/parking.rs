@@ -196,7 +196,7 @@ pub(crate) fn set_parked(
     id: RequestId,
     entries: Vec<(TxId, ParkedEntry)>,
 ) -> Result<(), CursorError> {
-    cx.store.cursor_state(name)?.ok_or_else(|| CursorError::NotFound(Arc::clone(name)))?;
+    cx.store.cursor_positions(name)?.ok_or_else(|| CursorError::NotFound(Arc::clone(name)))?;
     let stored = cx.store.replica(name).unwrap_or_default();
     let parked = entries.into_iter().map(|(id, entry)| (id, stored.parked.succeed(&id, entry))).collect();
     let update = CursorReplica { parked, ..CursorReplica::empty(stored.identity) };

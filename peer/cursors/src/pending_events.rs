@@ -80,7 +80,7 @@ impl PendingEvents {
             }
         }
         if !numbers.is_empty() {
-            self.session.acknowledge_numbers(&numbers.into_iter().collect());
+            self.session.acknowledge_numbers(numbers.into_iter().collect());
             self.session.save(cx, None);
         }
     }

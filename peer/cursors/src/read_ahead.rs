@@ -56,11 +56,10 @@ impl ReadAhead {
         session: &mut Session,
         queue: &WorkQueue<QueuedEvent>,
     ) {
-        let mut wanted = self.wanted.min(count_room(session, queue));
+        let wanted = self.wanted.min(count_room(session, queue));
         while matches!(self.state, ReadState::Idle(_)) && self.fresh.len() < wanted {
-            let held_before = session.held_runs();
             let mark = match self.reader.poll_output(cx.now.time, cx.store) {
-                // The cursor may have a wider filter by now, whose transactions this reader would skip.
+                // Another session may have the cursor by now.
                 ReaderOutput::Read(_) if !session.is_current(cx.store) => return,
                 ReaderOutput::Read(read) => {
                     let purpose = ReadPurpose::Group { generation: session.generation, read: GroupRead::Log };
@@ -80,11 +79,8 @@ impl ReadAhead {
                 ReaderOutput::Record(mark) => Some(mark),
             };
             if let Some(mark) = mark {
-                session.record(cx, mark).expect("a session has room for more runs than UNFINISHED_MAX");
-            }
-            // Runs that are held back for an earlier filter count against the room.
-            if session.held_runs() != held_before {
-                wanted = self.wanted.min(count_room(session, queue));
+                session.record(mark).expect("a session has room for more runs than UNFINISHED_MAX");
+                session.save_closed_holes(cx);
             }
         }
     }
@@ -101,8 +97,11 @@ impl ReadAhead {
         count: usize,
     ) -> bool {
         let Some(replica) = cx.store.replica(&session.name) else { return false };
+        let track = session.track;
         let find_acknowledged = |event: &Event| match event {
-            Event::Transaction { stored, .. } if replica.acknowledged.covers(stored.envelope.header()) => {
+            Event::Transaction { stored, .. }
+                if replica.has_acknowledged(track, stored.envelope.header()) =>
+            {
                 Some((stored.position, stored.position))
             }
             _ => None,
@@ -167,7 +166,6 @@ pub(crate) fn count_room(session: &Session, queue: &WorkQueue<QueuedEvent>) -> u
     let unfinished = queue.unfinished();
     let exhausted = queue.exhausted();
     let splits = exhausted.min(session.acknowledged().ahead.len());
-    // Each run that is held back for an earlier filter of the cursor splits the positions too.
-    let used = unfinished - exhausted + splits + session.held_runs();
+    let used = unfinished - exhausted + splits;
     WINDOW.saturating_sub(used).min(UNFINISHED_MAX.saturating_sub(unfinished))
 }

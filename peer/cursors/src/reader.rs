@@ -1,11 +1,9 @@
 //! Turns the log into the events of one subscription: transactions, gaps and erasures. [`Feed`] decides their
-//! order. This module decides what to read, and whether each position is delivered, skipped or held back. It
-//! does no I/O: its owner polls it, and performs the reads that it requests.
+//! order. This module decides what to read, and whether each position is delivered or skipped. It does no
+//! I/O: its owner polls it, and performs the reads that it requests.
 //!
 //! A position is a transaction's place in the order of arrival at this peer. The origin is the peer that
-//! published the transaction. A *cursor* is a subscriber's stored progress, and its *replica* is the part
-//! that other peers share. If the cursor's filter has changed, transactions that only an earlier filter
-//! selects are *held back*: neither delivered nor acknowledged.
+//! published the transaction. A *cursor* is a subscriber's stored progress.
 //!
 //! A *run* is an inclusive range of positions. A *gap* tells the subscriber of transactions that it does not
 //! get. An *erasure* is an owner's order to delete the bodies of some private transactions.
@@ -14,16 +12,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use sorcha_peer_core::delivery::{
-    Arrival, CursorState, Feed, FeedItem, FeedStep, FilteredLog, LogItem, Progress, Run, Series,
+    Arrival, CursorState, Feed, FeedItem, FeedStep, FilteredLog, LogItem, Progress, Run, RunSet, Series,
     StoredErasure, StoredTransaction, TooManyUnacknowledged,
 };
-use sorcha_peer_core::failover::{CursorReplica, Selection, Stream};
+use sorcha_peer_core::failover::{Selection, Stream};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Now, PeerId, Time};
 
+use crate::cursor_view::CursorView;
 use crate::erasures::ErasureFeed;
 use crate::filter::Filter;
-use crate::removed_positions::is_settled;
 use crate::storage::{LogData, LogRead, StoreView, is_erased};
 
 /// Transactions read from the store at a time. With fewer, a subscriber on a busy machine cannot catch up.
@@ -65,8 +63,8 @@ pub enum GapCause {
     Removed,
     /// The client asked to resume after these positions, but this store never assigned them.
     Unassigned,
-    /// The cursor has passed some transactions while it was read with another filter. Their positions are not
-    /// known.
+    /// A peer before 0.5.0, or one that has created the cursor a second time, has passed some transactions
+    /// under another filter. Their positions are not known.
     OtherFilter,
 }
 
@@ -89,8 +87,6 @@ pub enum Mark {
     Gap(Run),
     /// The cursor may pass them without telling the subscriber.
     Skipped(Run),
-    /// Only an earlier filter of the cursor selects them, so they are neither delivered nor passed.
-    Held(Run),
 }
 
 impl Mark {
@@ -100,7 +96,6 @@ impl Mark {
             Self::Delivered(position) => progress.add_delivered(position),
             Self::Gap(run) => progress.add_gap(run),
             Self::Skipped(run) => progress.add_skipped(run),
-            Self::Held(_) => Ok(()),
         }
     }
 }
@@ -143,15 +138,10 @@ enum PendingRead {
 pub struct Reader {
     filter: Arc<Filter>,
     feed: Feed,
-    /// The cursor's name; `None` for a subscription without a cursor.
-    cursor: Option<Arc<str>>,
-    /// The cursor's replica at the last step of the feed. What was acknowledged at other peers, or before a
-    /// restore, is skipped.
-    replica: Option<Arc<CursorReplica>>,
-    /// The earlier filters of the cursor whose transactions are held back.
-    protected: Vec<Selection>,
-    /// The union of `filter` and `protected`, with which the store can leave out other transactions. `None`:
-    /// every transaction has to be read.
+    /// `None` for a subscription without a cursor.
+    cursor: Option<CursorView>,
+    /// The filter with which the store can leave out other transactions. `None`: every transaction has to be
+    /// read.
     relevant: Option<Arc<Selection>>,
     /// `None` until the transactions around the start are read.
     erasures: Option<ErasureFeed>,
@@ -180,8 +170,6 @@ impl Reader {
             filter,
             feed: if store.is_partial() { feed.by_register() } else { feed },
             cursor: None,
-            replica: None,
-            protected: Vec::new(),
             erasures: None,
             delivers_erasures: false,
             pending_read: None,
@@ -196,20 +184,14 @@ impl Reader {
         Self { delivers_erasures, ..self }
     }
 
-    /// Makes this the reader of a cursor. `protected` are the earlier filters whose transactions are held
-    /// back. `has_missed`: the cursor has passed transactions of this filter while it had another one, so the
-    /// subscriber first gets a gap.
-    pub(crate) fn for_cursor(mut self, name: &Arc<str>, protected: Vec<Selection>, has_missed: bool) -> Self {
+    /// Makes this the reader of a cursor. With `has_missed`, the subscriber first gets a gap for what the
+    /// cursor has passed under another filter.
+    pub(crate) fn for_cursor(mut self, cursor: CursorView, has_missed: bool) -> Self {
         if has_missed {
             let position = self.feed.start_window().position;
             self.push(ReaderOutput::Deliver(Event::Gap((position, position), GapCause::OtherFilter)));
         }
-        let mut relevant = self.filter.selection.clone();
-        for earlier in &protected {
-            relevant.include(earlier);
-        }
-        let relevant = (!relevant.matches_all()).then(|| Arc::new(relevant));
-        Self { cursor: Some(Arc::clone(name)), protected, relevant, ..self }
+        Self { cursor: Some(cursor), ..self }
     }
 
     pub(crate) fn next_erasure(&mut self, store: &dyn StoreView) -> Option<StoredErasure> {
@@ -271,7 +253,9 @@ impl Reader {
         {
             return Some(ReaderOutput::Deliver(Event::Erasure(erasure)));
         }
-        self.replica = self.cursor.as_ref().and_then(|name| store.replica(name));
+        if let Some(cursor) = &mut self.cursor {
+            cursor.refresh(store);
+        }
         // The feed waits longer for an origin's missing numbers while those transactions are on their way.
         self.feed.hold(|origin| store.awaits_backlog(origin), now);
         Some(match self.feed.next_step(head, now) {
@@ -280,15 +264,24 @@ impl Reader {
             FeedStep::LookBack(window) => self.request(PendingRead::LookBack, LogRead::Window(window)),
             FeedStep::Read(position) => {
                 let purpose = PendingRead::Log { unread: (position + 1, head) };
-                // Far behind the end of the log, a subscription with a filter has the store's index find its
-                // transactions.
-                let stretch = self.feed.stretch_end_max(head).zip(self.relevant.clone());
+                let stretch = self.plan_stretch(position, store);
                 self.request(purpose, LogRead::After { position, limit: READ_MAX, stretch })
             }
             FeedStep::Deliver(items) => {
                 self.steps.extend(items.into_iter().map(Step::Ordered));
                 return None;
             }
+        })
+    }
+
+    /// Far behind the end of the log, a subscription with a filter has the store's index find its
+    /// transactions. Returns the last position of such a read, and its filter.
+    fn plan_stretch(&self, position: u64, store: &dyn StoreView) -> Option<(u64, Arc<Selection>)> {
+        let end_max = self.feed.stretch_end_max(store.head())?;
+        let relevant = self.relevant.as_ref()?;
+        Some(match self.cursor.as_ref().and_then(|cursor| cursor.narrow(relevant, position, store)) {
+            Some((end, narrowed)) => (end.min(end_max), Arc::new(narrowed)),
+            None => (end_max, Arc::clone(relevant)),
         })
     }
 
@@ -367,16 +360,11 @@ impl Reader {
     }
 
     fn accept_transaction(&mut self, now: Now, stored: StoredTransaction, following: &[LogItem]) {
-        if let Some(replica) = &self.replica {
+        if let Some(cursor) = &self.cursor {
             let header = stored.envelope.header();
             // A series that is new to the feed continues after the numbers that the cursor has passed at
             // other peers, so that the feed does not wait for those numbers.
-            self.feed.continue_after(header, |series| {
-                replica
-                    .acknowledged
-                    .last_before(header, series)
-                    .max(replica.missed.last_before(header, series))
-            });
+            self.feed.continue_after(header, |series| cursor.last_before(header, series));
         }
         let following = following.iter().filter_map(|item| match item {
             LogItem::Transaction(stored) => Some(stored.envelope.header()),
@@ -392,9 +380,13 @@ impl Reader {
     fn accept_removed(&mut self, run: Run, store: &dyn StoreView) {
         self.feed.skip_removed(run);
         let mut next = run.0;
-        for (from, to) in self.feed.unacknowledged_in(run) {
+        let unacknowledged = self.feed.unacknowledged_in(run).into_iter();
+        let parts = unacknowledged
+            .flat_map(|run| self.cursor.as_ref().map_or_else(|| vec![run], |cursor| cursor.split(run)));
+        let gaps: RunSet = parts.filter(|part| self.has_missed(*part, store)).collect();
+        for &(from, to) in gaps.iter() {
             self.steps.extend(skip((next, from - 1)));
-            self.push(self.classify_removed((from, to), store));
+            self.push(ReaderOutput::Deliver(Event::Gap((from, to), GapCause::Removed)));
             next = to + 1;
         }
         self.steps.extend(skip((next, run.1)));
@@ -413,7 +405,10 @@ impl Reader {
             }
             FeedItem::Transaction { position, late } => Some(match self.cache.remove(&position).flatten() {
                 Some(stored) => self.classify_transaction(stored, late, store),
-                None => self.classify_removed((position, position), store),
+                None if self.has_missed((position, position), store) => {
+                    ReaderOutput::Deliver(Event::Gap((position, position), GapCause::Removed))
+                }
+                None => ReaderOutput::Record(Mark::Skipped((position, position))),
             }),
         }
     }
@@ -424,14 +419,9 @@ impl Reader {
         late: bool,
         store: &dyn StoreView,
     ) -> ReaderOutput {
-        let header = stored.envelope.header();
         let position = stored.position;
-        let selects = |selection: &Selection| selection.matches(&header.origin, &header.register);
-        let is_for_earlier_filter = || self.protected.iter().any(selects) && !selects(&self.filter.selection);
         if self.filter.matches(&stored) && self.needs_delivery(&stored, store) {
             ReaderOutput::Deliver(Event::Transaction { stored, late, attempt: 0 })
-        } else if is_for_earlier_filter() && self.needs_delivery(&stored, store) {
-            ReaderOutput::Record(Mark::Held((position, position)))
         } else {
             ReaderOutput::Record(Mark::Skipped((position, position)))
         }
@@ -440,25 +430,16 @@ impl Reader {
     /// Whether a transaction is neither acknowledged nor erased. An erased transaction is skipped, because
     /// the client libraries of earlier releases would wait for its body.
     fn needs_delivery(&self, stored: &StoredTransaction, store: &dyn StoreView) -> bool {
-        let header = stored.envelope.header();
-        let is_acknowledged =
-            self.replica.as_ref().is_some_and(|replica| replica.acknowledged.covers(header))
-                || self.cursor.as_ref().is_some_and(|name| store.is_repeat_for(name, stored.position));
-        !is_acknowledged && !is_erased(store, stored)
+        !self.cursor.as_ref().is_some_and(|cursor| cursor.has_acknowledged(stored, store))
+            && !is_erased(store, stored)
     }
 
-    /// Decides whether removed positions are reported as a gap, held back for an earlier filter, or skipped.
-    fn classify_removed(&self, run: Run, store: &dyn StoreView) -> ReaderOutput {
-        let has_missed = |selection: &Selection| {
-            (selection.matches_all() || store.may_have_removed(run.0, selection))
-                && !self.replica.as_ref().is_some_and(|replica| is_settled(store, replica, selection, run))
-        };
-        if has_missed(&self.filter.selection) {
-            ReaderOutput::Deliver(Event::Gap(run, GapCause::Removed))
-        } else if self.protected.iter().any(has_missed) {
-            ReaderOutput::Record(Mark::Held(run))
-        } else {
-            ReaderOutput::Record(Mark::Skipped(run))
+    /// Whether removed positions are reported as a gap.
+    fn has_missed(&self, run: Run, store: &dyn StoreView) -> bool {
+        let selection = &self.filter.selection;
+        match &self.cursor {
+            Some(cursor) => cursor.has_missed(selection, run, store),
+            None => selection.matches_all() || store.may_have_removed(run.0, selection, &[]),
         }
     }
 
@@ -471,7 +452,7 @@ impl Reader {
         let stream = Stream { incarnation: gap.incarnation, origin: gap.origin, series };
         self.filter.selection.matches_origin(&gap.origin)
             && self.filter.registers.matches_gap(gap.register.as_deref())
-            && !self.replica.as_ref().is_some_and(|replica| replica.has_passed(&stream, gap.numbers))
+            && !self.cursor.as_ref().is_some_and(|cursor| cursor.has_passed(&stream, gap.numbers))
     }
 }
 

@@ -5,14 +5,16 @@
 //! share its progress in a *replica*, as sequence numbers. The store remembers the numbers of removed
 //! transactions, so they can be looked up in the replica.
 //!
-//! A removed transaction is *owed* to the subscriber if the cursor's filters may select it and no keeper has
-//! passed its number. Its position then stays unacknowledged, and becomes a gap when this peer serves the
-//! cursor.
+//! A removed transaction is *owed* in a *track*, the progress under one filter, if that filter may select it
+//! and no keeper has passed its number there. Its position then stays unacknowledged, and may become a gap
+//! when this peer serves the cursor.
 
 use std::slice;
 
 use sorcha_peer_core::delivery::{CursorState, Run, RunSet};
-use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica, Numbered, ReplicatedCursor, Selection};
+use sorcha_peer_core::failover::{
+    AcknowledgedNumbers, CursorReplica, Numbered, ReplicatedCursor, Selection, TrackId,
+};
 
 use crate::hidden_registers::list_selections;
 use crate::removed_ranges::{RemovedRange, RemovedRanges};
@@ -33,6 +35,7 @@ fn is_wanted(range: &RemovedRange, selections: &[Selection]) -> bool {
 fn find_owed(
     removed: &RemovedRanges,
     replica: &CursorReplica,
+    track: TrackId,
     selections: &[Selection],
     within: Run,
 ) -> impl Iterator<Item = Run> {
@@ -40,11 +43,11 @@ fn find_owed(
     // owed unless all were published before the cursor's start.
     let evicted = removed.evicted();
     let owes_evicted = within.0 <= evicted.position
-        && read_start_times(replica).get(&None).is_none_or(|start| evicted.published >= *start);
+        && read_start_times(&replica.first).get(&None).is_none_or(|start| evicted.published >= *start);
     let owed = removed.iter().filter(move |range| {
         overlap(range.positions, within)
             && is_wanted(range, selections)
-            && !replica.has_passed(&range.stream, range.numbers)
+            && !replica.has_passed(track, &range.stream, range.numbers)
     });
     owed.map(|range| range.positions).chain(owes_evicted.then_some((1, evicted.position)))
 }
@@ -54,13 +57,14 @@ fn find_owed(
 pub(crate) fn is_settled(
     store: &dyn StoreView,
     replica: &CursorReplica,
+    track: TrackId,
     selection: &Selection,
     run: Run,
 ) -> bool {
     let removed = store.removed_ranges();
     store.last_unnumbered() < run.0
         && run.1 <= removed.last_position()
-        && find_owed(&removed, replica, slice::from_ref(selection), run).next().is_none()
+        && find_owed(&removed, replica, track, slice::from_ref(selection), run).next().is_none()
 }
 
 /// Whether a cursor has an owed transaction at or before `last_position` that was published before this time.
@@ -70,22 +74,29 @@ pub(crate) fn owes_old_transaction(
     last_position: u64,
     before_unix_ms: u64,
 ) -> bool {
-    let selections = list_selections(&cursor.replica);
+    let track = cursor.replica.history.current_track();
+    let state = cursor.positions.get(track);
+    let selections = list_selections(&cursor.replica, track);
     store.removed_ranges().iter().any(|range| {
         range.positions.0 <= last_position
             && range.published.as_unix_ms() < before_unix_ms
-            && !cursor.state.lacks(range.positions).is_empty()
+            && !state.lacks(range.positions).is_empty()
             && is_wanted(range, &selections)
-            && !cursor.replica.has_passed(&range.stream, range.numbers)
+            && !cursor.replica.has_passed(track, &range.stream, range.numbers)
     })
 }
 
-/// The start position of a cursor that this peer learns of from another keeper. It is `earliest`, or just
+/// The start position of a track that this peer learns of from another keeper. It is `earliest`, or just
 /// before the first owed transaction if that lies earlier.
-pub(crate) fn find_replica_start(store: &dyn StoreView, replica: &CursorReplica, earliest: u64) -> u64 {
+pub(crate) fn find_replica_start(
+    store: &dyn StoreView,
+    replica: &CursorReplica,
+    track: TrackId,
+    earliest: u64,
+) -> u64 {
     let removed = store.removed_ranges();
-    let selections = list_selections(replica);
-    let owed = find_owed(&removed, replica, &selections, (1, earliest));
+    let selections = list_selections(replica, track);
+    let owed = find_owed(&removed, replica, track, &selections, (1, earliest));
     owed.map(|(first, _)| first.saturating_sub(1)).fold(earliest, u64::min)
 }
 
@@ -94,22 +105,25 @@ pub(crate) fn find_replica_start(store: &dyn StoreView, replica: &CursorReplica,
 pub(crate) fn find_passable(
     store: &dyn StoreView,
     replica: &CursorReplica,
+    track: TrackId,
     mut after: u64,
     end: u64,
     held: &[Numbered],
 ) -> RunSet {
     let removed = store.removed_ranges();
     let last_unnumbered = store.last_unnumbered();
+    let none = AcknowledgedNumbers::default();
+    let acknowledged = replica.numbers(track).map_or(&none, |numbers| &numbers.acknowledged);
     if removed.last_position() <= after {
-        return replica.acknowledged.find_positions(after, held);
+        return acknowledged.find_positions(after, held);
     }
-    let selections = list_selections(replica);
-    let owed: RunSet = find_owed(&removed, replica, &selections, (after + 1, end)).collect();
+    let selections = list_selections(replica, track);
+    let owed: RunSet = find_owed(&removed, replica, track, &selections, (after + 1, end)).collect();
     // Cuts a run down to the positions for which the store knows the numbers of all removed transactions.
     let numbered_part = |(from, to): Run| (from.max(last_unnumbered + 1), to.min(removed.last_position()));
     let mut runs = Vec::new();
     for &Numbered { position, stream, sequence } in held {
-        let is_acknowledged = replica.acknowledged.covers_range(&stream, (sequence, sequence));
+        let is_acknowledged = acknowledged.covers_range(&stream, (sequence, sequence));
         if after + 1 < position {
             // Positions without numbers are passed only before an acknowledged transaction, as version 0.2.0
             // does.
@@ -129,6 +143,7 @@ pub(crate) fn find_passable(
 pub(crate) fn find_passed_numbers(
     store: &dyn StoreView,
     replica: &CursorReplica,
+    track: TrackId,
     passed: &CursorState,
     runs: &[Run],
 ) -> AcknowledgedNumbers {
@@ -137,14 +152,14 @@ pub(crate) fn find_passed_numbers(
     if runs.first().is_none_or(|(first, _)| *first > removed.last_position()) {
         return numbers;
     }
-    let selections = list_selections(replica);
+    let selections = list_selections(replica, track);
     let kept_from = store.kept_from();
     for range in removed.iter() {
         let next_run = runs.get(runs.partition_point(|(_, to)| *to < range.positions.0));
         // A restore or a longer retention can bring removed transactions back, at new positions.
         let is_gone = || kept_from.get(&range.stream.private()).is_some_and(|from| range.published < *from);
-        // This peer also passes unwanted ranges when it imports progress. They are left out, because another
-        // keeper may still deliver them under a wider filter.
+        // This peer also passes unwanted ranges when it imports progress. They are left out, because a keeper
+        // before 0.5.0 may still deliver them under a wider filter.
         if next_run.is_some_and(|run| overlap(*run, range.positions))
             && is_wanted(range, &selections)
             && is_gone()

@@ -15,7 +15,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::clock_trust::TimeBounds;
 use sorcha_peer_core::delivery::AckMode;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::CursorExchange;
@@ -71,7 +70,6 @@ struct Parts {
     unserved: UnservedCursors,
     new_disks: NewDisks,
     worker_lists: WorkerLists,
-    time_bounds: TimeBounds,
 }
 
 impl CursorService {
@@ -86,7 +84,6 @@ impl CursorService {
             unserved: UnservedCursors::default(),
             new_disks: NewDisks::default(),
             worker_lists: WorkerLists::default(),
-            time_bounds: TimeBounds::default(),
         };
         Self { effects: Effects::default(), parts }
     }
@@ -95,7 +92,7 @@ impl CursorService {
     pub fn handle(&mut self, now: Now, input: Input, store: &dyn StoreView) {
         let has_started = self.has_started();
         let parts = &mut self.parts;
-        let cx = &mut Context { now, time_bounds: parts.time_bounds, store, effects: &mut self.effects };
+        let cx = &mut Context { now, store, effects: &mut self.effects };
         parts.worker_lists.note_running(has_started, now.time);
         parts.replication.own_disk.update(cx, &parts.keeper);
         parts.dispatch(cx, input);
@@ -177,7 +174,7 @@ impl Parts {
             Input::Streamed { cursor, generation, mark } => {
                 // The mark is ignored if another subscription has replaced the stream.
                 let Ok(session) = self.sessions.find(&cursor, generation) else { return };
-                match session.record(cx, mark) {
+                match session.record(mark) {
                     Ok(()) => session.save_closed_holes(cx),
                     Err(error) => self.sessions.end(cx, &cursor, Some(error)),
                 }
@@ -201,7 +198,6 @@ impl Parts {
                     self.replication.announce();
                 }
             }
-            Input::Time(bounds) => self.time_bounds = bounds,
             Input::Message(from, mut message) => {
                 if self.keeper.remotes().contains(&from) {
                     let source = ListSource::Keeper { id: from, incarnation: message.incarnation };
@@ -424,19 +420,15 @@ impl Parts {
         };
         // The positions are read before the replica. If the cursor is replaced between the two reads, the
         // replica then has another identity, and the check below fails.
-        let state = cx.store.cursor_state(name)?;
+        let positions = cx.store.cursor_positions(name)?;
         let replica = cx.store.replica(name).unwrap_or_default();
         // Another keeper may have given the cursor a different filter since the transition wrote this one.
-        let is_adopted = replica
-            .history
-            .current()
-            .is_none_or(|current| current.selection.is_equivalent(&subscription.filter.selection));
-        let Some(state) = state.filter(|_| transition.has_prevailed(&replica) && is_adopted) else {
+        let is_adopted = replica.history.find_track(&subscription.filter.selection).is_some();
+        let Some(positions) = positions.filter(|_| transition.has_prevailed(&replica) && is_adopted) else {
             return Err(self.keeper.explain_lost_claim(cx, name));
         };
         self.keeper.check_serves(cx, name)?;
         let generation = self.sessions.next_generation();
-        let position = state.position;
         let mode = if matches!(subscriber, Subscriber::Stream(_)) {
             AckMode::Cumulative
         } else {
@@ -447,10 +439,11 @@ impl Parts {
             generation,
             Arc::clone(&subscription.filter),
             &replica,
-            state,
+            &positions,
             mode,
         );
-        let reader = session.start_reader(transition.unassigned, cx.store);
+        let position = session.acknowledged().position;
+        let reader = session.start_reader(&positions, transition.unassigned, cx.store);
         match subscriber.clone() {
             Subscriber::Stream(client) => {
                 self.sessions.streams.insert(Arc::clone(name), OpenStream { session, id, client });
@@ -510,7 +503,9 @@ impl Parts {
                     group.finish_read(cx, read, result);
                 }
             }
-            ReadPurpose::Translation => self.replication.translation.resume(cx, name, result.map(Some)),
+            ReadPurpose::Translation(track) => {
+                self.replication.translation.resume(cx, name, track, result.map(Some));
+            }
             ReadPurpose::Update { message, update, start } => match result {
                 Ok(found) => {
                     let (position, _) = found.into_start();
@@ -550,7 +545,9 @@ impl Parts {
             WritePurpose::Progress(reply) => {
                 self.finish_progress_write(cx, name, operation, result.map_err(to_error), reply);
             }
-            WritePurpose::Translation => self.replication.translation.resume(cx, name, result.map(|_| None)),
+            WritePurpose::Translation(track) => {
+                self.replication.translation.resume(cx, name, track, result.map(|_| None));
+            }
             WritePurpose::Update { message } => self.finish_update(cx, message, result.err()),
             WritePurpose::Probe => self.replication.finish_probe(),
         }

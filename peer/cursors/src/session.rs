@@ -3,40 +3,34 @@
 //!
 //! A *cursor* is a subscriber's stored progress, in *positions* of this peer's log. Its *replica* is the part
 //! that other peers share, including the parked (dead-lettered) transactions and the history of its filters.
-//! Transactions that only an earlier filter selects are *held back* for up to a day, and then passed.
+//! Each filter has a *track*, progress of its own, and a session advances only the track of its filter.
 //!
-//! A position may count as acknowledged because its transaction was parked, or was passed under a changed
-//! filter. Every write repeats that change of the replica until it is durable, so the store never has the
-//! position without the explanation.
+//! A position may count as acknowledged because its transaction was parked. Every write repeats that change
+//! of the replica until it is durable, so the store never has the position without the explanation.
 //!
 //! Skipped positions are normally stored with the next acknowledgement. A *hole* is an unacknowledged
-//! position before an acknowledged one. When skipping closes the last hole, that is stored at once. Otherwise
-//! an idle cursor would report the hole as a gap once retention has removed both positions.
+//! position before one that this track or another has acknowledged. When skipping closes the last hole, that
+//! is stored at once. Otherwise an idle cursor would report the hole as a gap once retention has removed both
+//! positions, and each subscription would read an earlier track's transactions again.
 
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{AckMode, CursorState, Progress, Run, RunSet};
+use sorcha_peer_core::delivery::{AckMode, CursorState, Progress, Run};
 use sorcha_peer_core::failover::{
     AcknowledgedNumbers, Claim, CursorChange, CursorIdentity, CursorReplica, FilterHistory, ParkedEntry,
+    TrackId, TrackPositions,
 };
 use sorcha_peer_core::types::TxId;
 
+use crate::cursor_view::CursorView;
 use crate::effects::{Context, WritePurpose};
 use crate::error::CursorError;
-use crate::event::{Notice, OperationId, RequestId};
+use crate::event::{OperationId, RequestId};
 use crate::filter::Filter;
-use crate::hidden_registers::find_protected;
 use crate::limits::fails_over;
 use crate::reader::{Mark, Reader};
 use crate::request::Reply;
 use crate::storage::{CursorWrite, StoreView};
-
-/// The limit on runs (ranges) of positions that a cursor holds back for an earlier filter. Each run splits
-/// the progress, of which a replica keeps 1,024 ranges per series of sequence numbers.
-const HELD_RUNS_MAX: usize = 512;
-/// How long after a change of its filter a cursor holds transactions back. Guess: a mistake is noticed within
-/// a day.
-const HOLD_MS: u64 = 24 * 3_600_000;
 
 /// The state of one subscription of a cursor.
 #[derive(Debug)]
@@ -49,7 +43,11 @@ pub(crate) struct Session {
     identity: CursorIdentity,
     /// The claim under which this peer serves the cursor.
     claim: Option<Claim>,
+    /// The track of `filter`.
+    pub(crate) track: TrackId,
     progress: Progress,
+    /// The position that the most advanced of the other tracks has reached.
+    earlier_position: u64,
     /// The last position of the latest delivery or gap.
     last_sent: u64,
     /// The last position of the latest run that was skipped since then.
@@ -57,8 +55,8 @@ pub(crate) struct Session {
     /// Whether the positions of the last write had holes.
     has_saved_holes: bool,
     history: FilterHistory,
-    /// The positions that are held back for an earlier filter.
-    held: RunSet,
+    /// Whether the subscription begins with a gap for what the cursor has passed under another filter.
+    has_filter_gap: bool,
     /// Changes of the replica that are not durable yet.
     unsaved: Option<CursorReplica>,
     /// The first write that contains all of `unsaved`; `None` if none was requested since the last change.
@@ -71,81 +69,78 @@ impl Session {
         generation: u64,
         filter: Arc<Filter>,
         replica: &CursorReplica,
-        state: CursorState,
+        positions: &TrackPositions,
         mode: AckMode,
     ) -> Self {
+        let track = replica.history.current_track();
+        let state = positions.get(track);
+        let earlier = replica.history.earlier_tracks(positions);
+        let earlier_position = earlier.iter().map(|earlier| earlier.state.position).max().unwrap_or(0);
         Self {
             name,
             generation,
+            has_filter_gap: replica.history.has_missed(&filter.selection),
             filter,
+            track,
+            earlier_position,
             identity: replica.identity,
             claim: replica.claim,
             last_sent: state.position,
             last_skipped: None,
-            has_saved_holes: !state.ahead.is_empty(),
+            has_saved_holes: !state.ahead.is_empty() || state.position < earlier_position,
             progress: Progress::new(state, mode),
             history: replica.history.clone(),
-            held: RunSet::default(),
             unsaved: None,
             saving: None,
         }
     }
 
     /// Creates the reader for this subscription. `unassigned` is reported as a gap first.
-    pub(crate) fn start_reader(&self, unassigned: Option<Run>, store: &dyn StoreView) -> Reader {
-        let has_missed = self.history.has_missed(&self.filter.selection);
-        Reader::new(Arc::clone(&self.filter), self.acknowledged().clone(), unassigned, store).for_cursor(
-            &self.name,
-            find_protected(&self.history),
-            has_missed,
-        )
+    pub(crate) fn start_reader(
+        &self,
+        positions: &TrackPositions,
+        unassigned: Option<Run>,
+        store: &dyn StoreView,
+    ) -> Reader {
+        let cursor = CursorView::new(&self.name, &self.history, positions, store);
+        Reader::new(Arc::clone(&self.filter), self.acknowledged().clone(), unassigned, store)
+            .for_cursor(cursor, self.has_filter_gap)
     }
 
     pub(crate) fn acknowledged(&self) -> &CursorState {
         self.progress.acknowledged()
     }
 
-    pub(crate) fn held_runs(&self) -> usize {
-        self.held.len()
-    }
-
     /// Whether this session still has the cursor. `false`: the cursor was claimed again or replaced, or
-    /// another peer has sent filters that this session does not know.
+    /// another peer has sent filters that give the subscriber another track or a gap.
     pub(crate) fn is_current(&self, store: &dyn StoreView) -> bool {
         let Some(replica) = store.replica(&self.name) else { return !fails_over(&self.name) };
-        let knows_history = || {
-            let mut merged = self.history.clone();
-            merged.merge(&replica.history);
-            merged == self.history
-        };
+        let history = &replica.history;
+        let selection = &self.filter.selection;
+        let knows_gap = || self.has_filter_gap && history.last_passed() <= self.history.last_passed();
+        // A keeper with a new disk can repeat an earlier claim, whose filter may then win the merge.
+        let has_own_filter =
+            || replica.filter.as_ref().is_none_or(|shared| shared.encoded == self.filter.encoded);
         (replica.identity, replica.claim) == (self.identity, self.claim)
-            && (replica.history == self.history || knows_history())
+            && (*history == self.history
+                || history.find_track(selection) == Some(self.track)
+                    && has_own_filter()
+                    && (!history.has_missed(selection) || knows_gap()))
     }
 
     /// Records what has become of positions that the reader has read.
-    pub(crate) fn record(&mut self, cx: &mut Context<'_>, mark: Mark) -> Result<(), CursorError> {
-        // Acknowledging the gap also passes removed transactions of earlier filters. Their subscribers do not
-        // get this gap, so the history has to record it.
-        if let Mark::Gap((from, _)) = mark
-            && find_protected(&self.history).iter().any(|earlier| cx.store.may_have_removed(from, earlier))
-        {
-            self.stop_holding(cx)?;
-        }
+    pub(crate) fn record(&mut self, mark: Mark) -> Result<(), CursorError> {
+        mark.apply(&mut self.progress)?;
         match mark {
             Mark::Delivered(last) | Mark::Gap((_, last)) => {
                 self.last_sent = last;
                 self.last_skipped = None;
-                Ok(mark.apply(&mut self.progress)?)
             }
-            Mark::Skipped(run) => self.skip(run),
-            Mark::Held(run) => self.hold(cx, run),
+            Mark::Skipped((_, last)) => {
+                self.last_skipped = Some(last);
+                self.close_holes();
+            }
         }
-    }
-
-    fn skip(&mut self, run: Run) -> Result<(), CursorError> {
-        self.progress.add_skipped(run)?;
-        self.last_skipped = Some(run.1);
-        self.close_holes();
         Ok(())
     }
 
@@ -161,34 +156,7 @@ impl Session {
     }
 
     fn has_holes(&self) -> bool {
-        !self.acknowledged().ahead.is_empty()
-    }
-
-    /// Holds back a run for an earlier filter, or skips it if the cursor has stopped holding back. Holding
-    /// stops after `HOLD_MS`, or beyond `HELD_RUNS_MAX` runs.
-    fn hold(&mut self, cx: &mut Context<'_>, run: Run) -> Result<(), CursorError> {
-        // The cursor holds back only if it has not begun to pass since it adopted the current filter.
-        let Some(current) = self.history.current().filter(|current| current.passed < current.adopted) else {
-            return self.skip(run);
-        };
-        let ends_unix_ms = current.adopted.saturating_add(HOLD_MS);
-        let is_overdue = cx.time_bounds.trusted().is_some_and(|now| now.as_unix_ms() > ends_unix_ms);
-        if self.held.is_empty() && !is_overdue {
-            cx.notify(Notice::HoldsBack(Arc::clone(&self.name)));
-        }
-        self.held.add(run);
-        if is_overdue || self.held.len() > HELD_RUNS_MAX {
-            self.stop_holding(cx)?;
-        }
-        Ok(())
-    }
-
-    /// Passes the transactions of earlier filters from now on. Their next subscriber gets a gap.
-    fn stop_holding(&mut self, cx: &mut Context<'_>) -> Result<(), CursorError> {
-        cx.notify(Notice::Passes(Arc::clone(&self.name)));
-        self.history.mark_passed(cx.now.wall);
-        self.change_replica().history = self.history.clone();
-        std::mem::take(&mut self.held).iter().try_for_each(|run| self.skip(*run))
+        !self.acknowledged().ahead.is_empty() || self.acknowledged().position < self.earlier_position
     }
 
     /// Acknowledges a delivery of a stream, and everything that the stream has sent before it.
@@ -206,8 +174,9 @@ impl Session {
     }
 
     /// Acknowledges transactions that this session has not delivered, by their sequence numbers.
-    pub(crate) fn acknowledge_numbers(&mut self, numbers: &AcknowledgedNumbers) {
-        self.change_replica().acknowledged.merge(numbers);
+    pub(crate) fn acknowledge_numbers(&mut self, numbers: AcknowledgedNumbers) {
+        let track = self.track;
+        self.change_replica().add_numbers(track, &numbers.into());
     }
 
     /// Records that the subscriber knows of the transactions that the cursor has passed under other filters.
@@ -256,12 +225,11 @@ impl Session {
     pub(crate) fn save(&mut self, cx: &mut Context<'_>, reply: Option<(RequestId, Reply)>) {
         self.has_saved_holes = self.has_holes();
         let positions = self.acknowledged().clone();
-        let update = self
-            .unsaved
-            .clone()
-            .or_else(|| fails_over(&self.name).then(|| CursorReplica::empty(self.identity)));
+        let needs_replica = fails_over(&self.name) || self.track != TrackId::FIRST;
+        let update =
+            self.unsaved.clone().or_else(|| needs_replica.then(|| CursorReplica::empty(self.identity)));
         let write = match update {
-            Some(update) => CursorChange { positions, ..update.into() }.into(),
+            Some(update) => CursorChange { track: self.track, positions, ..update.into() }.into(),
             None => CursorWrite::Acknowledge(positions),
         };
         let operation = cx.write(&self.name, write, WritePurpose::Progress(reply));

@@ -17,20 +17,21 @@
 use std::collections::BTreeMap;
 
 use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::{CursorReplica, Stream};
+use sorcha_peer_core::failover::{CursorReplica, ReplicatedCursor, Stream, TrackId, TrackNumbers};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
+use crate::limits::fails_over;
 use crate::storage::{Start, StoreView};
 
 /// The origin of the reserved streams, which no peer has as its id. They sort first, and so are sent before
 /// any progress.
 pub const START_TIMES_ORIGIN: PeerId = PeerId::from_bytes([0; 32]);
 
-/// The start times in a replica or an update, by private register. `None` stands for the open registers.
-pub(crate) fn read_start_times(replica: &CursorReplica) -> BTreeMap<Option<RegisterId>, WallTime> {
-    let reserved = replica.acknowledged.iter().take_while(|(stream, _)| stream.origin == START_TIMES_ORIGIN);
+/// The start times in a track, by private register. `None` stands for the open registers.
+pub(crate) fn read_start_times(track: &TrackNumbers) -> BTreeMap<Option<RegisterId>, WallTime> {
+    let reserved = track.acknowledged.iter().take_while(|(stream, _)| stream.origin == START_TIMES_ORIGIN);
     reserved.map(|(stream, ranges)| (stream.private(), WallTime::from_unix_ms(ranges[0].0))).collect()
 }
 
@@ -55,7 +56,7 @@ pub(crate) fn record_start(
         let start_ms = wanted_from.as_unix_ms().min(*arrives_from_ms.get(&register).unwrap_or(&settled_ms));
         let series = register.map_or(Series::AllOpen, Series::Private);
         let stream = Stream { incarnation: 0, origin: START_TIMES_ORIGIN, series };
-        update.acknowledged.add(stream, &[(start_ms, u64::MAX)]);
+        update.first.acknowledged.add(stream, &[(start_ms, u64::MAX)]);
     }
     leave_out_removed(store, None, update);
     // Retention spares the outbox, so the cursor may want an older transaction that other keepers have
@@ -64,8 +65,51 @@ pub(crate) fn record_start(
         && let Some(oldest) = store.oldest_open()
     {
         let stream = Stream { incarnation: 0, origin: START_TIMES_ORIGIN, series: Series::AllOpen };
-        update.acknowledged.add(stream, &[(oldest.as_unix_ms(), u64::MAX)]);
+        update.first.acknowledged.add(stream, &[(oldest.as_unix_ms(), u64::MAX)]);
     }
+    update.add_numbers(TrackId::START, &copy_start_times(update));
+}
+
+/// The start times of a replica, without its progress.
+pub(crate) fn copy_start_times(replica: &CursorReplica) -> TrackNumbers {
+    let mut times = TrackNumbers::default();
+    let first = replica.first.acknowledged.iter();
+    for (stream, ranges) in first.take_while(|(stream, _)| stream.origin == START_TIMES_ORIGIN) {
+        times.acknowledged.add(stream, ranges);
+    }
+    times
+}
+
+/// Whether a peer before 0.5.0 has created or moved the cursor, and its track [`TrackId::START`] can still be
+/// worked out. Without that track, a new filter begins before the earliest transaction.
+pub(crate) fn lacks_start(name: &str, cursor: &ReplicatedCursor) -> bool {
+    let replica = &cursor.replica;
+    if !fails_over(name) {
+        return replica.identity.started_unix_ms > 0
+            && !cursor.positions.further.contains_key(&TrackId::START);
+    }
+    let has_times =
+        |track| replica.numbers(track).is_some_and(|numbers| !read_start_times(numbers).is_empty());
+    has_times(TrackId::FIRST) && !has_times(TrackId::START)
+}
+
+/// Where a cursor that [lacks its start](lacks_start) has begun. `None`: at the earliest transaction.
+pub(crate) fn find_former_start(name: &str, replica: &CursorReplica) -> Option<Start> {
+    let started_ms = replica.identity.started_unix_ms;
+    // The time may come from the clock of another keeper.
+    let margin_ms = if fails_over(name) { PUBLISHED_AHEAD_MS_MAX } else { 0 };
+    (started_ms > 0).then(|| Start::Time(WallTime::from_unix_ms(started_ms.saturating_sub(margin_ms))))
+}
+
+/// The update that gives such a cursor the start times of its track [`TrackId::START`].
+pub(crate) fn record_former_start(store: &dyn StoreView, replica: &CursorReplica) -> CursorReplica {
+    let mut update =
+        CursorReplica { first: copy_start_times(replica), ..CursorReplica::empty(replica.identity) };
+    leave_out_removed(store, None, &mut update);
+    // The first track has had these times applied already.
+    update.first = TrackNumbers::default();
+    update.add_numbers(TrackId::START, &copy_start_times(replica));
+    update
 }
 
 /// Marks as passed, in `update`, the transactions that this peer has removed and that were published before
@@ -78,8 +122,8 @@ pub(crate) fn leave_out_removed(
     known: Option<&CursorReplica>,
     update: &mut CursorReplica,
 ) {
-    let mut times = read_start_times(update);
-    if let Some(known) = known.filter(|_| !times.is_empty()).map(read_start_times) {
+    let mut times = read_start_times(&update.first);
+    if let Some(known) = known.filter(|_| !times.is_empty()).map(|known| read_start_times(&known.first)) {
         times.retain(|register, _| !known.contains_key(register));
     }
     if times.is_empty() {
@@ -87,11 +131,14 @@ pub(crate) fn leave_out_removed(
     }
     // A cursor that starts at the earliest transaction records them as missed, not acknowledged, so that they
     // are delivered if a backup brings them back.
+    let mut left_out = TrackNumbers::default();
     let passed =
-        if update.identity.started_unix_ms == 0 { &mut update.missed } else { &mut update.acknowledged };
+        if update.identity.started_unix_ms == 0 { &mut left_out.missed } else { &mut left_out.acknowledged };
     for range in store.removed_ranges().iter() {
         if times.get(&range.stream.private()).is_some_and(|start| range.published < *start) {
             passed.add(range.stream, &[range.numbers]);
         }
     }
+    update.add_numbers(TrackId::FIRST, &left_out);
+    update.add_numbers(TrackId::START, &left_out);
 }

@@ -15,7 +15,7 @@ use sorcha_peer_core::delivery::{
 };
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{
-    CursorChange, CursorReplica, Numbered, Replicas, ReplicatedCursor, Selection,
+    CursorChange, CursorReplica, Numbered, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
 };
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
@@ -37,7 +37,7 @@ pub trait StoreView {
     fn cursors_max(&self) -> usize;
     fn cursor_names(&self) -> Result<Vec<String>, StoreFault>;
     /// The acknowledged positions of a cursor; `None` if the cursor does not exist.
-    fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault>;
+    fn cursor_positions(&self, name: &str) -> Result<Option<TrackPositions>, StoreFault>;
     /// The filter of a cursor's last subscriber, also in the store's encoding.
     fn cursor_filter(&self, name: &str) -> Option<(Selection, Bytes)>;
     /// The replica of a cursor, even of a deleted one. Each change makes a new allocation, so `Arc::ptr_eq`
@@ -47,11 +47,12 @@ pub trait StoreView {
     /// The replica of a cursor together with its positions at this peer.
     fn replicated_cursor(&self, name: &str) -> Option<ReplicatedCursor>;
     /// Whether the transaction at this position is one that the disk had lost and has received again, and
-    /// that the cursor had already acknowledged.
-    fn is_repeat_for(&self, cursor: &str, position: u64) -> bool;
+    /// that this track of the cursor had already acknowledged.
+    fn is_repeat_for(&self, cursor: &str, track: TrackId, position: u64) -> bool;
     /// Whether a selected transaction at or after this position may be gone, for example because retention
-    /// has removed it or the disk has lost it. `true` may be wrong, but `false` is certain.
-    fn may_have_removed(&self, from: u64, selection: &Selection) -> bool;
+    /// has removed it or the disk has lost it. Transactions that one of `except` selects do not count.
+    /// `true` may be wrong, but `false` is certain.
+    fn may_have_removed(&self, from: u64, selection: &Selection, except: &[&Selection]) -> bool;
     /// The numbers of the transactions that retention has removed.
     fn removed_ranges(&self) -> Arc<RemovedRanges>;
     /// The last position whose transaction may be gone without being in [`Self::removed_ranges`], or 0.
@@ -82,7 +83,7 @@ pub(crate) fn is_deleted(store: &dyn StoreView, name: &str) -> Result<bool, Stor
     if fails_over(name) {
         return Ok(store.replica(name).is_some_and(|replica| replica.identity.is_deleted()));
     }
-    Ok(store.cursor_state(name)?.is_none())
+    Ok(store.cursor_positions(name)?.is_none())
 }
 
 /// Where a cursor starts.
@@ -150,7 +151,7 @@ impl LogData {
 /// A write to a cursor. The store applies writes in the order in which they are requested.
 ///
 /// A cursor that fails over is written only with `Change`. The other variants are for a cursor with a single
-/// keeper, which gets a replica only when it needs one.
+/// keeper, and their positions are those of the first track.
 #[derive(Debug, Clone)]
 pub enum CursorWrite {
     /// Changes the replica and the positions. The result is `false` if another cursor has taken the name.

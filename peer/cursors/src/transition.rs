@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::Run;
+use sorcha_peer_core::delivery::{CursorState, Run};
 use sorcha_peer_core::failover::{
-    CursorChange, CursorIdentity, CursorReplica, FilterHistory, SILENCE_MAX, Selection, SharedFilter,
+    CursorChange, CursorIdentity, CursorReplica, FilterHistory, SILENCE_MAX, Selection, SharedFilter, TrackId,
 };
 use sorcha_peer_core::types::{Time, WallTime};
 
@@ -23,11 +23,13 @@ use crate::effects::{Context, ReadPurpose, WritePurpose};
 use crate::error::CursorError;
 use crate::event::{Notice, RequestId};
 use crate::filter::Filter;
-use crate::hidden_registers::{adopt_selection, count_unknown_register};
+use crate::hidden_registers::count_unknown_register;
 use crate::keeper::Keeper;
 use crate::limits::{CURSORS_PER_APPLICATION_MAX, fails_over, has_room, owner_of};
 use crate::request::{ClientKind, ConsumerRequest, Request, Subscription};
-use crate::start_times::record_start;
+use crate::start_times::{
+    copy_start_times, find_former_start, lacks_start, record_former_start, record_start,
+};
 use crate::storage::{CursorWrite, LogRead, Start};
 
 /// What a transition is for.
@@ -93,7 +95,7 @@ impl Transition {
         id: RequestId,
         goal: Goal,
     ) -> Result<Self, CursorError> {
-        let exists = cx.store.cursor_state(name)?.is_some();
+        let exists = cx.store.cursor_positions(name)?.is_some();
         let start = match &goal {
             Goal::Subscribe(Subscription { start: Start::Position(_), .. }, _)
             | Goal::Move(Start::Position(_))
@@ -107,7 +109,11 @@ impl Transition {
             }
             _ if !exists => return Err(CursorError::NotFound(Arc::clone(name))),
             Goal::Move(start) => Some(*start),
-            Goal::Subscribe(..) | Goal::Delete => None,
+            Goal::Subscribe(..) => {
+                let cursor = cx.store.replicated_cursor(name).filter(|cursor| lacks_start(name, cursor));
+                cursor.and_then(|cursor| find_former_start(name, &cursor.replica))
+            }
+            Goal::Delete => None,
         };
         let report_wait = match &goal {
             Goal::Subscribe(subscription, _) => {
@@ -141,7 +147,7 @@ impl Transition {
     }
 
     /// Plans the writes, and requests the first. `position` is where the cursor starts if it is created or
-    /// moved.
+    /// moved, or if its start was not stored.
     pub(crate) fn write(
         &mut self,
         cx: &mut Context<'_>,
@@ -153,6 +159,10 @@ impl Transition {
             Goal::Subscribe(Subscription { filter, start, .. }, _) => {
                 let filter = Arc::clone(filter);
                 let start = *start;
+                if self.has_existed {
+                    self.plan_former_start(cx, position.unwrap_or(0));
+                }
+                let position = position.filter(|_| !self.has_existed);
                 if fails_over(&self.name) {
                     let new = position.map(|position| NewCursor { start, position });
                     self.plan_claim(cx, keeper, &filter, new)?;
@@ -169,6 +179,16 @@ impl Transition {
         }
         self.write_next(cx);
         Ok(())
+    }
+
+    /// Plans the write that stores the start of a cursor of an earlier release, if it lacks one.
+    fn plan_former_start(&mut self, cx: &Context<'_>, position: u64) {
+        let cursor = cx.store.replicated_cursor(&self.name);
+        let Some(cursor) = cursor.filter(|cursor| lacks_start(&self.name, cursor)) else { return };
+        // A wrong clock must not put the start beyond what the cursor has passed.
+        let positions = CursorState::at(position.min(cursor.positions.first.position));
+        let update = record_former_start(cx.store, &cursor.replica);
+        self.writes.push_back(CursorChange { track: TrackId::START, positions, ..update.into() }.into());
     }
 
     /// Plans the write that claims a cursor which fails over. `new` is `None` if the cursor exists.
@@ -201,7 +221,12 @@ impl Transition {
         let shared = share_filter(&filter.selection, filter.encoded.clone());
         self.result = keeper.takeovers.claim_for_subscriber(keeper.me, &self.name, &replica, shared);
         let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
-        let mut change = CursorChange::from(CursorReplica { history, ..self.result.clone() });
+        let mut change = self.change_track(cx, history, &filter.selection);
+        if change.track != TrackId::FIRST {
+            // A keeper learns from these numbers that the track exists, even if the filter is too long to be
+            // sent.
+            change.update.add_numbers(change.track, &copy_start_times(&replica));
+        }
         if let Some(NewCursor { start, position }) = new {
             change.start = position;
             record_start(cx.store, cx.now.wall, keeper.is_caught_up(), start, &mut change.update);
@@ -216,11 +241,25 @@ impl Transition {
         let replica = cx.store.replica(&self.name).unwrap_or_default();
         self.result = CursorReplica::empty(replica.identity);
         let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
-        // The store has the first filter anyway, so a cursor whose filter never changes needs no history.
-        if history.uses.len() + replica.history.uses.len() > 1 && history != replica.history {
-            self.writes.push_back(CursorReplica { history, ..self.result.clone() }.into());
+        if history != replica.history {
+            let change = self.change_track(cx, history, &filter.selection);
+            self.writes.push_back(CursorChange { start: position, ..change }.into());
         }
         self.writes.push_back(CursorWrite::Open { position, filter: filter.encoded.clone() });
+    }
+
+    /// The change that stores the history. Its current track takes over the positions of each track whose
+    /// filter covers `selection`.
+    fn change_track(&self, cx: &Context<'_>, history: FilterHistory, selection: &Selection) -> CursorChange {
+        let mut positions = CursorState::default();
+        if let Ok(Some(stored)) = cx.store.cursor_positions(&self.name) {
+            let earlier = history.earlier_tracks(&stored);
+            for covering in earlier.iter().filter(|earlier| earlier.selection.covers(selection)) {
+                positions.merge(&covering.state);
+            }
+        }
+        let track = history.current_track();
+        CursorChange { track, positions, ..CursorReplica { history, ..self.result.clone() }.into() }
     }
 
     /// Returns the cursor's filter history with `selection` as the current filter. An empty history first
@@ -235,15 +274,18 @@ impl Transition {
         let mut history = count_unknown_register(replica, selection);
         // A number that differs between peers, and between the starts of one peer.
         let author = keeper.me.prefix() ^ keeper.incarnation.rotate_left(32);
-        // A clock that is behind must not shorten the day for which the cursor holds back the transactions
-        // that only its earlier filter selects.
-        let now = cx.now.wall.max(cx.time_bounds.latest);
-        if history.uses.is_empty()
-            && let Some((stored, _)) = cx.store.cursor_filter(&self.name)
-        {
-            history = adopt_selection(&history, &stored, author, now, cx.store);
+        if history.uses.is_empty() {
+            if replica.further.keys().any(|track| *track != TrackId::START) {
+                // The filter has changed, but no keeper could send the filters. So the first track is of
+                // an unknown filter, and counts for no transaction.
+                history.adopt(&Selection::default(), author, cx.now.wall);
+            } else if let Some((stored, _)) = cx.store.cursor_filter(&self.name) {
+                history.adopt(&stored, author, cx.now.wall);
+            }
         }
-        adopt_selection(&history, selection, author, now, cx.store)
+        history.adopt(selection, author, cx.now.wall);
+        history.identify_private_registers(|register| cx.store.private_id(register));
+        history
     }
 
     /// Plans the writes that move a cursor to the position `start`. Progress can only grow, so a new cursor

@@ -6,7 +6,8 @@
 //! acknowledges the positions of numbers that other keepers have sent. The import only saves work and
 //! corrects the reported lag, because a subscription also checks each delivery against the replica.
 //!
-//! A *pass* takes one step of the export and then one step of the import for every cursor.
+//! A *pass* takes one step of the export and then one step of the import for every *track*, which is the
+//! progress of a cursor under one of its filters.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use sorcha_peer_core::delivery::{CursorState, Run};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{
-    CursorChange, CursorIdentity, CursorReplica, Numbered, Replicas, ReplicatedCursor,
+    CursorChange, CursorIdentity, CursorReplica, Numbered, Replicas, ReplicatedCursor, TrackId, TrackNumbers,
 };
 
 use crate::effects::{Context, ReadPurpose, WritePurpose};
@@ -26,7 +27,7 @@ const EXPORT_STEP: usize = 16_384;
 /// Transactions in one step of an import. The import stops after a full step in which nothing can be
 /// acknowledged. Guess: peers receive transactions in nearly the same order.
 const IMPORT_STEP: usize = 2_048;
-/// Cursors that are converted at the same time, so that their writes share a commit.
+/// Tracks that are converted at the same time, so that their writes share a commit.
 const ACTIVE_MAX: usize = 16;
 
 /// The result of a pass.
@@ -54,18 +55,20 @@ struct ImportStep {
     head: u64,
 }
 
-/// A cursor that the pass has not begun.
+/// A track that the pass has not begun.
 #[derive(Debug)]
-struct DueCursor {
+struct DueTrack {
     name: Arc<str>,
-    /// Whether the pass imports for this cursor.
+    track: TrackId,
+    /// Whether the pass imports for this track.
     imports: bool,
 }
 
-/// How far one cursor has been converted.
+/// How far one track has been converted.
 #[derive(Debug)]
-struct CursorConversion {
+struct TrackConversion {
     identity: CursorIdentity,
+    track: TrackId,
     /// The positions whose numbers are in the replica.
     exported: CursorState,
     imported: Option<CompleteImport>,
@@ -75,7 +78,7 @@ struct CursorConversion {
     imports: bool,
 }
 
-/// The read or write that the conversion of a cursor waits for.
+/// The read or write that the conversion of a track waits for.
 #[derive(Debug)]
 enum Stage {
     /// Reads the numbers of these newly acknowledged positions.
@@ -91,10 +94,10 @@ enum Stage {
 /// The state of the conversion of all cursors.
 #[derive(Debug, Default)]
 pub(crate) struct Translation {
-    cursors: BTreeMap<Arc<str>, CursorConversion>,
-    due: VecDeque<DueCursor>,
-    /// The cursors that wait for a read or a write.
-    active: BTreeMap<Arc<str>, Stage>,
+    tracks: BTreeMap<(Arc<str>, TrackId), TrackConversion>,
+    due: VecDeque<DueTrack>,
+    /// The tracks that wait for a read or a write.
+    active: BTreeMap<(Arc<str>, TrackId), Stage>,
     /// The result so far of the pass in progress.
     pass: Option<Pass>,
 }
@@ -107,47 +110,61 @@ impl Translation {
     /// Begins a pass; the previous one must have ended. `imports` says for each cursor's name whether the
     /// pass also imports.
     pub(crate) fn begin(&mut self, replicas: &Replicas, imports: impl Fn(&str) -> bool) {
-        self.cursors.retain(|name, known| {
-            replicas.get(&**name).is_some_and(|replica| replica.identity == known.identity)
+        self.tracks.retain(|(name, track), known| {
+            replicas.get(&**name).is_some_and(|replica| {
+                replica.identity == known.identity && replica.history.tracks().any(|other| other == *track)
+            })
         });
-        self.due = replicas
-            .keys()
-            .map(|name| DueCursor { name: name.as_str().into(), imports: imports(name) })
-            .collect();
+        self.due.clear();
+        for (name, replica) in replicas {
+            let imports = imports(name);
+            let name: Arc<str> = name.as_str().into();
+            // No stored transaction lies before the start of a cursor that begins at the earliest one.
+            let has_progress = |track| track != TrackId::START || replica.identity.started_unix_ms > 0;
+            self.due.extend(replica.history.tracks().map(|track| DueTrack {
+                name: Arc::clone(&name),
+                track,
+                imports: imports && has_progress(track),
+            }));
+        }
         self.pass = Some(Pass::default());
     }
 
-    /// Begins to convert further cursors, up to `ACTIVE_MAX` at a time. Returns the result of the pass when
+    /// Begins to convert further tracks, up to `ACTIVE_MAX` at a time. Returns the result of the pass when
     /// it has ended.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) -> Option<Pass> {
         while self.active.len() < ACTIVE_MAX
-            && let Some(DueCursor { name, imports }) = self.due.pop_front()
+            && let Some(DueTrack { name, track, imports }) = self.due.pop_front()
         {
             let Some(cursor) = cx.store.replicated_cursor(&name) else { continue };
-            let conversion =
-                self.cursors.entry(Arc::clone(&name)).or_insert_with(|| CursorConversion::new(&cursor));
+            let conversion = self
+                .tracks
+                .entry((Arc::clone(&name), track))
+                .or_insert_with(|| TrackConversion::new(&cursor, track));
             if conversion.identity != cursor.replica.identity {
-                *conversion = CursorConversion::new(&cursor);
+                *conversion = TrackConversion::new(&cursor, track);
             }
             conversion.imports = imports;
             let stage = conversion
-                .begin_export(cx, &name, &cursor.state)
+                .begin_export(cx, &name, &cursor.positions.get(track))
                 .or_else(|| conversion.begin_import(cx, &name));
-            self.active.extend(stage.map(|stage| (name, stage)));
+            self.active.extend(stage.map(|stage| ((name, track), stage)));
         }
         self.pass.take_if(|_| self.active.is_empty())
     }
 
-    /// Continues with a cursor whose operation has ended. `result` is `Ok(Some(..))` for a read, and
+    /// Continues with a track whose operation has ended. `result` is `Ok(Some(..))` for a read, and
     /// `Ok(None)` for a write.
     pub(crate) fn resume(
         &mut self,
         cx: &mut Context<'_>,
         name: Arc<str>,
+        track: TrackId,
         result: Result<Option<LogData>, StoreFault>,
     ) {
-        let stage = self.active.remove(&name).expect("an active cursor waits for the operation");
-        let conversion = self.cursors.get_mut(&name).expect("an active cursor has a conversion");
+        let key = (Arc::clone(&name), track);
+        let stage = self.active.remove(&key).expect("an active track waits for the operation");
+        let conversion = self.tracks.get_mut(&key).expect("an active track has a conversion");
         let pass = self.pass.as_mut().expect("a pass ends only when all its operations have");
         let numbers = match result {
             Ok(data) => data.map_or_default(LogData::into_numbers),
@@ -174,14 +191,15 @@ impl Translation {
             }
             Stage::ImportWrite => None,
         };
-        self.active.extend(next.map(|stage| (name, stage)));
+        self.active.extend(next.map(|stage| ((name, track), stage)));
     }
 }
 
-impl CursorConversion {
-    fn new(cursor: &ReplicatedCursor) -> Self {
-        let exported = CursorState::at(cursor.exported_to);
-        Self { identity: cursor.replica.identity, exported, imported: None, import_after: 0, imports: false }
+impl TrackConversion {
+    fn new(cursor: &ReplicatedCursor, track: TrackId) -> Self {
+        let exported = CursorState::at(cursor.exported_to.get(&track).copied().unwrap_or(0));
+        let identity = cursor.replica.identity;
+        Self { identity, track, exported, imported: None, import_after: 0, imports: false }
     }
 
     /// Requests the numbers of the acknowledged positions that are not exported yet. `None` if there are
@@ -192,7 +210,11 @@ impl CursorConversion {
         if runs.is_empty() {
             return None;
         }
-        cx.read(name, LogRead::Numbers { runs: runs.clone(), limit: EXPORT_STEP }, ReadPurpose::Translation);
+        cx.read(
+            name,
+            LogRead::Numbers { runs: runs.clone(), limit: EXPORT_STEP },
+            ReadPurpose::Translation(self.track),
+        );
         Some(Stage::ExportRead(runs))
     }
 
@@ -204,15 +226,22 @@ impl CursorConversion {
         for &(from, to) in runs {
             exported.add((from, to.min(stopped_at)));
         }
-        let mut update = CursorReplica {
-            acknowledged: numbers.into_iter().collect(),
-            ..CursorReplica::empty(self.identity)
-        };
-        if let Some(replica) = cx.store.replica(name) {
-            update.missed = find_passed_numbers(cx.store, &replica, &exported, runs);
+        let mut update = CursorReplica::empty(self.identity);
+        let mut passed =
+            TrackNumbers { acknowledged: numbers.into_iter().collect(), ..TrackNumbers::default() };
+        if let Some(replica) = cx.store.replica(name).filter(|replica| replica.identity == self.identity) {
+            passed.missed = find_passed_numbers(cx.store, &replica, self.track, &exported, runs);
+            // The numbers of a private register count at another keeper only once it is told that the filter
+            // names this register, which may have been created after the subscription began.
+            let mut history = replica.history.clone();
+            history.identify_private_registers(|register| cx.store.private_id(register));
+            if history != replica.history {
+                update.history = history;
+            }
         }
-        let change = CursorChange { exported_to: exported.position, ..update.into() };
-        cx.write(name, change.into(), WritePurpose::Translation);
+        update.add_numbers(self.track, &passed);
+        let change = CursorChange { track: self.track, exported_to: exported.position, ..update.into() };
+        cx.write(name, change.into(), WritePurpose::Translation(self.track));
         Stage::ExportWrite(exported)
     }
 
@@ -223,21 +252,24 @@ impl CursorConversion {
             return None;
         }
         let cursor = cx.store.replicated_cursor(name);
-        let ReplicatedCursor { replica, state, .. } =
+        let ReplicatedCursor { replica, positions, .. } =
             cursor.filter(|cursor| cursor.replica.identity == self.identity)?;
         let head = cx.store.head();
-        if self
-            .imported
-            .as_ref()
-            .is_some_and(|last| Arc::ptr_eq(&last.replica, &replica) && head <= last.head)
-        {
+        // The replica changes with each acknowledgement, but only in its current track.
+        let is_unchanged = |last: &Arc<CursorReplica>| {
+            Arc::ptr_eq(last, &replica)
+                || self.track != replica.history.current_track()
+                    && last.numbers(self.track) == replica.numbers(self.track)
+        };
+        if self.imported.as_ref().is_some_and(|last| head <= last.head && is_unchanged(&last.replica)) {
             return None;
         }
+        let state = positions.get(self.track);
         let after = state.position.max(self.import_after);
         cx.read(
             name,
             LogRead::Numbers { runs: state.lacks((after + 1, head)), limit: IMPORT_STEP },
-            ReadPurpose::Translation,
+            ReadPurpose::Translation(self.track),
         );
         Some(Stage::ImportRead(ImportStep { replica, after, head }))
     }
@@ -253,9 +285,11 @@ impl CursorConversion {
     ) -> Option<Stage> {
         let ImportStep { replica, after, head } = step;
         let step_end = numbers.get(IMPORT_STEP - 1).map(|last| last.position);
-        let mut runs = find_passable(cx.store, &replica, after, step_end.unwrap_or(head), numbers);
+        let mut runs =
+            find_passable(cx.store, &replica, self.track, after, step_end.unwrap_or(head), numbers);
         if let Some(cursor) = cx.store.replicated_cursor(name) {
-            runs = runs.iter().copied().filter(|run| !cursor.state.lacks(*run).is_empty()).collect();
+            let state = cursor.positions.get(self.track);
+            runs = runs.iter().copied().filter(|run| !state.lacks(*run).is_empty()).collect();
         }
         let stopped_at = step_end.filter(|_| !runs.is_empty());
         // A full step has not reached the end of the log, so new transactions cannot change its result.
@@ -270,8 +304,9 @@ impl CursorConversion {
         }
         // The store adds these runs to what the cursor has acknowledged, so position 0 takes nothing back.
         let positions = CursorState { position: 0, ahead: runs };
-        let change = CursorChange { positions, ..CursorReplica::empty(self.identity).into() };
-        cx.write(name, change.into(), WritePurpose::Translation);
+        let change =
+            CursorChange { track: self.track, positions, ..CursorReplica::empty(self.identity).into() };
+        cx.write(name, change.into(), WritePurpose::Translation(self.track));
         Some(Stage::ImportWrite)
     }
 }

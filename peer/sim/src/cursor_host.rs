@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::{CursorState, StoredErasure};
+use sorcha_peer_core::delivery::StoredErasure;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{CursorReplica, Replicas, ReplicatedCursor, Selection};
+use sorcha_peer_core::failover::{
+    CursorReplica, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
+};
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Now, PeerId, TxId, WallTime};
@@ -108,8 +110,8 @@ impl StoreView for CursorStorage<'_> {
         Ok(self.disk.store.cursors.names())
     }
 
-    fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault> {
-        Ok(self.disk.store.cursors.get(name).map(|cursor| cursor.state.clone()))
+    fn cursor_positions(&self, name: &str) -> Result<Option<TrackPositions>, StoreFault> {
+        Ok(self.disk.store.cursors.get(name).map(|cursor| cursor.positions.clone()))
     }
 
     fn cursor_filter(&self, name: &str) -> Option<(Selection, Bytes)> {
@@ -133,12 +135,12 @@ impl StoreView for CursorStorage<'_> {
     }
 
     /// A simulated disk damages no single transaction, so none returns after a loss.
-    fn is_repeat_for(&self, _: &str, _: u64) -> bool {
+    fn is_repeat_for(&self, _: &str, _: TrackId, _: u64) -> bool {
         false
     }
 
-    fn may_have_removed(&self, from: u64, selection: &Selection) -> bool {
-        self.disk.store.may_have_removed(from, selection)
+    fn may_have_removed(&self, from: u64, selection: &Selection, except: &[&Selection]) -> bool {
+        self.disk.store.may_have_removed(from, selection, except)
     }
 
     fn removed_ranges(&self) -> Arc<RemovedRanges> {

@@ -46,8 +46,8 @@ pub struct CursorMix {
     pub names_registers: bool,
 }
 
-/// Whether the filter of the first cursor changes. A cursor holds back the transactions of an earlier filter
-/// for a day, and only up to a number; the last two variants exceed these limits.
+/// Whether the filter of the first cursor changes. The last two variants check that a cursor remembers an
+/// earlier filter however much time passes, and however many transactions it passes meanwhile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum FilterChanges {
@@ -256,9 +256,7 @@ impl WorkerMix {
             && !self.has_moves
             && !self.has_deletions
             && !may_start_at_oldest;
-        failover.faults == KeeperFaults::Orderly
-            && (!failover.has_retention || is_retention_harmless)
-            && matches!(self.filter_changes, FilterChanges::Never | FilterChanges::Briefly)
+        failover.faults == KeeperFaults::Orderly && (!failover.has_retention || is_retention_harmless)
     }
 
     /// Whether the keepers reach each other unless one crashes, the workers reach them, and all workers of a

@@ -2,6 +2,7 @@
 //! register (a named series of transactions).
 
 use bytes::Bytes;
+use sorcha_peer_core::failover::{RegisterLabel, Selection};
 use sorcha_peer_core::types::PeerId;
 use sorcha_registers::wildcard::matches_any;
 
@@ -47,6 +48,23 @@ impl CursorFilter {
     /// Whether the subscriber wants every register.
     pub fn matches_all_registers(&self) -> bool {
         self.registers.is_empty() && self.patterns.is_empty()
+    }
+}
+
+/// The selection must have a label, because a filter without one matches every register.
+impl From<&Selection> for CursorFilter {
+    fn from(selection: &Selection) -> Self {
+        let origins = selection.origins.iter().map(|origin| Bytes::copy_from_slice(origin.as_bytes()));
+        let mut filter = Self { origins: origins.collect(), ..Self::default() };
+        if !selection.labels.contains_key(&RegisterLabel::all()) {
+            for label in selection.labels.keys().cloned() {
+                match label {
+                    RegisterLabel::Name(name) => filter.registers.push(name),
+                    RegisterLabel::Pattern(pattern) => filter.patterns.push(pattern),
+                }
+            }
+        }
+        filter
     }
 }
 

@@ -87,7 +87,7 @@ use sorcha_peer_core::erasure::{Confirmations, SignedErasure};
 use sorcha_peer_core::event::{
     OutboxList, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
 };
-use sorcha_peer_core::failover::{CursorReplica, Numbered, Replicas, Stream};
+use sorcha_peer_core::failover::{self, CursorReplica, Numbered, Replicas, Stream, TrackId, TrackPositions};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate, Selection, StoredAs, TransactionNumber};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
@@ -592,10 +592,14 @@ impl Store {
         Ok(PositionSet::from(&held).into_bytes())
     }
 
-    /// The names and states of all cursors.
+    /// The names of all cursors, and their states under their last filters.
     pub fn cursor_states(&self) -> Result<Vec<(String, CursorState)>, StoreFault> {
         self.read_contents(|contents| {
-            contents.state.cursors.iter().map(|(name, cursor)| (name.clone(), cursor.state.clone())).collect()
+            let cursors = &contents.state.cursors;
+            cursors
+                .iter()
+                .filter_map(|(name, _)| Some((name.clone(), cursors.current_state(name)?)))
+                .collect()
         })
     }
 
@@ -609,6 +613,19 @@ impl Store {
     /// positive, never a false negative.
     pub fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> Result<bool, StoreFault> {
         self.read_contents(|contents| contents.state.may_have_removed(from, filter))
+    }
+
+    /// Like [`Self::may_have_removed`], without the transactions that one of `except` selects.
+    pub fn may_have_removed_except(
+        &self,
+        from: u64,
+        filter: &CursorFilter,
+        except: &[&failover::Selection],
+    ) -> Result<bool, StoreFault> {
+        let is_passed = |origin: &PeerId, register: &str, _| {
+            except.iter().any(|selection| selection.matches(origin, register))
+        };
+        self.read_contents(|contents| contents.state.may_have_removed_except(from, filter, is_passed))
     }
 
     /// The numbers of the transactions that retention has removed. Does not block.
@@ -646,20 +663,25 @@ impl Store {
         Ok(self.cursor_state(name)?.map(|state| state.position))
     }
 
-    /// The state of a cursor, if it exists.
+    /// The state of a cursor under its last filter, if the cursor exists.
     pub fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault> {
-        self.read_contents(|contents| contents.state.cursors.get(name).map(|cursor| cursor.state.clone()))
+        self.read_contents(|contents| contents.state.cursors.current_state(name))
     }
 
-    /// Whether the cursor has already acknowledged this position, which happens when a lost transaction is
+    /// The state of a cursor under each of its filters, if the cursor exists.
+    pub fn cursor_positions(&self, name: &str) -> Result<Option<TrackPositions>, StoreFault> {
+        self.read_contents(|contents| contents.state.cursors.get(name).map(|cursor| cursor.positions.clone()))
+    }
+
+    /// Whether a track has already acknowledged this position, which happens when a lost transaction is
     /// stored again. Always false if no lost transaction has returned since the store was opened. Does not
     /// block.
-    pub fn is_repeat_for(&self, cursor: &str, position: u64) -> bool {
+    pub fn is_repeat_for(&self, cursor: &str, track: TrackId, position: u64) -> bool {
         if self.shared.damage.returned() == 0 {
             return false;
         }
         let contents = self.shared.contents.lock();
-        contents.state.cursors.get(cursor).is_some_and(|stored| stored.state.has(position))
+        contents.state.cursors.get(cursor).is_some_and(|stored| stored.positions.get(track).has(position))
     }
 
     /// The replica of a cursor. A deleted cursor may still have one, which records the deletion. Does not
@@ -677,8 +699,8 @@ impl Store {
     pub fn replicated_cursor(&self, name: &str) -> Option<ReplicatedCursor> {
         let cursors = &self.shared.contents.lock().state.cursors;
         let replica = Arc::clone(cursors.replica(name)?);
-        let state = cursors.get(name)?.state.clone();
-        Some(ReplicatedCursor { replica, state, exported_to: cursors.exported_to(name) })
+        let positions = cursors.get(name)?.positions.clone();
+        Some(ReplicatedCursor { replica, positions, exported_to: cursors.exported_to(name) })
     }
 
     /// The sequence numbers of the first `limit` transactions in `runs`, which are ascending ranges of

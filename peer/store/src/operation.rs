@@ -115,7 +115,9 @@ impl WriteOperation {
             Self::Erase { erasure, .. } => 2048 + 512 * erasure.erasure.ids.len(),
             Self::Acknowledge { name, state, .. } => name.len() + 64 + 16 * state.ahead.len(),
             Self::ChangeCursor(name, change) => {
-                let streams = change.update.acknowledged.iter().chain(change.update.missed.iter());
+                let tracks = change.update.tracks();
+                let streams =
+                    tracks.flat_map(|(_, track)| track.acknowledged.iter().chain(track.missed.iter()));
                 let entries = change.update.parked.iter().count() + streams.count();
                 name.len() + 256 + 16 * change.positions.ahead.len() + 128 * entries
             }

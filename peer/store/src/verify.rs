@@ -152,7 +152,8 @@ pub(crate) fn list_cursors(state: &State) -> Vec<CursorStats> {
         let behind = state.positions.count_unacknowledged(&CursorState::at(position), state.positions.head);
         CursorStats { name: name.clone(), position, behind }
     };
-    state.cursors.iter().map(|(name, cursor)| (name, cursor.state.position)).map(describe).collect()
+    let names = state.cursors.iter().map(|(name, _)| name);
+    names.filter_map(|name| Some((name, state.cursors.current_state(name)?.position))).map(describe).collect()
 }
 
 /// Adds the faults that were found to a report, followed by one fault for each lost transaction. Faults

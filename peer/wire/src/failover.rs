@@ -9,7 +9,8 @@ use prost::Message as _;
 use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::failover::{
     AcknowledgedNumbers, Claim, CursorIdentity, CursorReplica, ExchangeMessage, FilterUse, ParkedEntry,
-    ParkedState, Phase, REASON_CHARS_MAX, RegisterLabel, Selection, SharedFilter, Stream,
+    ParkedState, Phase, REASON_CHARS_MAX, RegisterLabel, Selection, SharedFilter, Stream, TrackId,
+    TrackNumbers,
 };
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
@@ -100,8 +101,8 @@ fn update_to_proto(name: &str, replica: &CursorReplica) -> v1::CursorUpdate {
         attempts: entry.attempts,
         reason: entry.reason.clone(),
     });
-    let (acknowledged, earlier_acknowledged) = numbers_to_proto(&replica.acknowledged);
-    let (missed, earlier_missed) = numbers_to_proto(&replica.missed);
+    let (acknowledged, earlier_acknowledged) = numbers_to_proto(&replica.first.acknowledged);
+    let (missed, earlier_missed) = numbers_to_proto(&replica.first.missed);
     v1::CursorUpdate {
         name: name.to_owned(),
         life: replica.identity.life,
@@ -119,7 +120,14 @@ fn update_to_proto(name: &str, replica: &CursorReplica) -> v1::CursorUpdate {
         missed,
         earlier_acknowledged,
         earlier_missed,
+        tracks: replica.further.iter().map(|(track, numbers)| track_to_proto(*track, numbers)).collect(),
     }
+}
+
+fn track_to_proto(track: TrackId, numbers: &TrackNumbers) -> v1::CursorTrack {
+    let (acknowledged, earlier_acknowledged) = numbers_to_proto(&numbers.acknowledged);
+    let (missed, earlier_missed) = numbers_to_proto(&numbers.missed);
+    v1::CursorTrack { id: track.0, acknowledged, missed, earlier_acknowledged, earlier_missed }
 }
 
 fn update_from_proto(update: v1::CursorUpdate) -> Result<(String, CursorReplica), FrameError> {
@@ -139,8 +147,15 @@ fn update_from_proto(update: v1::CursorUpdate) -> Result<(String, CursorReplica)
     replica.history.creator = update.history_creator;
     replica.history.uses = update.history.into_iter().map(read_filter_use).collect::<Result<_, _>>()?;
     replica.parked = update.parked.iter().map(read_parked).collect::<Result<_, _>>()?;
-    replica.acknowledged = read_numbers(&update.acknowledged, &update.earlier_acknowledged)?;
-    replica.missed = read_numbers(&update.missed, &update.earlier_missed)?;
+    replica.first.acknowledged = read_numbers(&update.acknowledged, &update.earlier_acknowledged)?;
+    replica.first.missed = read_numbers(&update.missed, &update.earlier_missed)?;
+    for track in &update.tracks {
+        let numbers = TrackNumbers {
+            acknowledged: read_numbers(&track.acknowledged, &track.earlier_acknowledged)?,
+            missed: read_numbers(&track.missed, &track.earlier_missed)?,
+        };
+        replica.add_numbers(TrackId(track.id), &numbers);
+    }
     Ok((update.name, replica))
 }
 
@@ -253,11 +268,13 @@ fn filter_use_to_proto(id: u64, filter: &FilterUse) -> v1::FilterUse {
         passed: filter.passed,
         reported: filter.reported,
         private_count: filter.private_count,
+        has_own_track: filter.has_own_track,
     }
 }
 
 fn read_filter_use(filter: v1::FilterUse) -> Result<(u64, FilterUse), FrameError> {
-    let v1::FilterUse { id, labels, origins, adopted, passed, reported, private_count } = filter;
+    let v1::FilterUse { id, labels, origins, adopted, passed, reported, private_count, has_own_track } =
+        filter;
     let mut selection = Selection::default();
     for filter_use::Label { text, is_pattern, private_id } in labels {
         let label = if is_pattern { RegisterLabel::Pattern(text) } else { RegisterLabel::Name(text) };
@@ -266,5 +283,5 @@ fn read_filter_use(filter: v1::FilterUse) -> Result<(u64, FilterUse), FrameError
     for origin in origins {
         selection.origins.insert(PeerId::from_bytes(exactly("history.origins", &origin)?));
     }
-    Ok((id, FilterUse { selection, private_count, adopted, passed, reported }))
+    Ok((id, FilterUse { selection, private_count, has_own_track, adopted, passed, reported }))
 }

@@ -1,15 +1,13 @@
-//! A cursor never silently passes what an earlier filter or right selected.
+//! A cursor gets each transaction of its registers once, whatever it has read before.
 
 use anyhow::{Context as _, ensure};
 use http::Method;
-use serde_json::Value;
-use sorcha_e2e::client::text;
 use sorcha_e2e::wait;
 
-use crate::failover::caller::{Api, Caller, events_of, on_both_apis};
+use crate::failover::caller::{Api, Caller, on_both_apis};
 use crate::failover::group::STEP_MAX;
 
-/// What happens to the peers while transactions are held back.
+/// What happens to the peers while the cursor reads other registers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outage {
     None,
@@ -34,10 +32,9 @@ fn slip_and_return(
         }
         let waiting = caller.publish(&["orders"; 20])?;
         let query = select(caller, "refunds")?;
-        let mut batches = caller.expect(&query, &[])?;
+        caller.expect(&query, &[])?;
         let later = caller.publish(&["orders", "orders", "refunds"])?;
-        batches.extend(caller.expect(&query, &later[2..])?);
-        ensure!(batches.iter().any(|batch| !text(&batch["warning"]).is_empty()), "no warning in {batches:?}");
+        caller.expect(&query, &later[2..])?;
 
         match outage {
             Outage::None => {}
@@ -91,28 +88,50 @@ fn allow_only(caller: &Caller, register: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Stops the peer that serves the cursor, and starts it again.
+fn restart_server(caller: &mut Caller) -> anyhow::Result<()> {
+    caller.stop_peer(caller.peer)?;
+    caller.peer = (caller.peer + 1) % caller.running.len();
+    caller.start_stopped_peers()
+}
+
 #[test]
-fn more_separate_orders_than_can_be_held_back_are_reported_as_a_gap() -> anyhow::Result<()> {
+fn any_number_of_separate_orders_waits_while_a_consumer_reads_another_register() -> anyhow::Result<()> {
     on_both_apis(|caller| {
         let first = caller.publish(&["orders"])?;
         caller.expect("register=orders", &first)?;
         caller.expect("register=refunds", &[])?;
-        // Each order is a run of its own, and a cursor holds back 512 runs.
-        let published = caller.publish(&["orders", "refunds"].repeat(600))?;
-        let refunds: Vec<String> = published.into_iter().skip(1).step_by(2).collect();
+        // A replica remembers 1,024 ranges of one origin's numbers.
+        let published = caller.publish(&["orders", "refunds"].repeat(1_100))?;
+        let [orders, refunds] =
+            [0, 1].map(|first| published.iter().skip(first).step_by(2).cloned().collect::<Vec<_>>());
         caller.expect("register=refunds", &refunds)?;
-        caller.stop_peer(caller.peer)?;
-        caller.start_stopped_peers()?;
+        restart_server(caller)?;
+        caller.expect("register=orders", &orders)?;
+        caller.expect("register=orders&register=refunds", &[]).map(drop)
+    })
+}
 
-        let is_gap = |event: &Value| event["event"] == "gap" && !text(&event["reason"]).is_empty();
-        let last = caller.publish(&["orders"])?;
-        let batches = caller
-            .process_until("register=orders", |batches| events_of(batches).any(|it| it["id"] == last[0]))?;
-        ensure!(events_of(&batches).any(is_gap), "no gap among {} events", events_of(&batches).count());
+#[test]
+fn a_corrected_register_is_read_from_the_start_of_the_cursor() -> anyhow::Result<()> {
+    const MISTYPED: &str = "register=orders&register=refund&from=latest";
+    const CORRECTED: &str = "register=orders&register=refunds";
+    on_both_apis(|caller| {
+        caller.publish(&["orders", "refunds", "news"])?;
+        caller.expect(MISTYPED, &[])?;
+        let orders = caller.publish(&["orders"; 2])?;
+        let refunds = caller.publish(&["refunds"; 5])?;
+        let later = caller.publish(&["news", "orders"])?;
+        caller.expect(MISTYPED, &[&orders[..], &later[1..]].concat())?;
+        restart_server(caller)?;
 
-        // The acknowledged gap does not come again.
-        let next = caller.publish(&["orders"])?;
-        caller.expect("register=orders", &next).map(drop)
+        let batch = caller.take_exactly(2, CORRECTED)?;
+        caller.finish(&batch, "")?;
+        let cursor = caller.send(caller.peer, &Method::GET, "/v1/cursors/c")?.body;
+        ensure!(cursor["behind"] == 3 && cursor["gap"] == false, "{cursor}");
+        restart_server(caller)?;
+        caller.expect(CORRECTED, &refunds[2..])?;
+        caller.expect("", &later[..1]).map(drop)
     })
 }
 

@@ -58,6 +58,18 @@ fn a_cursor_passes_between_the_latest_releases_and_today_in_both_directions() ->
 }
 
 #[test]
+fn a_cursor_of_a_release_gets_the_backlog_of_an_added_register() -> anyhow::Result<()> {
+    let released = released_programs!("a_cursor_of_a_release_gets_the_backlog", Release::Fifth);
+    let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
+    take_over(&mut caller, 0)?;
+    let published = caller.publish(&["orders", "refunds", "orders"])?;
+    caller.expect(ORDERS, &[published[0].clone(), published[2].clone()])?;
+    ensure!(caller.peer == 0);
+    caller.stop_peer(0)?;
+    caller.expect("register=orders&register=refunds", &published[1..2]).map(drop)
+}
+
+#[test]
 fn a_cursor_passes_between_the_third_release_and_today_in_both_directions() -> anyhow::Result<()> {
     let released = released_programs!("a_cursor_passes_between_the_third_release_and_today", Release::Third);
     let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;

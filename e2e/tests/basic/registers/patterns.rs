@@ -46,12 +46,13 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
     let both = tail(office, &["--register-pattern", "solo.test/*.berlin", "--register", "news"])?.ok()?;
     assert_eq!(both.text(), "berlinnews");
     assert_eq!(tail(office, &["--register-pattern", "logs/*"])?.ok()?.err, "");
-    for (pattern, is_wider) in [("solo.test/sales.b*", false), (SALES, true), ("solo.test/sales.p*", false)] {
+    for (pattern, printed) in [("solo.test/sales.b*", "berlin"), (SALES, "paris"), ("solo.test/sales.p*", "")]
+    {
         let output = tail(office, &["--cursor", "audit", "--yes", "--register-pattern", pattern])?.ok()?;
-        ensure!(output.err.contains("may have passed") == is_wider, "{pattern}: {}", output.err);
+        assert_eq!(output.text(), printed, "{pattern}");
     }
-    let all = tail(office, &["--cursor", "audit", "--yes"])?.ok()?;
-    ensure!(all.err.contains("transactions of other registers"), "{}", all.err);
+    let wider = ["--cursor", "audit", "--yes", "--register-pattern", "solo.test/*", "--register", "news"];
+    assert_eq!(tail(office, &wider)?.ok()?.text(), "wagesnews");
 
     for (args, hint) in [
         (["--register", SALES], "--register-pattern"),

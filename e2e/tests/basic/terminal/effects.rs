@@ -97,13 +97,12 @@ fn tail_asks_before_it_takes_the_cursor_of_a_worker_and_peek_takes_nothing() -> 
     let deletion = peer.cli(&["cursors", "delete", "billing"])?;
     ensure!(deletion.code == Some(4) && deletion.err.contains("add --yes"), "{deletion:?}");
     let script = peer.cli(&[&tail[..], &["--yes"]].concat())?.ok()?;
-    ensure!(script.text() == "three" && script.err.contains("add --peek"), "{script:?}");
+    ensure!(script.text() == "otherthree" && script.err.contains("add --peek"), "{script:?}");
     Ok(())
 }
 
 #[test]
-fn correcting_the_register_of_a_cursor_names_the_command_that_delivers_what_it_has_passed()
--> anyhow::Result<()> {
+fn a_cursor_whose_register_is_corrected_gets_the_waiting_transactions() -> anyhow::Result<()> {
     let peer = Solo::prepare("alice")?;
     let _running = peer.start()?;
     for register in ["orders", "order"] {
@@ -115,11 +114,7 @@ fn correcting_the_register_of_a_cursor_names_the_command_that_delivers_what_it_h
     };
     assert_eq!(tail("order")?.text(), "order");
     let corrected = tail("orders")?;
-    ensure!(corrected.err.contains("cursors move billing --to earliest"), "{corrected:?}");
-
-    peer.cli(&["cursors", "move", "billing", "--to", "earliest"])?.ok()?;
-    let repeated = tail("orders")?;
-    ensure!(repeated.text() == "orders" && !repeated.err.contains("cursors move"), "{repeated:?}");
+    ensure!(corrected.text() == "orders" && corrected.err.is_empty(), "{corrected:?}");
     Ok(())
 }
 

@@ -62,7 +62,6 @@ async fn report_health(
                 has_store_fault: store_fault.is_some(),
             }));
         }
-        driver.handle(Input::Time(node.time_bounds().await?));
         let keeps_clients = !keepers.is_empty() && {
             let hears_any_peer = node.inspect(|peer| peer.view.hears_any_peer(peer.now)).await?;
             let shut_out = ShutOut::at(node);

@@ -95,17 +95,6 @@ pub(super) fn log_notice(notice: Notice, metrics: Option<&Metrics>) {
             unlogged_expiries = unlogged,
             "a worker has let its lease expire: check whether it has crashed or hangs"
         ),
-        Notice::HoldsBack(cursor) => tracing::warn!(
-            target: SUBSCRIPTION_TARGET,
-            cursor = &*cursor,
-            "the filter of a cursor has changed, and it holds back the transactions that only the earlier filter selects: unless the \
-             change is intended, check the subscriber's registers and rights"
-        ),
-        Notice::Passes(cursor) => tracing::warn!(
-            target: SUBSCRIPTION_TARGET,
-            cursor = &*cursor,
-            "a cursor now passes the transactions that only an earlier filter selects: a subscriber that asks for them again gets a gap"
-        ),
         Notice::SteppedBack => {
             tracing::warn!(target: FAILOVER_TARGET, "the store fails: other peers serve the cursors of applications meanwhile");
         }

@@ -7,7 +7,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::delivery::{StartWindow, is_ahead_of_clock, position_before_start};
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{CursorReplica, RegisterLabel, Replicas, Selection};
+use sorcha_peer_core::failover::{
+    CursorReplica, RegisterLabel, Replicas, Selection, TrackId, TrackPositions,
+};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_peer_cursors::{CursorWrite, LogData, LogRead, RemovedRanges, Start, StoreView};
@@ -84,7 +86,7 @@ impl CursorStorage {
                         position,
                         end_max,
                         limit,
-                        &to_filter(&selection),
+                        &CursorFilter::from(&*selection),
                         !self.is_partial(),
                     )?
                 {
@@ -122,20 +124,6 @@ impl CursorStorage {
 /// Decodes `Filter::encoded`.
 pub(crate) fn decode_filter(encoded: Bytes) -> CursorFilter {
     CursorFilter::decode(encoded).expect("this peer has encoded it")
-}
-
-fn to_filter(selection: &Selection) -> CursorFilter {
-    let origins = selection.origins.iter().map(|origin| Bytes::copy_from_slice(origin.as_bytes())).collect();
-    let mut filter = CursorFilter { origins, ..CursorFilter::default() };
-    if !selection.labels.contains_key(&RegisterLabel::all()) {
-        for label in selection.labels.keys().cloned() {
-            match label {
-                RegisterLabel::Name(name) => filter.registers.push(name),
-                RegisterLabel::Pattern(pattern) => filter.patterns.push(pattern),
-            }
-        }
-    }
-    filter
 }
 
 fn trim_body(stored: &mut StoredTransaction) {
@@ -251,8 +239,8 @@ impl StoreView for CursorStorage {
         Ok(self.0.store().cursor_states()?.into_iter().map(|(name, _)| name).collect())
     }
 
-    fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault> {
-        self.0.store().cursor_state(name)
+    fn cursor_positions(&self, name: &str) -> Result<Option<TrackPositions>, StoreFault> {
+        self.0.store().cursor_positions(name)
     }
 
     fn cursor_filter(&self, name: &str) -> Option<(Selection, Bytes)> {
@@ -274,12 +262,12 @@ impl StoreView for CursorStorage {
         self.0.store().replicated_cursor(name)
     }
 
-    fn is_repeat_for(&self, cursor: &str, position: u64) -> bool {
-        self.0.store().is_repeat_for(cursor, position)
+    fn is_repeat_for(&self, cursor: &str, track: TrackId, position: u64) -> bool {
+        self.0.store().is_repeat_for(cursor, track, position)
     }
 
-    fn may_have_removed(&self, from: u64, selection: &Selection) -> bool {
-        self.0.store().may_have_removed(from, &to_filter(selection)).unwrap_or(true)
+    fn may_have_removed(&self, from: u64, selection: &Selection, except: &[&Selection]) -> bool {
+        self.0.store().may_have_removed_except(from, &selection.into(), except).unwrap_or(true)
     }
 
     fn removed_ranges(&self) -> Arc<RemovedRanges> {

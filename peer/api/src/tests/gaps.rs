@@ -215,8 +215,10 @@ async fn a_cursor_that_fails_over_gets_a_restored_transaction_after_it_has_passe
     let positions = sorcha_peer_store::CursorState::at(2);
     let passed = CursorChange { positions, ..CursorReplica::default().into() };
     peer.store.change_cursor("shop/app", passed).await.expect("durable");
-    until("the export", async || peer.store.replica("shop/app").is_some_and(|it| !it.missed.is_empty()))
-        .await;
+    until("the export", async || {
+        peer.store.replica("shop/app").is_some_and(|it| !it.first.missed.is_empty())
+    })
+    .await;
 
     peer.node.registers().admit(Admission::ExpiredTransactions).await.expect("it runs").expect("accepted");
     peer.arrive_in("orders", ("a", 3, 1), OLD, "expires").await;

@@ -8,6 +8,7 @@ mod backup;
 mod bans;
 mod browsers;
 mod failed_reads;
+mod filter_changes;
 mod gaps;
 mod grpc;
 mod headers;

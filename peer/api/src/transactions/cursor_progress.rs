@@ -23,11 +23,16 @@ pub(super) async fn list(
             let Some(name) = access.visible_cursor(&stored_name) else { continue };
             let filter = store.cursor_filter(&stored_name).unwrap_or_default();
             let replica = store.replica(&stored_name).unwrap_or_default();
+            let positions = store.cursor_positions(&stored_name)?.unwrap_or_default();
+            let is_passed_earlier = replica.history.earlier_tracks(&positions).iter().any(|earlier| {
+                earlier.state.has(stored.position)
+                    && earlier.selection.matches(&header.origin, &header.register)
+            });
             let state = match replica.parked.get(&stored.envelope.id()).map(|entry| entry.state) {
                 Some(ParkedState::Parked) => "parked",
                 Some(ParkedState::Retrying) => "retrying",
                 _ if !filter.matches(&header.origin, &header.register) => continue,
-                _ if acknowledged.has(stored.position) => "passed",
+                _ if acknowledged.has(stored.position) || is_passed_earlier => "passed",
                 _ => "waiting",
             };
             cursors.push(v1::CursorProgress { name: name.to_owned(), state: state.to_owned() });

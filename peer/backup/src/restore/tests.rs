@@ -509,6 +509,7 @@ async fn the_progress_of_another_peer_in_a_private_register_goes_only_to_a_membe
         let mut cursor = CursorReplica::default();
         for series in [Series::AllOpen, Series::Private(id)] {
             cursor
+                .first
                 .acknowledged
                 .add(Stream { incarnation: 1, origin: PeerId::of_uri(uri), series }, &[(1, 2)]);
         }
@@ -524,7 +525,7 @@ async fn the_progress_of_another_peer_in_a_private_register_goes_only_to_a_membe
         let peer = RecordingPeer { joins: is_joining.then_some(id), ..RecordingPeer::default() };
         let restored = backup.restore(&peer, &RestoreArgs::default()).await.unwrap();
         let sent = peer.cursors.take().into_iter().map(|encoded| decode_replica(&encoded).unwrap().1);
-        let streams: Vec<usize> = sent.map(|replica| replica.acknowledged.iter().count()).collect();
+        let streams: Vec<usize> = sent.map(|replica| replica.first.acknowledged.iter().count()).collect();
         assert_eq!(streams, expected);
         let has_warned = restored.warnings.iter().any(|it| it.starts_with("the cursors lack"));
         assert_eq!(has_warned, expected.ends_with(&[1]));

@@ -1,30 +1,36 @@
-//! Remembers the filters with which a cursor (a subscriber's stored progress) was read, so that the cursor
-//! never silently *passes* (skips) transactions that an earlier filter selects.
+//! Remembers the filters with which a cursor (a subscriber's stored progress) was read, and which *track*
+//! has the progress under each of them; see [`super::tracks`].
 //!
-//! Say that a cursor reads `orders`, and a second job uses its name for `refunds`. The cursor then holds the
-//! orders back instead of passing them. If it has to pass them after all, for example because it has held
-//! back too many, it records that here, and the next subscriber of `orders` gets a *gap*: a notice that it
-//! has missed transactions.
+//! The first track can belong to several filters: peers before 0.5.0 use it for every filter, and two peers
+//! can create one cursor independently. It may then have *passed* (skipped), under one filter, transactions
+//! that another one selects. The history records that, and the next subscriber of those transactions gets a
+//! *gap*: a notice that it has missed some.
 //!
 //! Events are ordered by *stamps*: Unix times in milliseconds, each of which is higher than all stamps that
 //! the history already has.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::selection::{RegisterLabel, Selection};
+use super::tracks::{TrackId, TrackPositions};
 use crate::data::register::RegisterId;
+use crate::delivery::CursorState;
 use crate::types::WallTime;
 
-/// The limit on remembered filters. Beyond it, the filter that was adopted longest ago is forgotten.
-const USES_MAX: usize = 16;
-/// The limit on the encoded size of a history, which has to fit into one message. Old filters are forgotten
-/// to meet it.
+/// The limit on remembered filters. Beyond it, the filter that was adopted longest ago is forgotten, with
+/// its track.
+pub(super) const USES_MAX: usize = 16;
+/// The limit on the encoded size of a history, which has to fit into one message. The oldest filters are
+/// not sent if they exceed it.
 const BYTES_MAX: usize = 16 * 1024;
 /// An upper bound of the encoded size of a `FilterUse`, without its labels (names or patterns of registers)
 /// and origins (publishing peers).
-const USE_BYTES: usize = 56;
+const USE_BYTES: usize = 58;
 /// An upper bound of the encoded size of a label or an origin, without the label's text.
 const ITEM_BYTES: usize = 36;
+/// The pattern that matches every private register, whose full name is `domain/name`.
+const ALL_PRIVATE: &str = "*/*";
 
 /// One filter of a cursor. Each stamp only grows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,13 +39,64 @@ pub struct FilterUse {
     /// How many private registers the filter names, including those that are hidden from this peer's
     /// `selection`.
     pub private_count: u32,
+    /// `false`: the filter's progress is in the first track.
+    pub has_own_track: bool,
     /// When the cursor last changed to this filter.
     pub adopted: u64,
-    /// When the cursor, with this filter, last began to pass transactions that another filter selects; 0:
-    /// never.
+    /// When the first track, with this filter, last began to pass transactions that another filter selects;
+    /// 0: never.
     pub passed: u64,
     /// Subscribers with this filter have acknowledged a gap for everything that was passed up to this stamp.
     pub reported: u64,
+}
+
+impl FilterUse {
+    /// Whether `selection` has all private registers of the filter. A peer is not told of those of which it
+    /// is no member, nor of those that the sender did not know.
+    fn is_complete(&self) -> bool {
+        count_private(&self.selection) >= self.private_count
+    }
+
+    /// All that the filter may select. An incomplete filter may select any private register.
+    pub fn widened(&self) -> Selection {
+        let mut widened = self.selection.clone();
+        if !self.is_complete() {
+            widened.labels.insert(RegisterLabel::Pattern(ALL_PRIVATE.to_owned()), None);
+        }
+        widened
+    }
+
+    /// Replaces the ids of private registers that the peer which added the filter did not know. Such a
+    /// register is hidden even from its members. `find_id` looks a register up by its name.
+    fn identify_private_registers(&mut self, find_id: impl Fn(&str) -> Option<RegisterId>) {
+        for (label, id) in self.selection.labels.iter_mut().filter(|(_, id)| id.is_some()) {
+            *id = find_id(label.text()).max(*id);
+        }
+        self.private_count = self.private_count.max(count_private(&self.selection));
+    }
+
+    fn track(&self, id: u64) -> TrackId {
+        if self.has_own_track { TrackId(id) } else { TrackId::FIRST }
+    }
+
+    fn encoded_bytes_max(&self) -> usize {
+        let Selection { labels, origins } = &self.selection;
+        let texts: usize = labels.keys().map(|label| label.text().len()).sum();
+        USE_BYTES + texts + ITEM_BYTES * (labels.len() + origins.len())
+    }
+}
+
+fn count_private(selection: &Selection) -> u32 {
+    selection.labels.values().flatten().count() as u32
+}
+
+/// What a cursor has passed at one peer under a filter that it no longer uses.
+#[derive(Debug, Clone)]
+pub struct EarlierTrack {
+    pub track: TrackId,
+    /// Only the transactions that this selects count as passed.
+    pub selection: Selection,
+    pub state: CursorState,
 }
 
 /// The filters of one cursor.
@@ -63,6 +120,56 @@ impl FilterHistory {
         self.uses.values_mut().max_by_key(|filter| filter.adopted)
     }
 
+    /// The track of the filter that was adopted last.
+    pub fn current_track(&self) -> TrackId {
+        self.filters().max_by_key(|(_, filter)| filter.adopted).map_or(TrackId::FIRST, |(track, _)| track)
+    }
+
+    /// Each filter with its track.
+    pub fn filters(&self) -> impl Iterator<Item = (TrackId, &FilterUse)> {
+        self.uses.iter().map(|(id, filter)| (filter.track(*id), filter))
+    }
+
+    /// All tracks of the cursor.
+    pub fn tracks(&self) -> impl Iterator<Item = TrackId> {
+        let own = self.filters().map(|(track, _)| track).filter(|track| *track != TrackId::FIRST);
+        [TrackId::FIRST, TrackId::START].into_iter().chain(own)
+    }
+
+    /// The tracks other than the current one, once for each of their filters that selects anything.
+    pub fn earlier_tracks(&self, positions: &TrackPositions) -> Vec<EarlierTrack> {
+        let current = self.current_track();
+        self.filters()
+            .filter(|(track, filter)| *track != current && !filter.selection.labels.is_empty())
+            .map(|(track, filter)| EarlierTrack {
+                track,
+                selection: filter.selection.clone(),
+                state: positions.get(track),
+            })
+            .collect()
+    }
+
+    fn filters_of_first_track(&self) -> impl Iterator<Item = &FilterUse> {
+        self.uses.values().filter(|filter| !filter.has_own_track)
+    }
+
+    /// Whether a subscriber with `selection` may continue the track of this filter. It must not pass what the
+    /// track's filters select and it does not.
+    fn may_continue(&self, filter: &FilterUse, selection: &Selection) -> bool {
+        let is_covered = |other: &FilterUse| {
+            other.is_complete() && (*selection == other.selection || selection.covers(&other.selection))
+        };
+        filter.is_complete()
+            && filter.selection.is_equivalent(selection)
+            && (filter.has_own_track || self.filters_of_first_track().all(is_covered))
+    }
+
+    /// The current track, if a subscriber with this filter may continue it.
+    pub fn find_track(&self, selection: &Selection) -> Option<TrackId> {
+        let is_adopted = self.current().is_none_or(|current| self.may_continue(current, selection));
+        is_adopted.then(|| self.current_track())
+    }
+
     /// The current time as a stamp, raised if necessary above all stamps in the history.
     fn next_stamp(&self, now: WallTime) -> u64 {
         let stamps = self.uses.values().map(|filter| filter.adopted.max(filter.passed).saturating_add(1));
@@ -71,43 +178,47 @@ impl FilterHistory {
 
     /// Makes this the current filter. `author` differs between peers, and between the starts of a peer.
     pub fn adopt(&mut self, selection: &Selection, author: u64, now: WallTime) {
-        match self.current() {
-            Some(current) if current.selection.is_equivalent(selection) => return,
-            Some(_) => {}
-            None => self.creator = author,
-        }
-        let adopted = self.next_stamp(now);
-        if let Some(known) = self.uses.values_mut().find(|filter| filter.selection.is_equivalent(selection)) {
-            known.adopted = adopted;
+        let is_first = self.uses.is_empty();
+        if is_first {
+            self.creator = author;
+        } else if self.find_track(selection).is_some() {
             return;
         }
-        // A new filter gets no gap for what was passed before it existed, unless an earlier filter had
-        // selected those transactions too.
-        let reported = if self.has_missed(selection) { 0 } else { self.last_passed() };
-        self.uses.insert(
-            // The filter's id. `author` keeps apart the filters that two peers adopt with the same stamp.
-            adopted ^ author,
-            FilterUse { selection: selection.clone(), private_count: 0, adopted, passed: 0, reported },
-        );
+        let adopted = self.next_stamp(now);
+        let known = self.uses.iter().filter(|(_, filter)| self.may_continue(filter, selection));
+        if let Some(id) = known.max_by_key(|(_, filter)| filter.adopted).map(|(id, _)| *id) {
+            self.uses.entry(id).and_modify(|known| known.adopted = adopted);
+            return;
+        }
+        let filter = FilterUse {
+            selection: selection.clone(),
+            private_count: count_private(selection),
+            has_own_track: !is_first,
+            adopted,
+            passed: 0,
+            // The new filter owes a gap only if the first track has passed transactions that it selects.
+            reported: if self.widened().has_missed(selection) { 0 } else { self.last_passed() },
+        };
+        // The filter's id. `author` keeps apart the filters that two peers adopt with the same stamp.
+        self.uses.insert(adopted ^ author, filter);
         self.forget_excess();
     }
 
-    /// The earlier filters whose transactions the cursor holds back. Empty once the cursor has begun to pass
-    /// them.
-    pub fn protected(&self) -> Vec<Selection> {
-        let Some(current) = self.current().filter(|current| current.passed < current.adopted) else {
-            return Vec::new();
-        };
-        let all = self.uses.values().map(|filter| &filter.selection);
-        all.filter(|selection| !current.selection.covers(selection)).cloned().collect()
+    /// Gives the filters the ids of the private registers that `find_id` knows by now.
+    pub fn identify_private_registers(&mut self, find_id: impl Fn(&str) -> Option<RegisterId>) {
+        for filter in self.uses.values_mut() {
+            filter.identify_private_registers(&find_id);
+        }
     }
 
-    /// Records that the cursor no longer holds back the transactions of earlier filters.
-    pub fn mark_passed(&mut self, now: WallTime) {
-        let stamp = self.next_stamp(now);
-        if let Some(current) = self.current_mut() {
-            current.passed = stamp;
+    /// The history with each filter [widened](FilterUse::widened).
+    #[must_use]
+    pub fn widened(&self) -> Self {
+        let mut widened = self.clone();
+        for filter in widened.uses.values_mut() {
+            filter.selection = filter.widened();
         }
+        widened
     }
 
     /// Records that a subscriber with the current filter has acknowledged the gap.
@@ -118,19 +229,20 @@ impl FilterHistory {
         }
     }
 
-    fn last_passed(&self) -> u64 {
+    /// The highest stamp in [`FilterUse::passed`].
+    pub fn last_passed(&self) -> u64 {
         self.uses.values().map(|filter| filter.passed).max().unwrap_or(0)
     }
 
-    /// Whether a subscriber with this filter must get a gap, because the cursor may have passed transactions
-    /// that both this filter and an earlier one select.
+    /// Whether a subscriber with this filter must get a gap, because the first track may have passed
+    /// transactions that both this filter and one of the track's filters select.
     pub fn has_missed(&self, selection: &Selection) -> bool {
         let mut passing = self.uses.values().filter(|filter| filter.passed > 0);
         passing.any(|passing| selection.labels.keys().any(|label| self.has_passed(passing, selection, label)))
     }
 
-    /// Whether the cursor, while it had the filter `passing`, may have passed transactions of `label` that
-    /// `selection` and a remembered filter select, and no gap has been acknowledged for them.
+    /// Whether the first track, under the filter `passing`, may have passed transactions of `label` that
+    /// `selection` and one of its filters select, and no gap has been acknowledged for them.
     fn has_passed(&self, passing: &FilterUse, selection: &Selection, label: &RegisterLabel) -> bool {
         let covers = |filter: &FilterUse| filter.selection.covers_label(label, &selection.origins);
         let was_wanted = |FilterUse { selection: earlier, .. }: &FilterUse| {
@@ -140,7 +252,7 @@ impl FilterHistory {
         };
         let is_reported =
             self.uses.values().any(|filter| filter.reported >= passing.passed && covers(filter));
-        !covers(passing) && !is_reported && self.uses.values().any(was_wanted)
+        !covers(passing) && !is_reported && self.filters_of_first_track().any(was_wanted)
     }
 
     /// Adds another peer's history of the same cursor.
@@ -162,6 +274,7 @@ impl FilterHistory {
             let own = self.uses.entry(id).or_insert_with(|| theirs.clone());
             own.selection.include(&theirs.selection);
             own.private_count = own.private_count.max(theirs.private_count);
+            own.has_own_track |= theirs.has_own_track;
             own.adopted = own.adopted.max(theirs.adopted);
             own.passed = own.passed.max(theirs.passed);
             own.reported = own.reported.max(theirs.reported);
@@ -169,19 +282,18 @@ impl FilterHistory {
         self.forget_excess();
     }
 
-    /// Marks each filter as having passed transactions unless it covers all filters of `other`. A peer that
-    /// created the cursor again, for example on a new disk, did not know those filters and has held nothing
-    /// back for them.
+    /// Marks each filter of the first track as having passed transactions, unless it covers all those of
+    /// `other`. A peer that created the cursor again, for example on a new disk, did not know those filters.
     fn mark_passed_unless_aware(&mut self, other: &Self, stamp: u64) {
-        for own in self.uses.values_mut() {
-            if other.uses.values().any(|theirs| !own.selection.covers(&theirs.selection)) {
+        for own in self.uses.values_mut().filter(|own| !own.has_own_track) {
+            if other.filters_of_first_track().any(|theirs| !own.selection.covers(&theirs.selection)) {
                 own.passed = stamp;
             }
         }
     }
 
     fn forget_excess(&mut self) {
-        while (self.uses.len() > USES_MAX || self.uses.len() > 1 && self.encoded_bytes_max() > BYTES_MAX)
+        while self.uses.len() > USES_MAX
             && let Some((&oldest, _)) = self.uses.iter().min_by_key(|(_, filter)| filter.adopted)
         {
             self.uses.remove(&oldest);
@@ -189,11 +301,7 @@ impl FilterHistory {
     }
 
     pub(super) fn encoded_bytes_max(&self) -> usize {
-        let bytes = |FilterUse { selection, .. }: &FilterUse| {
-            let texts: usize = selection.labels.keys().map(|label| label.text().len()).sum();
-            USE_BYTES + texts + ITEM_BYTES * (selection.labels.len() + selection.origins.len())
-        };
-        self.uses.values().map(bytes).sum()
+        self.uses.values().map(FilterUse::encoded_bytes_max).sum()
     }
 
     pub(super) fn private_registers(&self) -> impl Iterator<Item = RegisterId> {
@@ -202,9 +310,15 @@ impl FilterHistory {
 
     /// A copy of the history for a peer that may learn of only the private registers in `shared`.
     pub(super) fn limited_to(&self, shared: &BTreeSet<RegisterId>) -> Self {
-        // A history exceeds the limit only if its single filter does. It is then left out, so that the
-        // progress still fits into a message.
-        let mut limited = if self.encoded_bytes_max() > BYTES_MAX { Self::default() } else { self.clone() };
+        let mut latest: Vec<(&u64, &FilterUse)> = self.uses.iter().collect();
+        latest.sort_by_key(|(_, filter)| Reverse(filter.adopted));
+        let mut limited = Self::default();
+        for (id, filter) in latest {
+            if limited.encoded_bytes_max() + filter.encoded_bytes_max() <= BYTES_MAX {
+                limited.creator = self.creator;
+                limited.uses.insert(*id, filter.clone());
+            }
+        }
         for filter in limited.uses.values_mut() {
             filter.selection.labels.retain(|_, private| private.is_none_or(|id| shared.contains(&id)));
         }
@@ -235,25 +349,68 @@ mod tests {
     fn history(author: u64, filters: &[&str]) -> FilterHistory {
         let mut history = FilterHistory::default();
         for filter in filters {
-            history.adopt(&select(filter), author, NOW);
+            history.adopt(&select(filter), author << 60, NOW);
+        }
+        history
+    }
+
+    /// A history as a peer before 0.5.0 writes it.
+    fn history_with_one_track(filters: &[&str]) -> FilterHistory {
+        let mut history = history(1, filters);
+        for filter in history.uses.values_mut() {
+            filter.has_own_track = false;
         }
         history
     }
 
     #[test]
-    fn only_a_filter_that_selects_less_holds_transactions_back() {
-        assert_eq!(history(1, &["orders", "refunds"]).protected(), [select("orders")]);
-        assert_eq!(history(1, &["orders-*", "orders-eu"]).protected(), [select("orders-*")]);
-        assert_eq!(history(1, &["orders", "refunds orders"]).protected(), []);
-        assert_eq!(history(1, &["orders-eu*", "orders-*"]).protected(), []);
+    fn each_filter_has_one_track_and_returns_to_it() {
+        let mut history = FilterHistory::default();
+        let tracks =
+            ["orders", "orders refunds", "o* orders", "refunds orders", "o*", "orders"].map(|filter| {
+                history.adopt(&select(filter), 1 << 60, NOW);
+                history.current_track()
+            });
+        assert_eq!(tracks, [TrackId::FIRST, tracks[1], tracks[2], tracks[1], tracks[2], TrackId::FIRST]);
+        assert_eq!(history.tracks().collect::<BTreeSet<_>>().len(), 4);
+    }
+
+    #[test]
+    fn a_first_track_of_several_filters_continues_only_under_a_filter_that_covers_them() {
+        for (filter, continues) in [("orders", false), ("orders refunds", true), ("*", false)] {
+            let mut history = history_with_one_track(&["orders refunds", "orders"]);
+            history.adopt(&select(filter), 1, NOW);
+            assert_eq!(history.current_track() == TrackId::FIRST, continues, "{filter}");
+        }
+    }
+
+    #[test]
+    fn a_filter_with_a_hidden_register_is_not_mistaken_for_its_visible_part() {
+        let mut complete = select("orders");
+        complete.labels.insert(RegisterLabel::Name("shop.test/pay".into()), Some(RegisterId([0; 16])));
+        let mut history = FilterHistory::default();
+        history.adopt(&complete, 1, NOW);
+        assert_eq!(history.limited_to(&BTreeSet::new()).find_track(&select("orders")), None);
+
+        let id = RegisterId([7; 16]);
+        history.identify_private_registers(|_| Some(id));
+        assert_eq!(history.limited_to(&[id].into()).find_track(&complete), Some(TrackId::FIRST));
+    }
+
+    #[test]
+    fn long_filters_are_remembered_although_only_the_latest_fits_into_a_message() {
+        let list = |count: usize| (0..count).map(|number| number.to_string()).collect::<Vec<_>>().join(" ");
+        let history = history(1, &[&list(300), &list(301)]);
+        let sent = history.limited_to(&BTreeSet::new());
+        assert_eq!((history.uses.len(), sent.uses.len()), (2, 1));
+        assert_eq!(sent.current(), history.current());
     }
 
     #[test]
     fn passed_transactions_are_reported_once_to_each_filter_that_selects_them() {
-        let mut history = history(1, &["orders refunds invoices", "invoices"]);
+        let mut history = history_with_one_track(&["orders refunds invoices", "invoices"]);
         assert!(!history.has_missed(&select("orders")));
-        history.mark_passed(NOW);
-        assert_eq!(history.protected(), []);
+        history.current_mut().expect("there are two").passed = NOW.as_unix_ms() + 9;
         for (filter, has_missed) in [
             ("invoices", false),
             ("invoices news", false),

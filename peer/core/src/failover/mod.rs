@@ -17,14 +17,16 @@ mod replica;
 mod selection;
 mod serving_peers;
 mod stored;
+mod tracks;
 
 pub use exchange::{CursorExchange, ExchangeMessage, Phase, Replicas, Route, SILENCE_MAX};
-pub use filter_history::{FilterHistory, FilterUse};
+pub use filter_history::{EarlierTrack, FilterHistory, FilterUse};
 pub use numbers::{AcknowledgedNumbers, Numbered, Stream};
 pub use parked::{PARKED_MAX, ParkedEntry, ParkedSet, ParkedState, REASON_CHARS_MAX};
 pub use replica::{Claim, CursorIdentity, CursorReplica, SharedFilter};
 pub use selection::{RegisterLabel, Selection};
 pub use serving_peers::{KEEPERS_MAX, ServingPeers};
 pub use stored::{CursorChange, ReplicatedCursor};
+pub use tracks::{TrackId, TrackNumbers, TrackPositions};
 
 pub use crate::data::shared_key::SharedKey;

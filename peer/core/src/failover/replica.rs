@@ -7,13 +7,15 @@
 //! replica, and is merged the same way.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::filter_history::FilterHistory;
-use super::numbers::{AcknowledgedNumbers, Stream};
+use super::filter_history::{FilterHistory, USES_MAX};
+use super::numbers::Stream;
 use super::parked::ParkedSet;
+use super::tracks::{TrackId, TrackNumbers};
+use crate::data::envelope::Header;
 use crate::data::register::RegisterId;
 use crate::delivery::Run;
 use crate::types::PeerId;
@@ -25,6 +27,8 @@ const HEAD_BYTES: usize = 108;
 const ENTRY_BYTES: usize = 80;
 /// An upper bound of the encoded size of a range of numbers, or of a register's id.
 const RANGE_BYTES: usize = 20;
+/// An upper bound of the encoded size of a track without its numbers.
+const TRACK_BYTES: usize = 16;
 
 /// Distinguishes a cursor from earlier or concurrently created cursors of the same name. In a merge, the
 /// cursor with the greater identity replaces the other, including its progress. The identity with the higher
@@ -104,12 +108,10 @@ pub struct CursorReplica {
     pub history: FilterHistory,
     /// The *parked* transactions: those that consumers kept failing to process.
     pub parked: ParkedSet,
-    /// The progress: the sequence numbers of the acknowledged transactions.
-    pub acknowledged: AcknowledgedNumbers,
-    /// The numbers of transactions that the cursor has passed after retention had removed them. No keeper
-    /// reports a gap (a notice of missed transactions) for these numbers again, but their transactions are
-    /// delivered if they return, for example from a backup.
-    pub missed: AcknowledgedNumbers,
+    /// The progress in the track [`TrackId::FIRST`].
+    pub first: TrackNumbers,
+    /// The progress in the other tracks. No entry is empty.
+    pub further: BTreeMap<TrackId, TrackNumbers>,
 }
 
 /// The part of a replica that a remote peer lacks.
@@ -146,15 +148,63 @@ impl CursorReplica {
         }
         self.history.merge(&other.history);
         self.parked.merge(&other.parked);
-        self.acknowledged.merge(&other.acknowledged);
-        self.missed.merge(&other.missed);
+        for (track, numbers) in other.tracks() {
+            self.add_numbers(track, numbers);
+        }
+        // A track stays without its filter while there is room, because the filter may not have been sent.
+        if self.further.len() > USES_MAX + 1 {
+            self.further.retain(|track, _| self.history.tracks().any(|known| known == *track));
+        }
     }
 
-    /// Whether each of these numbers is acknowledged or missed, so that none of them needs a gap.
-    pub fn has_passed(&self, stream: &Stream, (mut from, to): Run) -> bool {
+    /// The tracks that may have numbers, in the order in which they are sent.
+    pub fn tracks(&self) -> impl Iterator<Item = (TrackId, &TrackNumbers)> {
+        let further = self.further.iter().map(|(track, numbers)| (*track, numbers));
+        let start = further.clone().filter(|(track, _)| *track == TrackId::START);
+        start
+            .chain([(TrackId::FIRST, &self.first)])
+            .chain(further.filter(|(track, _)| *track != TrackId::START))
+    }
+
+    /// The numbers of one track.
+    pub fn numbers(&self, track: TrackId) -> Option<&TrackNumbers> {
+        if track == TrackId::FIRST { Some(&self.first) } else { self.further.get(&track) }
+    }
+
+    /// The numbers that count for a track: its own, and those before the cursor's start.
+    pub fn numbers_from_start(&self, track: TrackId) -> impl Iterator<Item = &TrackNumbers> {
+        [track, TrackId::START].into_iter().filter_map(|track| self.numbers(track))
+    }
+
+    /// Adds numbers to a track.
+    pub fn add_numbers(&mut self, track: TrackId, numbers: &TrackNumbers) {
+        if !numbers.is_empty() {
+            self.numbers_mut(track).merge(numbers);
+        }
+    }
+
+    fn numbers_mut(&mut self, track: TrackId) -> &mut TrackNumbers {
+        if track == TrackId::FIRST { &mut self.first } else { self.further.entry(track).or_default() }
+    }
+
+    /// Whether a transaction that the filter of `track` selects is acknowledged, in that track or under
+    /// another filter that selects it.
+    pub fn has_acknowledged(&self, track: TrackId, header: &Header) -> bool {
+        let covers = |numbers: &TrackNumbers| numbers.acknowledged.covers(header);
+        self.numbers_from_start(track).any(covers)
+            || self.history.filters().any(|(other, filter)| {
+                other != track
+                    && self.numbers(other).is_some_and(covers)
+                    && filter.selection.matches(&header.origin, &header.register)
+            })
+    }
+
+    /// Whether each of these numbers is acknowledged or missed in a track, so that none of them needs a gap.
+    pub fn has_passed(&self, track: TrackId, stream: &Stream, (mut from, to): Run) -> bool {
         loop {
-            let sets = [&self.acknowledged, &self.missed];
-            match sets.into_iter().find_map(|numbers| numbers.find_range_end(stream, from)) {
+            let mut sets =
+                self.numbers_from_start(track).flat_map(|numbers| [&numbers.acknowledged, &numbers.missed]);
+            match sets.find_map(|numbers| numbers.find_range_end(stream, from)) {
                 Some(end) if end < to => from = end + 1,
                 end => return end.is_some(),
             }
@@ -165,7 +215,7 @@ impl CursorReplica {
     pub fn private_registers(&self) -> impl Iterator<Item = RegisterId> {
         let of_filter = self.filter.iter().flat_map(|filter| filter.private.iter().copied());
         let of_parked = self.parked.iter().filter_map(|(_, entry)| entry.private);
-        let of_numbers = self.acknowledged.private_registers().chain(self.missed.private_registers());
+        let of_numbers = self.tracks().flat_map(|(_, numbers)| numbers.private_registers());
         of_filter.chain(self.history.private_registers()).chain(of_parked).chain(of_numbers)
     }
 
@@ -174,15 +224,18 @@ impl CursorReplica {
     pub fn limited_to(&self, shared: &BTreeSet<RegisterId>) -> Self {
         let parked =
             self.parked.iter().filter(|(_, entry)| entry.private.is_none_or(|id| shared.contains(&id)));
-        Self {
+        let mut limited = Self {
             identity: self.identity,
             claim: self.claim,
             filter: self.filter_for(shared).cloned(),
             history: self.history.limited_to(shared),
             parked: parked.map(|(id, entry)| (*id, entry.clone())).collect(),
-            acknowledged: self.acknowledged.limited_to(shared),
-            missed: self.missed.limited_to(shared),
+            ..Self::default()
+        };
+        for (track, numbers) in self.tracks() {
+            limited.add_numbers(track, &numbers.limited_to(shared));
         }
+        limited
     }
 
     /// The filter, unless it names a private register that is not in `shared`.
@@ -239,18 +292,24 @@ impl CursorReplica {
                 update.parked.extend(is_complete.then(|| (*id, entry.clone())));
             }
         }
-        for (own, sent, new) in [
-            (&self.acknowledged, known.map(|known| &known.acknowledged), &mut update.acknowledged),
-            (&self.missed, known.map(|known| &known.missed), &mut update.missed),
-        ] {
-            for (stream, ranges) in own.find_changes(sent, shared) {
-                has_changes = true;
-                is_complete = fits(ENTRY_BYTES + RANGE_BYTES * ranges.len());
-                if !is_complete {
-                    break;
+        for (track, own) in self.tracks() {
+            let sent = known.and_then(|known| known.numbers(track));
+            let entry_bytes = if track == TrackId::FIRST { ENTRY_BYTES } else { ENTRY_BYTES + TRACK_BYTES };
+            let mut new = TrackNumbers::default();
+            for (own, sent, new) in [
+                (&own.acknowledged, sent.map(|sent| &sent.acknowledged), &mut new.acknowledged),
+                (&own.missed, sent.map(|sent| &sent.missed), &mut new.missed),
+            ] {
+                for (stream, ranges) in own.find_changes(sent, shared) {
+                    has_changes = true;
+                    is_complete = fits(entry_bytes + RANGE_BYTES * ranges.len());
+                    if !is_complete {
+                        break;
+                    }
+                    new.replace(stream, ranges);
                 }
-                new.replace(stream, ranges);
             }
+            update.add_numbers(track, &new);
         }
         if !has_changes {
             return ReplicaDiff { update: None, is_complete: true };
@@ -273,11 +332,14 @@ impl CursorReplica {
             self.history.clone_from(&update.history);
         }
         self.parked.extend(update.parked.iter().map(|(id, entry)| (*id, entry.clone())));
-        for (stream, ranges) in update.acknowledged.iter() {
-            self.acknowledged.replace(stream, ranges);
-        }
-        for (stream, ranges) in update.missed.iter() {
-            self.missed.replace(stream, ranges);
+        for (track, new) in update.tracks() {
+            let sent = self.numbers_mut(track);
+            for (stream, ranges) in new.acknowledged.iter() {
+                sent.acknowledged.replace(stream, ranges);
+            }
+            for (stream, ranges) in new.missed.iter() {
+                sent.missed.replace(stream, ranges);
+            }
         }
     }
 }

@@ -88,6 +88,14 @@ impl Selection {
         self == other || self.covers(other) && other.covers(self)
     }
 
+    /// This selection without the labels that one of the `others` covers.
+    #[must_use]
+    pub fn without(&self, others: &[&Self]) -> Self {
+        let mut rest = self.clone();
+        rest.labels.retain(|label, _| !others.iter().any(|other| other.covers_label(label, &self.origins)));
+        rest
+    }
+
     /// Whether this selection includes all transactions of `label` from `origins`. An empty set stands for
     /// all origins.
     pub(super) fn covers_label(&self, label: &RegisterLabel, origins: &BTreeSet<PeerId>) -> bool {

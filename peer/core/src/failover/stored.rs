@@ -4,9 +4,11 @@
 //! *positions*, which are places in this peer's log. To *export* positions is to add their sequence numbers
 //! to the replica.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::replica::CursorReplica;
+use super::tracks::{TrackId, TrackPositions};
 use crate::delivery::CursorState;
 
 /// A change to a cursor that has a replica. The store ignores the whole change if a cursor with a greater
@@ -18,6 +20,8 @@ pub struct CursorChange {
     pub update: CursorReplica,
     /// The position of the cursor, if this change creates it.
     pub start: u64,
+    /// The track to which `positions` and `exported_to` apply.
+    pub track: TrackId,
     /// The positions to acknowledge.
     pub positions: CursorState,
     /// With `update`, the replica has the numbers of all transactions up to this position.
@@ -36,7 +40,7 @@ pub struct ReplicatedCursor {
     /// The state that is valid at every peer.
     pub replica: Arc<CursorReplica>,
     /// The acknowledged positions.
-    pub state: CursorState,
-    /// The replica has the numbers of all transactions up to this position.
-    pub exported_to: u64,
+    pub positions: TrackPositions,
+    /// For each track, the replica has the numbers of all transactions up to this position.
+    pub exported_to: BTreeMap<TrackId, u64>,
 }

@@ -165,14 +165,14 @@ fn is_whole(series: PeerId, store: &Store) -> bool {
 }
 
 fn cursor_position(store: &Store) -> u64 {
-    store.cursors.get(SUBSCRIBER_CURSOR).map_or(0, |cursor| cursor.state.position)
+    store.cursors.get(SUBSCRIBER_CURSOR).map_or(0, |cursor| cursor.positions.first.position)
 }
 
 /// The held transactions that the durable cursor covers: those after position `beyond`, and those
 /// acknowledged out of order.
 fn covered(store: &Store, beyond: u64) -> impl Iterator<Item = &LogEntry> {
     let cursor = store.cursors.get(SUBSCRIBER_CURSOR);
-    let ahead = cursor.into_iter().flat_map(|cursor| cursor.state.ahead.iter().copied());
+    let ahead = cursor.into_iter().flat_map(|cursor| cursor.positions.first.ahead.iter().copied());
     let runs = [(beyond + 1, cursor_position(store))].into_iter().chain(ahead);
     runs.flat_map(|run| store.log.held_within(run))
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sorcha_peer_core::delivery::CursorState;
-use sorcha_peer_core::failover::{CursorChange, CursorReplica, FilterHistory, Replicas, ReplicatedCursor};
+use sorcha_peer_core::failover::{
+    CursorChange, CursorReplica, FilterHistory, Replicas, ReplicatedCursor, TrackId, TrackPositions,
+};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_cursors::CursorWrite;
@@ -21,7 +23,7 @@ const UNRECORDED_EXPORT_MAX: u64 = 4096;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StoredCursor {
     /// The acknowledged positions.
-    pub state: CursorState,
+    pub positions: TrackPositions,
     /// The encoded filter of the last subscriber.
     pub filter: Option<Bytes>,
     /// The virtual time of its creation, by which the checker tells it from an earlier cursor of its name.
@@ -42,8 +44,8 @@ pub(super) struct Surroundings<'a> {
 pub struct Cursors {
     by_name: BTreeMap<String, StoredCursor>,
     replicas: Replicas,
-    /// Each replica has the sequence numbers of all acknowledged transactions up to this position.
-    exported_to: BTreeMap<String, u64>,
+    /// Each track of a replica has the sequence numbers of all acknowledged transactions up to this position.
+    exported_to: BTreeMap<String, BTreeMap<TrackId, u64>>,
 }
 
 impl Cursors {
@@ -71,11 +73,12 @@ impl Cursors {
     pub fn replicated(&self, name: &str) -> Option<ReplicatedCursor> {
         let replica = self.replica(name)?;
         let cursor = self.get(name)?;
-        Some(ReplicatedCursor { replica, state: cursor.state.clone(), exported_to: self.exported_to(name) })
+        let exported_to = self.exported_to.get(name).cloned().unwrap_or_default();
+        Some(ReplicatedCursor { replica, positions: cursor.positions.clone(), exported_to })
     }
 
-    fn exported_to(&self, name: &str) -> u64 {
-        self.exported_to.get(name).copied().unwrap_or(0)
+    fn exported_to(&self, name: &str, track: TrackId) -> u64 {
+        self.exported_to.get(name).and_then(|tracks| tracks.get(&track)).copied().unwrap_or(0)
     }
 
     /// Applies a write. Returns false if another cursor has replaced the one for which the write was made.
@@ -83,11 +86,11 @@ impl Cursors {
         match write {
             CursorWrite::Change(change) => return self.change(name, change, store),
             CursorWrite::Open { position, filter } => {
-                let cursor = self.acknowledge(name, 0, &CursorState::at(*position), store);
+                let cursor = self.acknowledge(name, None, TrackId::FIRST, &CursorState::at(*position), store);
                 cursor.filter = Some(filter.clone());
             }
             CursorWrite::Acknowledge(positions) => {
-                self.acknowledge(name, 0, positions, store);
+                self.acknowledge(name, None, TrackId::FIRST, positions, store);
             }
             CursorWrite::Delete => {
                 if self.by_name.remove(name).is_some() {
@@ -103,30 +106,33 @@ impl Cursors {
     fn acknowledge(
         &mut self,
         name: &str,
-        start: u64,
+        start: Option<u64>,
+        track: TrackId,
         positions: &CursorState,
         store: &Surroundings<'_>,
     ) -> &mut StoredCursor {
         let new = || StoredCursor {
-            state: CursorState::at(start),
+            positions: start.map_or_default(TrackPositions::starting_at),
             created_at: store.time,
             ..StoredCursor::default()
         };
         let cursor = self.by_name.entry(name.to_owned()).or_insert_with(new);
-        cursor.state.add_up_to(positions.position.min(store.head));
+        let state = cursor.positions.get_mut(track);
+        state.add_up_to(positions.position.min(store.head));
         for (from, to) in positions.ahead.iter() {
-            cursor.state.add((*from, store.head.min(*to)));
+            state.add((*from, store.head.min(*to)));
         }
         cursor
     }
 
     fn change(&mut self, name: &str, change: &CursorChange, store: &Surroundings<'_>) -> bool {
-        let CursorChange { update, start, positions, exported_to } = change;
+        let CursorChange { update, start, track, positions, exported_to } = change;
         let identity = self.replicas.get(name).map(|present| present.identity);
         if identity > Some(update.identity) {
             return false;
         }
-        let is_export_due = exported_to.saturating_sub(self.exported_to(name)) >= UNRECORDED_EXPORT_MAX;
+        let is_export_due =
+            exported_to.saturating_sub(self.exported_to(name, *track)) >= UNRECORDED_EXPORT_MAX;
         if identity.is_some_and(|identity| identity != update.identity) {
             self.by_name.remove(name);
             self.exported_to.remove(name);
@@ -134,13 +140,14 @@ impl Cursors {
         let is_empty = identity == Some(update.identity) && *update == CursorReplica::empty(update.identity);
         let has_changed = !is_empty && self.merge(name, update, store);
         if has_changed || is_export_due {
-            self.exported_to.insert(name.to_owned(), self.exported_to(name).max(*exported_to));
+            let position = self.exported_to(name, *track).max(*exported_to);
+            self.exported_to.entry(name.to_owned()).or_default().insert(*track, position);
         }
         if update.identity.is_deleted() {
             return true;
         }
         let filter = self.replicas[name].filter.as_ref().map(|filter| filter.encoded.clone());
-        let cursor = self.acknowledge(name, *start, positions, store);
+        let cursor = self.acknowledge(name, Some(*start), *track, positions, store);
         cursor.filter = filter.or(cursor.filter.take());
         true
     }

@@ -355,10 +355,21 @@ impl Store {
         private.chain([(None, oldest_open.max(self.floor))]).collect()
     }
 
-    /// Whether a subscriber with this filter may have missed a transaction at or after a position.
-    pub fn may_have_removed(&self, from: u64, selection: &failover::Selection) -> bool {
+    /// Whether a subscriber with this filter may have missed a transaction at or after a position, other than
+    /// those that one of `except` selects.
+    pub fn may_have_removed(
+        &self,
+        from: u64,
+        selection: &failover::Selection,
+        except: &[&failover::Selection],
+    ) -> bool {
         let mut removed = self.log.removed_within((from, self.log.head())).map(LogEntry::header);
-        self.log.is_foreign(from) || removed.any(|header| selection.matches(&header.origin, &header.register))
+        self.log.is_foreign(from)
+            || removed.any(|header| {
+                let selects =
+                    |selection: &&failover::Selection| selection.matches(&header.origin, &header.register);
+                selects(&selection) && !except.iter().any(selects)
+            })
     }
 
     /// The private registers, as a starting peer gets them.

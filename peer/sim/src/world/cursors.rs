@@ -143,7 +143,7 @@ fn schedule_wake(state: &mut State, peer: usize) {
     }
 }
 
-/// Tells a keeper's service what the core knows of the peer's health and of its clock.
+/// Tells a keeper's service what the core knows of the peer's health.
 fn report_health(state: &mut State, peer: usize) {
     let machine = &mut state.machines[peer];
     let now = machine.now(state.now);
@@ -158,11 +158,9 @@ fn report_health(state: &mut State, peer: usize) {
         has_links: sync.has_links(),
         has_store_fault: view.status().store_fault.is_some(),
     };
-    let time_bounds = view.time_bounds(now);
     // Two keepers always lose each other together, so only their other links tell which of them is cut off.
     host.keeps_clients_alone = others.len() == 1 && view.hears_any_peer(now);
     handle(state, peer, Input::Health(health));
-    handle(state, peer, Input::Time(time_bounds));
     let interval = if is_starting { STARTING_HEALTH_INTERVAL } else { HEALTH_INTERVAL };
     schedule(state, peer, interval, CursorEvent::Health);
 }
@@ -203,8 +201,6 @@ fn carry_out(state: &mut State, peer: usize, output: Output) {
                 Notice::TookOverForGap(_) => "takeovers for a gap",
                 Notice::Parked(..) => "parked",
                 Notice::LeaseExpired { .. } => "notices of expired leases",
-                Notice::HoldsBack(_) => "subscriptions that held transactions back",
-                Notice::Passes(_) => "subscriptions that stopped holding back",
                 Notice::SteppedBack => "keepers that stepped back",
                 Notice::ReplicationFailed(_) => "failures of the replication",
             });

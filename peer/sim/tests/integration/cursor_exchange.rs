@@ -74,7 +74,7 @@ impl Pair {
 fn progress(streams: u64, series: Series) -> CursorReplica {
     let mut replica = CursorReplica::default();
     for incarnation in 0..streams {
-        replica.acknowledged.add(Stream { incarnation, origin: IDS[0], series }, &[(1, 1)]);
+        replica.first.acknowledged.add(Stream { incarnation, origin: IDS[0], series }, &[(1, 1)]);
     }
     replica
 }
@@ -169,7 +169,7 @@ fn no_number_is_sent_before_the_last_parked_transaction() {
     let mut parked_sent = 0;
     for (_, update) in &updates {
         parked_sent += update.parked.iter().count();
-        assert!(update.acknowledged.is_empty() || parked_sent == 500, "after {parked_sent}");
+        assert!(update.first.acknowledged.is_empty() || parked_sent == 500, "after {parked_sent}");
     }
     assert!(updates.len() > 3);
     assert_eq!(pair.replicas[0], pair.replicas[1]);
@@ -195,5 +195,5 @@ fn a_newly_shared_register_does_not_make_a_keeper_send_the_other_progress_again(
     pair.talk(2);
     pair.exchanges[0].set_shared(&IDS[1], BTreeSet::from([register]));
     let updates = pair.talk(2).into_iter().flat_map(|message| message.updates);
-    assert_eq!(updates.map(|(_, update)| update.acknowledged.iter().count()).sum::<usize>(), 1);
+    assert_eq!(updates.map(|(_, update)| update.first.acknowledged.iter().count()).sum::<usize>(), 1);
 }

@@ -53,8 +53,6 @@ fn cursors_fail_over_without_skipping_a_transaction() {
         "deliveries of erasures",
         "changes of registers",
         "changes of rights",
-        "subscriptions that stopped holding back",
-        "gaps after another filter",
         "gaps after retention",
         "moves to a linked keeper",
         "stays at a lone keeper",
@@ -107,7 +105,7 @@ fn a_publisher_whose_clock_is_ahead_is_not_taken_for_newly_started() {
 /// In this seed, all keepers lose their disks after a change of the filter. One is restored from a backup,
 /// and sends the cursor to the other keepers.
 #[test]
-fn a_restored_cursor_does_not_owe_what_its_first_filter_excluded() {
+fn a_restored_cursor_gets_what_its_first_filter_excluded() {
     let report = run(84_201_499, 1, None);
     assert!(!report.failed(), "{report}");
 }
@@ -177,6 +175,20 @@ fn a_second_retry_that_outlasts_the_retention_is_a_true_gap() {
 #[test]
 fn a_suspect_that_outlasts_the_retention_is_a_true_gap() {
     let report = run(961_002_552, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
+/// In this seed, the workers get the right to read a register after retention has removed a part of it.
+#[test]
+fn a_register_that_expires_before_it_is_added_is_a_true_gap() {
+    let report = run(719, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
+/// In this seed, a keeper with a new disk repeats its earlier claim with another filter.
+#[test]
+fn a_repeated_claim_ends_with_the_filter_of_its_subscriber() {
+    let report = run(1_313, 1, None);
     assert!(!report.failed(), "{report}");
 }
 

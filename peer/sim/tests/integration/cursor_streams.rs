@@ -1,23 +1,19 @@
-//! Tests which stream of a cursor `CursorService` lets read and acknowledge, and how long a stream holds
-//! transactions back.
+//! Tests which stream of a cursor `CursorService` lets read and acknowledge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_peer_core::clock_trust::{STEADY_AFTER, TimeBounds};
 use sorcha_peer_core::delivery::{CursorState, StoredErasure};
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{
-    CursorReplica, FilterHistory, RegisterLabel, Replicas, ReplicatedCursor, Selection,
+    CursorReplica, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
 };
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Now, PeerId, Time, TxId, WallTime};
 use sorcha_peer_cursors::{
-    ClientKind, CursorError, CursorService, CursorWrite, Filter, Input, Mark, Members, Notice, Output,
-    RegisterRule, RemovedRanges, Reply, Request, RequestId, SUBSCRIPTIONS_MAX, Start, StoreView,
-    Subscription,
+    ClientKind, CursorError, CursorService, CursorWrite, Filter, Input, Mark, Members, Output, RegisterRule,
+    RemovedRanges, Reply, Request, RequestId, SUBSCRIPTIONS_MAX, Start, StoreView, Subscription,
 };
 
 const NOW: Now = Now { time: Time::ZERO, wall: WallTime::CLOCK_SET_MIN };
@@ -26,10 +22,6 @@ const NOW: Now = Now { time: Time::ZERO, wall: WallTime::CLOCK_SET_MIN };
 #[derive(Default)]
 struct Cursors {
     states: BTreeMap<Arc<str>, CursorState>,
-    /// The replica of all cursors.
-    replica: Option<Arc<CursorReplica>>,
-    /// The register of the transactions that retention has removed.
-    removed_register: Option<&'static str>,
 }
 
 impl StoreView for Cursors {
@@ -45,14 +37,15 @@ impl StoreView for Cursors {
     fn cursor_names(&self) -> Result<Vec<String>, StoreFault> {
         Ok(Vec::new())
     }
-    fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault> {
-        Ok(Some(self.states.get(name).cloned().unwrap_or_default()))
+    fn cursor_positions(&self, name: &str) -> Result<Option<TrackPositions>, StoreFault> {
+        let first = self.states.get(name).cloned().unwrap_or_default();
+        Ok(Some(TrackPositions { first, ..TrackPositions::default() }))
     }
     fn cursor_filter(&self, _: &str) -> Option<(Selection, Bytes)> {
         None
     }
     fn replica(&self, _: &str) -> Option<Arc<CursorReplica>> {
-        self.replica.clone()
+        None
     }
     fn replicas(&self) -> Replicas {
         Replicas::new()
@@ -60,11 +53,11 @@ impl StoreView for Cursors {
     fn replicated_cursor(&self, _: &str) -> Option<ReplicatedCursor> {
         None
     }
-    fn is_repeat_for(&self, _: &str, _: u64) -> bool {
+    fn is_repeat_for(&self, _: &str, _: TrackId, _: u64) -> bool {
         false
     }
-    fn may_have_removed(&self, _: u64, selection: &Selection) -> bool {
-        self.removed_register.is_some_and(|register| selection.matches(&PeerId::of_uri("origin"), register))
+    fn may_have_removed(&self, _: u64, _: &Selection, _: &[&Selection]) -> bool {
+        false
     }
     fn removed_ranges(&self) -> Arc<RemovedRanges> {
         Arc::default()
@@ -126,15 +119,8 @@ impl Peer {
                 Output::Reply(_, result) => return result,
                 Output::EndStream(id, error) => self.ended.push((id, error)),
                 Output::Write(operation, name, write) => {
-                    match write {
-                        CursorWrite::Acknowledge(state) => {
-                            self.store.states.insert(name, state);
-                        }
-                        CursorWrite::Change(change) => {
-                            Arc::make_mut(self.store.replica.get_or_insert_default()).merge(&change.update);
-                            self.store.states.insert(name, change.positions);
-                        }
-                        CursorWrite::Open { .. } | CursorWrite::Delete => {}
+                    if let CursorWrite::Acknowledge(state) = write {
+                        self.store.states.insert(name, state);
                     }
                     self.handle(Input::Written(operation, Ok(true)));
                 }
@@ -233,61 +219,4 @@ fn the_oldest_ended_readers_are_evicted_at_the_limit() {
     let is_known = |name: &String| peer.reader(name).1 > 0;
     assert!(!names[..excess].iter().any(is_known) && names[excess..].iter().all(is_known));
     assert_eq!(peer.reader("open"), (true, open));
-}
-
-#[test]
-fn only_a_trusted_time_ends_the_holding_back() {
-    let adopted = WallTime::from_unix_ms(NOW.wall.as_unix_ms() - 25 * 3_600_000);
-    let mut replica = CursorReplica::default();
-    replica.history.adopt(&Selection::default(), 1, adopted);
-    for (earliest, steady_for, passes) in
-        [(NOW.wall, Duration::ZERO, false), (adopted, STEADY_AFTER, false), (NOW.wall, STEADY_AFTER, true)]
-    {
-        let mut peer = Peer::start(1);
-        peer.store.replica = Some(Arc::new(replica.clone()));
-        let (_, generation) = peer.open("a");
-        peer.handle(Input::Time(TimeBounds::new(earliest, NOW.wall, steady_for)));
-        peer.handle(Input::Streamed { cursor: "a".into(), generation, mark: Mark::Held((1, 1)) });
-        let mut outputs = std::iter::from_fn(|| peer.service.poll_output());
-        assert_eq!(outputs.any(|output| matches!(output, Output::Notice(Notice::Passes(_)))), passes);
-    }
-}
-
-/// Opens a stream that selects nothing, on a cursor whose earlier filter has selected `orders` and so many
-/// private registers that this peer was not told of. The stream acknowledges a gap for a removed transaction
-/// of `register`. Returns the history that the store has afterwards.
-fn acknowledge_gap_in(register: &'static str, private_count: u32) -> FilterHistory {
-    let mut replica = CursorReplica::default();
-    replica.history.adopt(&select_orders(), 1, NOW.wall);
-    for filter in replica.history.uses.values_mut() {
-        filter.private_count = private_count;
-    }
-    let mut peer = Peer::start(1);
-    peer.store.replica = Some(Arc::new(replica));
-    peer.store.removed_register = Some(register);
-    let (_, generation) = peer.open("a");
-    peer.handle(Input::Streamed { cursor: "a".into(), generation, mark: Mark::Gap((1, 1)) });
-    while let Some(output) = peer.service.poll_output() {
-        assert!(matches!(output, Output::Notice(Notice::Passes(_))), "unexpected {output:?}");
-    }
-    assert_eq!(peer.acknowledge("a", generation, 1), Ok(1));
-    peer.store.replica.expect("the cursor has a replica").history.clone()
-}
-
-fn select_orders() -> Selection {
-    Selection { labels: [(RegisterLabel::Name("orders".into()), None)].into(), ..Selection::default() }
-}
-
-#[test]
-fn a_gap_of_retention_does_not_hide_what_was_held_back() {
-    assert!(acknowledge_gap_in("orders", 0).has_missed(&select_orders()));
-    assert!(!acknowledge_gap_in("news", 0).has_missed(&select_orders()));
-}
-
-#[test]
-fn a_gap_of_retention_does_not_hide_a_private_register_that_a_non_member_has_left_out_of_the_filter() {
-    for (private_count, has_passed) in [(0, false), (1, true)] {
-        let history = acknowledge_gap_in("shop.test/pay", private_count);
-        assert_eq!(history.current().expect("the stream has a filter").passed > 0, has_passed);
-    }
 }

@@ -168,7 +168,7 @@ impl<'a> Copier<'a> {
         summary.starts.retain(|head, last| *last < *head && kept.range_cardinality(*last + 1..=*head) == 0);
         self.write(Change::Restore(Box::new(summary)))?;
         self.send(state.cursors.into_iter().map(|cursor| WriteOperation::Acknowledge {
-            state: read_state(&cursor),
+            state: read_state(cursor.position, &cursor.ahead),
             name: cursor.name,
             filter: cursor.filter,
         }))?;

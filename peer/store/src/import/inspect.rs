@@ -120,8 +120,9 @@ impl Inventory {
                     }
                 }
                 WriteOperation::Acknowledge { name, state: acknowledged, .. } => {
-                    let cursor = Cursor { state: acknowledged.clone(), filter: None };
-                    state.apply(&Change::SaveCursor(cursor.to_progress_record(name)));
+                    let mut cursor = Cursor::default();
+                    cursor.positions.first.merge(acknowledged);
+                    state.apply(&Change::SaveCursor(cursor.to_record(name, None)));
                 }
                 WriteOperation::DeleteCursor(name) => state.apply(&Change::DeleteCursor(name.clone())),
                 WriteOperation::SaveRecord(record) => peers.extend([record.peer]),

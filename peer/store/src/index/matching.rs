@@ -45,6 +45,14 @@ pub(crate) struct Matcher<'a> {
     named: Vec<RegisterKey>,
 }
 
+/// The transactions that a cursor has not acknowledged under its filter.
+pub(crate) struct UnreadCounts {
+    /// Those that the subscriber will get.
+    pub(crate) waiting: u64,
+    /// Those that the cursor has acknowledged under an earlier filter.
+    pub(crate) passed_earlier: u64,
+}
+
 /// The labels of one table that match.
 struct MatchingLabels {
     /// By the index of a label.
@@ -155,11 +163,30 @@ impl<'a> Matcher<'a> {
         Ok(matching)
     }
 
-    /// The number of matching transactions that a cursor has not acknowledged.
-    pub(crate) fn count_unacknowledged(&self, view: &View, cursor: &CursorState) -> Result<u64, StoreError> {
+    /// The matching ones among these positions of a part.
+    fn select(&self, part: &Part, among: &RoaringTreemap) -> Result<RoaringTreemap, StoreError> {
+        let (Some(first), Some(last)) = (among.min(), among.max()) else { return Ok(RoaringTreemap::new()) };
+        let found = self.find_in(part, (first, last), usize::MAX, Direction::Ascending)?;
+        Ok(found.into_iter().filter(|position| among.contains(*position)).collect())
+    }
+
+    /// Counts the matching transactions that a cursor has not acknowledged. `earlier` has the cursor's other
+    /// filters, each with the positions that it has passed.
+    pub(crate) fn count_unacknowledged(
+        &self,
+        view: &View,
+        cursor: &CursorState,
+        earlier: &[(Matcher<'_>, &CursorState)],
+    ) -> Result<UnreadCounts, StoreError> {
         let mut count = 0;
+        let mut passed_earlier = 0;
         for part in view.parts().iter().filter(|part| part.last > cursor.position) {
-            let unread = unacknowledged(&part.held, cursor);
+            let mut unread = unacknowledged(&part.held, cursor);
+            for (matcher, state) in earlier {
+                let passed = matcher.select(part, &(&unread - unacknowledged(&unread, state)))?;
+                passed_earlier += passed.len();
+                unread -= passed;
+            }
             let (Some(first), Some(last)) = (unread.min(), unread.max()) else { continue };
             if let Some(matching) = self.match_entries(part, (first, last)) {
                 count += matching.filter(|position| unread.contains(*position)).count() as u64;
@@ -178,7 +205,7 @@ impl<'a> Matcher<'a> {
                 })?;
             }
         }
-        Ok(count)
+        Ok(UnreadCounts { waiting: count, passed_earlier })
     }
 
     /// The first `limit` matching positions in `from..=to`, in the given direction.

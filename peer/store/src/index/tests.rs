@@ -153,7 +153,7 @@ fn a_filter_finds_and_counts_the_held_transactions_that_match_it() {
                     inside.reverse();
                 }
                 let cursor = CursorState { position: 0, ahead: [(from, to)].into() };
-                let count = matcher.count_unacknowledged(&view, &cursor).expect("readable");
+                let count = matcher.count_unacknowledged(&view, &cursor, &[]).expect("readable").waiting;
                 assert_eq!(count, outside.len() as u64, "{from} to {to} of {filter:?}");
             }
         }

@@ -193,6 +193,21 @@ pub(crate) struct CursorRecord {
     /// The cursor's new filter, or `None` if the filter is unchanged.
     #[prost(message, optional, tag = "4")]
     pub(crate) filter: Option<CursorFilter>,
+    /// The tracks other than the first, to which `position` and `ahead` belong. A *track* is the progress
+    /// under one filter. Peers before 0.5.0 ignore these.
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) tracks: Vec<TrackRecord>,
+}
+
+/// Positions that a cursor has acknowledged in one track, as in a [`CursorRecord`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct TrackRecord {
+    #[prost(uint64, tag = "1")]
+    pub(crate) id: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) position: u64,
+    #[prost(uint64, repeated, tag = "3")]
+    pub(crate) ahead: Vec<u64>,
 }
 
 /// An update of a cursor's *replica*: the state that peers exchange for failover, apart from the cursor's
@@ -202,9 +217,12 @@ pub(crate) struct ReplicaRecord {
     /// An encoded `CursorUpdate`.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) update: Vec<u8>,
-    /// The replica now has the sequence numbers of all transactions up to this position.
+    /// The replica's first track now has the sequence numbers of all transactions up to this position.
     #[prost(uint64, tag = "2")]
     pub(crate) exported_to: u64,
+    /// The same for other tracks, by their ids.
+    #[prost(btree_map = "uint64, uint64", tag = "3")]
+    pub(crate) tracks_exported_to: BTreeMap<u64, u64>,
 }
 
 /// An order to erase transaction bodies. It is followed in the log by new records of the affected

@@ -14,14 +14,18 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
+use parking_lot::MutexGuard;
+use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::event::{RangeQuery, RangeView};
+use sorcha_peer_core::failover::EarlierTrack;
 use sorcha_peer_core::register::{RegisterId, Selection, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, WallTime};
 
+use crate::contents::Contents;
 use crate::error::StoreError;
 use crate::filter::CursorFilter;
 use crate::index::entry::RegisterKey;
-use crate::index::matching::Matcher;
+use crate::index::matching::{Matcher, UnreadCounts};
 use crate::index::open_totals::{OpenRegisterList, OpenTotals, OpenTotalsCache};
 use crate::index::ranges::{Selected, inspect};
 use crate::index::table_format::Times;
@@ -115,28 +119,53 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     let contents = shared.contents.lock();
     let state = &contents.state;
     let positions = &contents.state.positions;
-    let Some(cursor) = state.cursors.get(name).cloned() else { return Ok(None) };
+    let Some(cursor) = state.cursors.current_state(name) else { return Ok(None) };
+    let filter = state.cursors.get(name).and_then(|cursor| cursor.filter.clone()).unwrap_or_default();
+    let earlier = state.cursors.earlier_tracks(name);
     // Whether the cursor has left positions before the oldest stored transaction unacknowledged.
-    let has_lost = positions.count_unacknowledged(&cursor.state, positions.before_oldest()) > 0;
+    let has_lost = positions.count_unacknowledged(&cursor, positions.before_oldest()) > 0;
     // `ahead` counts the transactions that were acknowledged out of order, and `parked` those that the
     // subscriber has failed to process. `server` is the peer that last claimed the right to serve the cursor.
-    let ahead =
-        cursor.state.ahead.iter().map(|(from, to)| positions.held.range_cardinality(*from..=*to)).sum();
+    let ahead: u64 =
+        cursor.ahead.iter().map(|(from, to)| positions.held.range_cardinality(*from..=*to)).sum();
     let replica = state.cursors.replica(name);
     let parked = replica.map_or(0, |replica| replica.parked.present().count() as u32);
     let server = replica.and_then(|replica| replica.claim).map(|claim| claim.server);
-    let (behind, has_gap) =
-        if let Some(filter) = cursor.filter.as_ref().filter(|filter| !filter.matches_all()) {
-            let has_gap = has_lost && state.may_have_removed(cursor.state.position + 1, filter);
-            let view = contents.view.clone();
-            let matcher = Matcher::exact(filter, |name| state.registers.id_of(name));
-            drop(contents);
-            (matcher.count_unacknowledged(&view, &cursor.state)?, has_gap)
-        } else {
-            let unread = cursor.state.lacks((cursor.state.position.saturating_add(1), positions.head));
-            (unread.into_iter().map(|(from, to)| positions.held.range_cardinality(from..=to)).sum(), has_lost)
-        };
-    Ok(Some(CursorLag { name: name.to_owned(), state: cursor.state, behind, has_gap, ahead, parked, server }))
+    let is_passed = |origin: &PeerId, register: &str, last: u64| {
+        earlier.iter().any(|track| track.state.position >= last && track.selection.matches(origin, register))
+    };
+    let is_unfiltered = filter.matches_all() && earlier.is_empty();
+    let has_gap =
+        has_lost && (is_unfiltered || state.may_have_removed_except(cursor.position + 1, &filter, is_passed));
+    let unread = cursor.lacks((cursor.position.saturating_add(1), positions.head));
+    let is_passed_earlier = |&run| earlier.iter().any(|track: &EarlierTrack| track.state.lacks(run) != [run]);
+    let counts = if filter.matches_all() && !unread.iter().any(is_passed_earlier) {
+        let waiting = unread.into_iter().map(|(from, to)| positions.held.range_cardinality(from..=to)).sum();
+        UnreadCounts { waiting, passed_earlier: 0 }
+    } else {
+        count_unread(contents, &filter, &cursor, &earlier)?
+    };
+    let ahead = ahead + counts.passed_earlier;
+    let behind = counts.waiting;
+    Ok(Some(CursorLag { name: name.to_owned(), state: cursor, behind, has_gap, ahead, parked, server }))
+}
+
+/// Releases the lock, and counts in the index.
+fn count_unread(
+    contents: MutexGuard<'_, Contents>,
+    filter: &CursorFilter,
+    cursor: &CursorState,
+    earlier: &[EarlierTrack],
+) -> Result<UnreadCounts, StoreError> {
+    let view = contents.view.clone();
+    let private_id = |register: &str| contents.state.registers.id_of(register);
+    let matcher = Matcher::exact(filter, private_id);
+    let filters: Vec<CursorFilter> =
+        earlier.iter().map(|track| CursorFilter::from(&track.selection)).collect();
+    let matchers = filters.iter().map(|filter| Matcher::wide(filter, private_id));
+    let earlier: Vec<_> = matchers.zip(earlier.iter().map(|track| &track.state)).collect();
+    drop(contents);
+    matcher.count_unacknowledged(&view, cursor, &earlier)
 }
 
 /// Counts the transactions that match a filter and that a cursor has not acknowledged.
@@ -146,13 +175,9 @@ pub(crate) fn count_unacknowledged(
     filter: &CursorFilter,
 ) -> Result<u64, StoreError> {
     let contents = shared.contents.lock();
-    let Some(acknowledged) = contents.state.cursors.get(name).map(|cursor| cursor.state.clone()) else {
-        return Ok(0);
-    };
-    let view = contents.view.clone();
-    let matcher = Matcher::exact(filter, |register| contents.state.registers.id_of(register));
-    drop(contents);
-    matcher.count_unacknowledged(&view, &acknowledged)
+    let Some(cursor) = contents.state.cursors.current_state(name) else { return Ok(0) };
+    let earlier = contents.state.cursors.earlier_tracks(name);
+    Ok(count_unread(contents, filter, &cursor, &earlier)?.waiting)
 }
 
 /// Whether the store has a transaction of this open register, or remembers having removed one.

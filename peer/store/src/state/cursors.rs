@@ -1,21 +1,22 @@
 //! Named cursors: what a subscriber has acknowledged, and which transactions it wants.
 //!
 //! A cursor is a position up to which everything is acknowledged, and *runs* (inclusive ranges) of further
-//! positions that were acknowledged out of order. Its *replica* has what does not depend on positions: the
-//! *parked* transactions, which the subscriber kept failing to process, and, if other peers keep the cursor
-//! too, its progress in sequence numbers.
+//! positions that were acknowledged out of order. It has such a *track* for each filter with which it was
+//! read. Its *replica* has what does not depend on positions: those filters, the *parked* transactions, which
+//! the subscriber kept failing to process, and, if other peers keep the cursor too, its progress in sequence
+//! numbers.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sorcha_peer_core::delivery::CursorState;
-use sorcha_peer_core::failover::{CursorReplica, Replicas};
+use sorcha_peer_core::failover::{CursorReplica, EarlierTrack, Replicas, TrackId, TrackPositions};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::TxId;
 
 use crate::filter::CursorFilter;
-use crate::log::change::{Change, CursorRecord, ReplicaRecord};
+use crate::log::change::{Change, CursorRecord, ReplicaRecord, TrackRecord};
 
 /// Most cursors in a store; a further one is refused (guess: an application has a handful).
 pub const CURSORS_MAX: usize = 8192;
@@ -28,43 +29,76 @@ const SKIPPED_RUNS_MAX: usize = 2048;
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Cursor {
-    pub(crate) state: CursorState,
+    pub(crate) positions: TrackPositions,
     /// The filter of the cursor's last subscriber. Cursors of release 780105f have none.
     pub(crate) filter: Option<CursorFilter>,
 }
 
 impl Cursor {
-    /// The record that saves this cursor with its filter.
-    pub(crate) fn to_record(&self, name: &str) -> CursorRecord {
-        CursorRecord { filter: self.filter.clone(), ..self.to_progress_record(name) }
-    }
-
-    /// The record that saves only the acknowledged positions. A filter may be long and seldom changes.
-    pub(crate) fn to_progress_record(&self, name: &str) -> CursorRecord {
+    /// The record that turns `before` into this cursor. It leaves out the filter and the further tracks if
+    /// they have not changed, because they may be long.
+    pub(crate) fn to_record(&self, name: &str, before: Option<&Self>) -> CursorRecord {
+        let list_bounds =
+            |state: &CursorState| state.ahead.iter().flat_map(|(from, to)| [*from, *to]).collect();
+        let changed = self.positions.further.iter().filter(|(track, state)| {
+            before.is_none_or(|before| before.positions.further.get(track) != Some(state))
+        });
+        let to_track = |(track, state): (&TrackId, &CursorState)| TrackRecord {
+            id: track.0,
+            position: state.position,
+            ahead: list_bounds(state),
+        };
+        let has_new_filter = before.is_none_or(|before| before.filter != self.filter);
         CursorRecord {
             name: name.to_owned(),
-            position: self.state.position,
-            ahead: self.state.ahead.iter().flat_map(|(from, to)| [*from, *to]).collect(),
-            filter: None,
+            position: self.positions.first.position,
+            ahead: list_bounds(&self.positions.first),
+            filter: has_new_filter.then(|| self.filter.clone()).flatten(),
+            tracks: changed.map(to_track).collect(),
         }
     }
 }
 
-/// The acknowledged positions in a record.
-pub(crate) fn read_state(record: &CursorRecord) -> CursorState {
-    let ahead = record.ahead.as_chunks().0.iter().map(|[from, to]| (*from, *to));
-    let mut state = CursorState::at(record.position);
+/// The acknowledged positions of one track in a record.
+pub(crate) fn read_state(position: u64, bounds: &[u64]) -> CursorState {
+    let ahead = bounds.as_chunks().0.iter().map(|[from, to]| (*from, *to));
+    let mut state = CursorState::at(position);
     ahead.filter(|(from, to)| from <= to).for_each(|run| state.add(run));
     state
+}
+
+/// The record of a replica's update, and of how far its tracks are exported.
+pub(crate) fn to_replica_record(
+    name: &str,
+    update: &CursorReplica,
+    mut exported_to: BTreeMap<TrackId, u64>,
+) -> ReplicaRecord {
+    ReplicaRecord {
+        update: sorcha_peer_wire::encode_replica(name, update),
+        exported_to: exported_to.remove(&TrackId::FIRST).unwrap_or(0),
+        tracks_exported_to: exported_to.into_iter().map(|(track, position)| (track.0, position)).collect(),
+    }
+}
+
+/// The name under which the losses list a track. No cursor has a space in its name.
+pub(super) fn name_track(cursor: &str, track: TrackId) -> String {
+    if track == TrackId::FIRST { cursor.to_owned() } else { format!("{cursor} {}", track.0) }
+}
+
+/// Reads what [`name_track`] has written.
+pub(super) fn parse_track_name(name: &str) -> (&str, TrackId) {
+    let parsed =
+        name.split_once(' ').and_then(|(cursor, track)| Some((cursor, TrackId(track.parse().ok()?))));
+    parsed.unwrap_or((name, TrackId::FIRST))
 }
 
 #[derive(Default)]
 pub(crate) struct Cursors {
     by_name: BTreeMap<String, Cursor>,
     replicas: Replicas,
-    /// For each cursor, the position up to which its replica has the sequence numbers of the acknowledged
+    /// For each track, the position up to which the replica has the sequence numbers of the acknowledged
     /// transactions. See [`ReplicaRecord::exported_to`].
-    exported_to: BTreeMap<String, u64>,
+    exported_to: BTreeMap<String, BTreeMap<TrackId, u64>>,
 }
 
 impl Cursors {
@@ -89,14 +123,29 @@ impl Cursors {
         &self.replicas
     }
 
-    pub(crate) fn exported_to(&self, name: &str) -> u64 {
-        self.exported_to.get(name).copied().unwrap_or(0)
+    pub(crate) fn exported_to(&self, name: &str) -> BTreeMap<TrackId, u64> {
+        self.exported_to.get(name).cloned().unwrap_or_default()
+    }
+
+    /// The acknowledged positions under the filter of a cursor's last subscriber.
+    pub(crate) fn current_state(&self, name: &str) -> Option<CursorState> {
+        let track = self.replica(name).map_or(TrackId::FIRST, |replica| replica.history.current_track());
+        Some(self.get(name)?.positions.get(track))
+    }
+
+    /// The acknowledged positions under the other filters of a cursor.
+    pub(crate) fn earlier_tracks(&self, name: &str) -> Vec<EarlierTrack> {
+        let found = self.get(name).zip(self.replica(name));
+        found.map_or_default(|(cursor, replica)| replica.history.earlier_tracks(&cursor.positions))
     }
 
     /// Adds the acknowledged positions of a record to its cursor, and creates the cursor if needed.
     pub(super) fn save(&mut self, record: &CursorRecord) {
         let cursor = self.by_name.entry(record.name.clone()).or_default();
-        cursor.state.merge(&read_state(record));
+        cursor.positions.first.merge(&read_state(record.position, &record.ahead));
+        for track in &record.tracks {
+            cursor.positions.get_mut(TrackId(track.id)).merge(&read_state(track.position, &track.ahead));
+        }
         if record.filter.is_some() {
             cursor.filter.clone_from(&record.filter);
         }
@@ -104,28 +153,43 @@ impl Cursors {
 
     /// Acknowledges the new position of a lost transaction that has returned. The cursor had acknowledged the
     /// transaction at its old position, and should not deliver it again.
-    pub(super) fn skip(&mut self, name: &str, position: u64) {
-        if let Some(cursor) =
-            self.by_name.get_mut(name).filter(|cursor| cursor.state.ahead.len() < SKIPPED_RUNS_MAX)
-        {
-            cursor.state.add((position, position));
+    pub(super) fn skip(&mut self, track_name: &str, position: u64) {
+        let (name, track) = parse_track_name(track_name);
+        let state = self.by_name.get_mut(name).map(|cursor| cursor.positions.get_mut(track));
+        if let Some(state) = state.filter(|state| state.ahead.len() < SKIPPED_RUNS_MAX) {
+            state.add((position, position));
         }
     }
 
     /// Merges an update into a cursor's replica. The identity tells cursors of the same name apart: an update
     /// with a smaller identity is ignored, and one with a greater identity replaces the cursor.
-    pub(super) fn merge_replica(&mut self, name: String, update: &CursorReplica, exported_to: u64) {
-        match self.replica(&name).map(|present| present.identity.cmp(&update.identity)) {
+    pub(super) fn merge_replica(&mut self, name: &str, update: &CursorReplica, record: &ReplicaRecord) {
+        match self.replica(name).map(|present| present.identity.cmp(&update.identity)) {
             Some(Ordering::Greater) => return,
-            Some(Ordering::Less) => self.delete(&name),
+            Some(Ordering::Less) => self.delete(name),
             Some(Ordering::Equal) | None => {}
         }
-        self.exported_to.insert(name.clone(), self.exported_to(&name).max(exported_to));
-        let replica =
-            self.replicas.entry(name).or_insert_with(|| Arc::new(CursorReplica::empty(update.identity)));
+        let exported_to = self.exported_to.entry(name.to_owned()).or_default();
+        let further = record.tracks_exported_to.iter().map(|(id, position)| (TrackId(*id), *position));
+        for (track, position) in further.chain([(TrackId::FIRST, record.exported_to)]) {
+            let known = exported_to.entry(track).or_default();
+            *known = position.max(*known);
+        }
+        let replica = self
+            .replicas
+            .entry(name.to_owned())
+            .or_insert_with(|| Arc::new(CursorReplica::empty(update.identity)));
         // Always allocate a new `Arc`, because readers detect a change by comparing pointers.
         let mut merged = CursorReplica::clone(replica);
         merged.merge(update);
+        if merged.history != replica.history {
+            // The history may have forgotten its oldest filter.
+            let is_known = |track: &TrackId| merged.history.tracks().any(|known| known == *track);
+            exported_to.retain(|track, _| is_known(track));
+            if let Some(cursor) = self.by_name.get_mut(name) {
+                cursor.positions.further.retain(|track, _| is_known(track));
+            }
+        }
         *replica = Arc::new(merged);
         if self.replicas.len() > REPLICAS_MAX
             && let Some((name, _)) = self.replicas.iter().find(|(_, replica)| replica.identity.is_deleted())
@@ -163,11 +227,11 @@ impl Cursors {
 
     /// The changes that rebuild these cursors from an empty state, for a snapshot.
     pub(super) fn to_changes(&self) -> impl Iterator<Item = Change> {
-        let replicas = self.replicas.iter().map(|(name, replica)| ReplicaRecord {
-            update: sorcha_peer_wire::encode_replica(name, replica),
-            exported_to: self.exported_to(name),
-        });
-        let cursors = self.by_name.iter().map(|(name, cursor)| cursor.to_record(name));
+        let replicas = self
+            .replicas
+            .iter()
+            .map(|(name, replica)| to_replica_record(name, replica, self.exported_to(name)));
+        let cursors = self.by_name.iter().map(|(name, cursor)| cursor.to_record(name, None));
         replicas.map(Change::MergeReplica).chain(cursors.map(Change::SaveCursor))
     }
 }

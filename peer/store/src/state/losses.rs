@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use roaring::RoaringTreemap;
 use sorcha_peer_core::types::TxId;
 
-use super::cursors::Cursors;
+use super::cursors::{Cursors, name_track, parse_track_name};
 use crate::log::change::{LossRecord, LostId};
 
 /// Most missing transactions whose ids are remembered: those of two full segments, which take 6 MB in a
@@ -31,9 +31,10 @@ pub(crate) struct Losses {
     /// The position of each missing transaction whose id is known. Entries of settled losses may linger, and
     /// count only while their position is in `missing`.
     positions: BTreeMap<TxId, u64>,
-    /// For each cursor, the missing positions that it had acknowledged before the loss. If such a transaction
-    /// returns to a new position, the cursor skips it, so that its subscriber does not get it twice. A later
-    /// acknowledgement does not count, because it acknowledges only the gap and not the transaction.
+    /// For each track of a cursor, the missing positions that it had acknowledged before the loss. If such a
+    /// transaction returns to a new position, the cursor skips it, so that its subscriber does not get it
+    /// twice. A later acknowledgement does not count, because it acknowledges only the gap and not the
+    /// transaction.
     acknowledged: BTreeMap<String, RoaringTreemap>,
 }
 
@@ -43,19 +44,21 @@ impl Losses {
     pub(super) fn note_acknowledged(&mut self, lost: &RoaringTreemap, cursors: &Cursors) {
         let (Some(first), Some(last)) = (lost.min(), lost.max()) else { return };
         for (name, cursor) in cursors.iter() {
-            let mut acknowledged = lost.clone();
-            for (from, to) in cursor.state.lacks((first, last)) {
-                acknowledged.remove_range(from..=to);
-            }
-            if !acknowledged.is_empty() {
-                *self.acknowledged.entry(name.clone()).or_default() |= acknowledged;
+            for track in cursor.positions.tracks() {
+                let mut acknowledged = lost.clone();
+                for (from, to) in cursor.positions.get(track).lacks((first, last)) {
+                    acknowledged.remove_range(from..=to);
+                }
+                if !acknowledged.is_empty() {
+                    *self.acknowledged.entry(name_track(name, track)).or_default() |= acknowledged;
+                }
             }
         }
     }
 
     /// Forgets what a cursor had acknowledged, because a new cursor takes its name.
     pub(super) fn forget_cursor(&mut self, name: &str) {
-        self.acknowledged.remove(name);
+        self.acknowledged.retain(|track, _| parse_track_name(track).0 != name);
     }
 
     /// Remembers the ids of missing transactions with their positions, up to `LOST_IDS_MAX` in all.
@@ -69,8 +72,8 @@ impl Losses {
         self.positions.get(id).copied().filter(|position| self.missing.contains(*position))
     }
 
-    /// Notes that the transaction of a position has returned. Returns the cursors that had acknowledged it.
-    /// If the transaction has a new position, the caller makes these cursors skip that position.
+    /// Notes that the transaction of a position has returned. Returns the tracks that had acknowledged it.
+    /// If the transaction has a new position, the caller makes these tracks skip that position.
     pub(super) fn settle(&mut self, position: u64) -> Vec<String> {
         if !self.missing.remove(position) {
             return Vec::new();

@@ -77,8 +77,8 @@ impl State {
         if let Some(earlier) = placement.moved_from {
             self.positions.vacate(earlier);
             enters_outbox |= self.outbox.remove(earlier);
-            for cursor in self.losses.settle(earlier) {
-                self.cursors.skip(&cursor, position);
+            for track in self.losses.settle(earlier) {
+                self.cursors.skip(&track, position);
             }
         }
         self.losses.settle(position);
@@ -167,7 +167,7 @@ impl State {
 
     fn merge_replica(&mut self, record: &ReplicaRecord) {
         let Ok((name, update)) = sorcha_peer_wire::decode_replica(&record.update) else { return };
-        self.cursors.merge_replica(name, &update, record.exported_to);
+        self.cursors.merge_replica(&name, &update, record);
         if update.parked.with_private_reason().next().is_some() {
             self.reasons.note_reason();
         }
@@ -255,9 +255,20 @@ impl State {
     /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because
     /// retention has removed it, the disk has lost it, or another store has assigned that position.
     pub(crate) fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> bool {
+        self.may_have_removed_except(from, filter, |_, _, _| false)
+    }
+
+    /// The same without the transactions for which `is_passed` is true. It gets an origin, a register, and
+    /// the last position that retention has removed of these.
+    pub(crate) fn may_have_removed_except(
+        &self,
+        from: u64,
+        filter: &CursorFilter,
+        is_passed: impl Fn(&PeerId, &str, u64) -> bool,
+    ) -> bool {
         self.positions.is_foreign(from)
             || self.positions.lost.max() >= Some(from)
-            || self.removed.has_match(from, filter, |name| self.registers.id_of(name).is_some())
+            || self.removed.has_match(from, filter, |name| self.registers.id_of(name).is_some(), is_passed)
     }
 
     /// Idempotency keys that were accepted before the returned time have expired. A key that was accepted

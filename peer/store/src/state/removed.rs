@@ -198,6 +198,7 @@ impl Removed {
         from: u64,
         filter: &CursorFilter,
         is_private_name: impl Fn(&str) -> bool,
+        is_passed: impl Fn(&PeerId, &str, u64) -> bool,
     ) -> bool {
         let matches = |LabelKey { origin, register, is_private }: &LabelKey| {
             let is_named = || filter.registers.contains(register) && *is_private == is_private_name(register);
@@ -205,7 +206,9 @@ impl Removed {
                 && (filter.matches_all_registers() || is_named() || matches_any(&filter.patterns, register))
         };
         self.last_unknown >= from.max(1)
-            || self.last_positions.iter().any(|(key, last)| last.position >= from && matches(key))
+            || self.last_positions.iter().any(|(key, last)| {
+                last.position >= from && matches(key) && !is_passed(&key.origin, &key.register, last.position)
+            })
     }
 }
 
@@ -222,8 +225,12 @@ mod tests {
         }
         assert!(removed.last_positions.len() <= LABELS_MAX / 2 + 1);
         let may_miss = |from: u64, register: String| {
-            removed
-                .has_match(from, &CursorFilter { registers: vec![register], ..Default::default() }, |_| false)
+            removed.has_match(
+                from,
+                &CursorFilter { registers: vec![register], ..Default::default() },
+                |_| false,
+                |_, _, _| false,
+            )
         };
         assert!([1, 2, last / 2, last].into_iter().all(|position| may_miss(position, position.to_string())));
         assert!(!may_miss(last * 3 / 4, "another".to_owned()), "later ones are still told apart");

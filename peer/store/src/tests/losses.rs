@@ -1,6 +1,8 @@
 //! What the disk has lost counts as missing until it returns or the loss is accepted, and no cursor gets
 //! twice what it had acknowledged.
 
+use sorcha_peer_core::failover::TrackId;
+
 use super::faulty_disk::{PAGE_BYTES, read_position, settings, temporary_directory};
 use super::*;
 use crate::{LogItem, repair};
@@ -111,7 +113,9 @@ fn a_cursor_that_has_acknowledged_only_the_gap_gets_the_transactions_later() {
     }
     fetch_orders(&store);
     assert_eq!(["done", "new", "recreated"].map(|cursor| count_behind(&store, cursor)), [0, lost, lost]);
-    assert!(store.is_repeat_for("done", 41) && !store.is_repeat_for("new", 41));
+    assert!(
+        store.is_repeat_for("done", TrackId::FIRST, 41) && !store.is_repeat_for("new", TrackId::FIRST, 41)
+    );
     store.close();
 }
 

@@ -71,8 +71,10 @@ fn a_reason_that_an_earlier_version_has_kept_takes_back_the_confirmation_until_i
     wait(|reply| erase(&store, id_of(REGISTER), id, reply));
     let entries = vec![(PeerId::of_uri(OWN), Confirmation { version: 1, count: 1, sum: 7 })];
     store.save_confirmations(&Confirmations { register: id_of(REGISTER), entries });
-    let record =
-        ReplicaRecord { update: sorcha_peer_wire::encode_replica("crm", &parked(id, QUOTE)), exported_to: 0 };
+    let record = ReplicaRecord {
+        update: sorcha_peer_wire::encode_replica("crm", &parked(id, QUOTE)),
+        ..ReplicaRecord::default()
+    };
     store
         .shared
         .write(WriteOperation::Append(vec![Record::Change(Change::MergeReplica(record))]))

@@ -2,7 +2,9 @@
 //! identity replaces one.
 
 use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::{CursorIdentity, CursorReplica, ParkedEntry, ParkedState, Stream};
+use sorcha_peer_core::failover::{
+    CursorIdentity, CursorReplica, ParkedEntry, ParkedState, RegisterLabel, Selection, Stream, TrackId,
+};
 
 use super::*;
 use crate::CursorChange;
@@ -14,13 +16,13 @@ fn progress(identity: CursorIdentity, number: u64) -> CursorChange {
     let own = PeerId::of_uri(OWN);
     let mut update = CursorReplica::empty(identity).claimed_by(own, None);
     let stream = Stream { incarnation: 1, origin: own, series: Series::AllOpen };
-    update.acknowledged.add(stream, &[(number, number)]);
+    update.first.acknowledged.add(stream, &[(number, number)]);
     let state = ParkedState::Parked;
     let reason = "no such article".to_owned();
     let entry = ParkedEntry { changed: clock(), state, attempts: 5, reason, private: None };
     update.parked.extend((number == 3).then(|| (small(number).0.id(), entry)));
     let positions = CursorState::at(number);
-    CursorChange { update, start: 0, positions, exported_to: number }
+    CursorChange { positions, exported_to: number, ..update.into() }
 }
 
 fn store_with_progress(directory: &Path, open: Opener, count: u64) -> (Store, CursorReplica) {
@@ -49,7 +51,10 @@ fn a_replica_is_whole_after_a_restart_also_once_its_segments_are_gone() {
             close_and_check(&store, directory.path());
             store = open(directory.path()).0;
             let cursor = store.replicated_cursor(NAME).expect("it is there");
-            assert_eq!((&*cursor.replica, cursor.state.position, cursor.exported_to), (&expected, 100, 100));
+            assert_eq!(
+                (&*cursor.replica, cursor.positions.first.position, cursor.exported_to[&TrackId::FIRST]),
+                (&expected, 100, 100)
+            );
         }
         store.close();
     }
@@ -70,8 +75,31 @@ fn a_late_change_does_not_bring_a_deleted_cursor_back_and_a_new_one_inherits_not
     let change = progress(CursorIdentity::created(Some(deleted), 0), 1);
     assert_eq!(block_on(store.change_cursor(NAME, change.clone())), Ok(true));
     let cursor = store.replicated_cursor(NAME).expect("it is there");
-    assert_eq!((&*cursor.replica, cursor.state.position, cursor.exported_to), (&change.update, 1, 1));
+    assert_eq!(
+        (&*cursor.replica, cursor.positions.first.position, cursor.exported_to[&TrackId::FIRST]),
+        (&change.update, 1, 1)
+    );
     close_and_check(&store, directory.path());
+}
+
+#[test]
+fn the_progress_under_each_filter_is_whole_after_a_restart() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, mut replica) = store_with_progress(directory.path(), open, 5);
+    let later = Selection { labels: [(RegisterLabel::all(), None)].into(), ..Selection::default() };
+    for selection in [Selection::default(), later] {
+        replica.history.adopt(&selection, 1 << 60, clock());
+    }
+    let track = replica.history.current_track();
+    let change = CursorChange { track, positions: CursorState::at(2), exported_to: 2, ..replica.into() };
+    assert_eq!(block_on(store.change_cursor(NAME, change)), Ok(true));
+    close_and_check(&store, directory.path());
+
+    let (store, _) = open(directory.path());
+    let cursor = store.replicated_cursor(NAME).expect("it is there");
+    assert_eq!(cursor.exported_to, [(TrackId::FIRST, 5), (track, 2)].into());
+    assert_eq!((cursor.positions.first.position, store.cursor(NAME)), (5, Ok(Some(2))));
+    store.close();
 }
 
 #[test]
@@ -80,6 +108,6 @@ fn a_long_export_is_recorded_although_it_adds_nothing() {
     let (store, replica) = store_with_progress(directory.path(), open, 5);
     let change = CursorChange { exported_to: 5_000, ..replica.into() };
     assert_eq!(block_on(store.change_cursor(NAME, change)), Ok(true));
-    assert_eq!(store.replicated_cursor(NAME).map(|cursor| cursor.exported_to), Some(5_000));
+    assert_eq!(store.replicated_cursor(NAME).map(|cursor| cursor.exported_to[&TrackId::FIRST]), Some(5_000));
     store.close();
 }

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use prost::Message as _;
 use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::CursorReplica;
+use sorcha_peer_core::failover::{CursorReplica, TrackId, TrackPositions};
 
 use super::group::Group;
 use crate::filter::CursorFilter;
-use crate::log::change::{Change, ReplicaRecord};
+use crate::log::change::Change;
 use crate::shared::Shared;
-use crate::state::cursors::{CURSORS_MAX, Cursor};
+use crate::state::cursors::{CURSORS_MAX, Cursor, to_replica_record};
 use crate::types::CursorChange;
 
 /// Most runs that a cursor may have acknowledged beyond its position. They take 64 KiB, and are twice what a
@@ -51,25 +51,22 @@ impl CursorPlanner<'_> {
 
     /// Adds acknowledged positions to a cursor, but none beyond the last assigned position. Otherwise the
     /// cursor would skip transactions that are yet to arrive.
-    fn add_positions(&self, cursor: &mut Cursor, acknowledged: &CursorState) {
+    fn add_positions(&self, state: &mut CursorState, acknowledged: &CursorState) {
         let head = self.group.head;
-        cursor.state.add_up_to(acknowledged.position.min(head));
-        acknowledged.ahead.iter().for_each(|(from, to)| cursor.state.add((*from, (*to).min(head))));
+        state.add_up_to(acknowledged.position.min(head));
+        acknowledged.ahead.iter().for_each(|(from, to)| state.add((*from, (*to).min(head))));
     }
 
     /// Adds the record of a cursor to the group, unless the cursor is the same as `before`.
     fn save(&mut self, name: &str, before: Option<&Cursor>, cursor: Cursor) {
         if before != Some(&cursor) {
-            let has_new_filter = before.is_none_or(|before| before.filter != cursor.filter);
-            let record =
-                if has_new_filter { cursor.to_record(name) } else { cursor.to_progress_record(name) };
-            self.group.add_change(Change::SaveCursor(record));
+            self.group.add_change(Change::SaveCursor(cursor.to_record(name, before)));
             self.group.footprint.cursors.insert(name.to_owned(), cursor);
         }
     }
 
-    /// Adds acknowledged positions to a cursor, and creates it where it does not exist. No position is taken
-    /// back.
+    /// Adds acknowledged positions to the first track of a cursor, and creates the cursor where it does not
+    /// exist. No position is taken back.
     pub(super) fn acknowledge(
         &mut self,
         name: &str,
@@ -78,8 +75,8 @@ impl CursorPlanner<'_> {
     ) -> Result<(), StoreFault> {
         let before = self.find(name)?;
         let mut cursor = before.clone().unwrap_or_default();
-        self.add_positions(&mut cursor, acknowledged);
-        if cursor.state.ahead.len() > CURSOR_RUNS_MAX {
+        self.add_positions(&mut cursor.positions.first, acknowledged);
+        if cursor.positions.first.ahead.len() > CURSOR_RUNS_MAX {
             return Err(StoreFault::Refused(format!(
                 "cursor '{name}' has more than {CURSOR_RUNS_MAX} separate runs acknowledged: acknowledge in the order of delivery"
             )));
@@ -92,7 +89,7 @@ impl CursorPlanner<'_> {
     /// Changes a cursor and its replica. Returns false, and changes nothing, if a cursor with a greater
     /// identity has taken the name.
     pub(super) fn change(&mut self, name: &str, change: &CursorChange) -> Result<bool, StoreFault> {
-        let CursorChange { update, start, positions, exported_to } = change;
+        let CursorChange { update, start, track, positions, exported_to } = change;
         let stored = self.shared.contents.lock().state.cursors.replica(name).cloned();
         let present = self.group.footprint.replicas.get(name).cloned().or(stored);
         let identity = present.as_ref().map(|replica| replica.identity);
@@ -102,18 +99,19 @@ impl CursorPlanner<'_> {
         let is_replaced = identity.is_some_and(|identity| identity != update.identity);
         let before =
             if update.identity.is_deleted() { None } else { self.find(name)?.filter(|_| !is_replaced) };
-        let replica = self.merge(name, present, update, *exported_to);
+        let replica = self.merge(name, present, update, *track, *exported_to);
         // Let no further operation join the group, because it could still see the replaced cursor.
         self.group.is_closed |= is_replaced;
         if update.identity.is_deleted() {
             return Ok(true);
         }
-        let new = || Cursor { state: CursorState::at(*start), filter: None };
+        let new = || Cursor { positions: TrackPositions::starting_at(*start), filter: None };
         let mut cursor = before.clone().unwrap_or_else(new);
-        self.add_positions(&mut cursor, positions);
+        let state = cursor.positions.get_mut(*track);
+        self.add_positions(state, positions);
         // Surplus runs are dropped. Their transactions are delivered again, unless the caller adds their
         // numbers to the replica.
-        cursor.state.ahead.truncate(CURSOR_RUNS_MAX);
+        state.ahead.truncate(CURSOR_RUNS_MAX);
         let filter =
             replica.filter.as_ref().and_then(|filter| CursorFilter::decode(filter.encoded.clone()).ok());
         cursor.filter = filter.or(cursor.filter);
@@ -131,10 +129,12 @@ impl CursorPlanner<'_> {
         name: &str,
         present: Option<Arc<CursorReplica>>,
         update: &CursorReplica,
+        track: TrackId,
         exported_to: u64,
     ) -> Arc<CursorReplica> {
         let is_empty = *update == CursorReplica::empty(update.identity);
-        let recorded = self.shared.contents.lock().state.cursors.exported_to(name);
+        let recorded =
+            self.shared.contents.lock().state.cursors.exported_to(name).get(&track).copied().unwrap_or(0);
         let is_export_due = exported_to.saturating_sub(recorded) >= UNRECORDED_EXPORT_MAX;
         if let Some(present) = present
             .as_ref()
@@ -152,8 +152,7 @@ impl CursorPlanner<'_> {
         merged.merge(update);
         let merged = Arc::new(merged);
         if is_export_due || present.as_ref() != Some(&merged) {
-            let record =
-                ReplicaRecord { update: sorcha_peer_wire::encode_replica(name, update), exported_to };
+            let record = to_replica_record(name, update, [(track, exported_to)].into());
             // Write the record twice if losing it would make the cursor skip a transaction, so that one
             // flipped bit cannot cause that. `history` has the filters with which the cursor was read.
             if present.is_none_or(|old| {

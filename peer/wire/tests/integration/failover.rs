@@ -38,12 +38,19 @@ fn replica() -> CursorReplica {
         1,
         WallTime::from_unix_ms(2),
     );
-    replica.history.uses.values_mut().for_each(|filter| filter.private_count = 2);
-    replica.history.mark_passed(WallTime::from_unix_ms(4));
-    for series in [Series::AllOpen, Series::Open(register), Series::Private(register)] {
-        replica.acknowledged.add(Stream { incarnation: 8, origin: peer, series }, &[(1, 9), (11, u64::MAX)]);
-        replica.missed.add(Stream { incarnation: 8, origin: peer, series }, &[(10, 10)]);
+    replica.history.adopt(&Selection::default(), 1 << 60, WallTime::from_unix_ms(3));
+    for filter in replica.history.uses.values_mut() {
+        filter.private_count = 2;
+        filter.passed = 4;
     }
+    for series in [Series::AllOpen, Series::Open(register), Series::Private(register)] {
+        replica
+            .first
+            .acknowledged
+            .add(Stream { incarnation: 8, origin: peer, series }, &[(1, 9), (11, u64::MAX)]);
+        replica.first.missed.add(Stream { incarnation: 8, origin: peer, series }, &[(10, 10)]);
+    }
+    replica.add_numbers(replica.history.current_track(), &replica.first.clone());
     replica
 }
 
@@ -89,8 +96,8 @@ fn a_year_of_daily_starts_is_stored_densely_and_an_earlier_release_reads_the_lat
         let series = Series::Private(RegisterId([till / 2; 16]));
         for day in 0..365 {
             let stream = Stream { incarnation: (20_000 + day) * DAY_MS, origin, series };
-            replica.acknowledged.add(stream, &[(1, 200 + day)]);
-            replica.missed.add(stream, &[(1_000, 1_001), (1_003, 1_003)]);
+            replica.first.acknowledged.add(stream, &[(1, 200 + day)]);
+            replica.first.missed.add(stream, &[(1_000, 1_001), (1_003, 1_003)]);
         }
     }
     let encoded = encode_replica("shop/orders", &replica);

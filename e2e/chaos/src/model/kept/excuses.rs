@@ -50,13 +50,8 @@ pub(super) fn excuse_delivery(
         && facts.serving(consumer).any(|peer| may_have_missed(case, peer))
     {
         Some("expired before the consumer's peer could fetch it")
-    } else if cursor_starts_ms(case, consumer)
-        .into_iter()
-        .any(|at_ms| precedes_first_right(case, consumer, at_ms))
-    {
-        Some("its cursor began without the right to read it")
     } else {
-        place_in_gap(case, consumer, gaps)
+        place_in_gap(case, gaps)
     }
 }
 
@@ -141,25 +136,15 @@ fn excuse_loss(case: &OrderCase) -> Option<Excuse> {
 }
 
 /// Uses up a position of the first gap that can stand for the order.
-fn place_in_gap(case: &OrderCase, consumer: &ConsumerFacts, gaps: &mut [Gap]) -> Option<Excuse> {
+fn place_in_gap(case: &OrderCase, gaps: &mut [Gap]) -> Option<Excuse> {
     let OrderCase { facts, order, life, .. } = *case;
     // A gap without a length is about transactions that the consumer's peer has never held.
     let has_room = |gap: &Gap| gap.length.map_or_else(|| !is_owed_after_cut(case), |length| length > 0);
-    for gap in gaps.iter_mut().filter(|gap| life.contains(gap.at_ms) && has_room(gap)) {
-        // A gap may include what was held back for a lack of rights (docs/guides/subscribe.md).
-        let mut restricted = facts.restricted.during(order.life_until(gap.at_ms).with_lead(NOTICE_MS));
-        let was_held_back = consumer.registers.len() > 1 && restricted.any(|account| account == order.firm);
-        let has_expired = follows_expiry(facts, gap, order);
-        if has_expired || was_held_back {
-            gap.length = gap.length.map(|length| length - 1);
-            return Some(if has_expired {
-                "expired, and reported as a gap"
-            } else {
-                "held back, and then in a gap"
-            });
-        }
-    }
-    None
+    let gap = gaps
+        .iter_mut()
+        .find(|gap| life.contains(gap.at_ms) && has_room(gap) && follows_expiry(facts, gap, order))?;
+    gap.length = gap.length.map(|length| length - 1);
+    Some("expired, and reported as a gap")
 }
 
 /// Whether the order may have expired before the gap was reported.
@@ -180,38 +165,4 @@ fn may_have_missed(case: &OrderCase, peer: &PeerFacts) -> bool {
         && !case.may_have_lost_copy(peer, life.to_ms, Period::new(last_chance.from_ms, life.to_ms));
     let had_loss = case.may_have_lost_copy(peer, life.to_ms, life) || peer.started_empty(life);
     !calm.found(peer.name, order) && (peer.reported_miss(life) || (had_loss && !could_fetch))
-}
-
-/// When the cursor was new: at first, and whenever all its keepers had lost their stores
-/// (docs/guides/failover.md).
-fn cursor_starts_ms(case: &OrderCase, consumer: &ConsumerFacts) -> Vec<u64> {
-    let keepers = || case.facts.serving(consumer);
-    let are_all_empty =
-        |at_ms| keepers().all(|peer| peer.periods_without_store().any(|empty| empty.contains(at_ms)));
-    let starts_ms = keepers().flat_map(PeerFacts::periods_without_store).map(|empty| empty.to_ms);
-    starts_ms.filter(|&at_ms| at_ms <= case.life.to_ms && are_all_empty(at_ms)).chain([0]).collect()
-}
-
-/// Whether a cursor for all registers began with restricted rights, and the order is older than its first
-/// delivery from the order's register. A cursor holds back only what an earlier filter has selected
-/// (docs/internals/failover.md).
-fn precedes_first_right(case: &OrderCase, consumer: &ConsumerFacts, start_ms: u64) -> bool {
-    let OrderCase { facts, order, .. } = *case;
-    let follows_start = |at_ms: &&u64| **at_ms >= start_ms;
-    let Some(&began_ms) = consumer.processed_ms.values().filter(follows_start).min() else {
-        return false;
-    };
-    let is_restricted =
-        |at_ms| facts.restricted.during(Period::at(at_ms)).any(|account| account == order.firm);
-    let of_register = facts.orders.values().filter(|other| other.register == order.register);
-    let first_ms = of_register
-        .filter_map(|other| consumer.processed_ms.get(&other.submission.order))
-        .filter(follows_start)
-        .min();
-    consumer.registers.len() > 1
-        && is_restricted(began_ms)
-        && first_ms.map_or_else(
-            || is_restricted(order.call.from_ms.max(began_ms)),
-            |at_ms| order.call.from_ms < *at_ms,
-        )
 }

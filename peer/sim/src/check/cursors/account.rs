@@ -29,7 +29,7 @@ pub(super) struct IdentityRecord {
     pub(super) settled: BTreeSet<usize>,
     /// Before the start that a client has asked for.
     pub(super) left_out: BTreeSet<usize>,
-    /// Passed while a filter may have excluded them. Each needs a gap in the end, if it was wanted.
+    /// Passed while a filter may have excluded them. A later filter that selects them must still get them.
     pub(super) filtered: BTreeSet<usize>,
     /// Before the earliest transaction of the keeper at which a client has created or moved the cursor.
     pub(super) before_earliest: BTreeSet<usize>,
@@ -73,7 +73,10 @@ pub(super) struct FilterGap {
 #[derive(Debug, Default)]
 pub(super) struct Account {
     pub(super) identities: BTreeMap<CursorIdentity, IdentityRecord>,
-    pub(super) filters: BTreeMap<(Tenure, RegisterSet), Demand>,
+    /// The filters that a keeper has stored in each life.
+    pub(super) filters: BTreeSet<(u64, RegisterSet)>,
+    /// How often clients have created the cursor in each life, at keepers that did not know it.
+    pub(super) creations: BTreeMap<u64, u32>,
     pub(super) filter_gaps: Vec<FilterGap>,
     /// What a person has done with failing transactions. A moved cursor keeps its parked list, so these
     /// outlast a life.
@@ -90,17 +93,9 @@ impl Account {
         self.identities.entry(identity).or_default()
     }
 
-    fn filters_of(&self, life: u64) -> impl Iterator<Item = (RegisterSet, &Demand)> {
-        let of_life = self.filters.iter().filter(move |((tenure, _), _)| tenure.identity.life == life);
-        of_life.map(|((_, registers), demand)| (*registers, demand))
-    }
-
     /// All keepers have stored this claim, so none serves under an earlier filter. `next` is the next
     /// transaction to be published.
     pub(super) fn note_agreement(&mut self, tenure: Tenure, registers: RegisterSet, next: usize) {
-        if let Some(demand) = self.filters.get_mut(&(tenure, registers)) {
-            demand.from.get_or_insert(next);
-        }
         for gap in self
             .filter_gaps
             .iter_mut()
@@ -112,7 +107,7 @@ impl Account {
 
     /// Whether the cursor has had a filter that does not select this register.
     pub(super) fn was_excluded(&self, life: u64, register: &str) -> bool {
-        self.filters_of(life).any(|(registers, _)| !registers.contains(register))
+        self.filters.iter().any(|(other, registers)| *other == life && !registers.contains(register))
     }
 
     /// Whether the cursor owes its subscribers nothing more for a transaction. `is_usable` says whether a
@@ -140,10 +135,6 @@ impl Account {
             let mut comparable = rivals().filter(is_comparable);
             comparable.any(|rival| rival.start.includes(index, is_usable) && !rival.settled.contains(&index))
         };
-        let is_wanted = || {
-            self.filters_of(identity.life)
-                .any(|(registers, demand)| registers.contains(register) && demand.includes(index, is_usable))
-        };
         let covers = |gap: &FilterGap| {
             gap.life == identity.life
                 && gap.registers.contains(register)
@@ -153,6 +144,6 @@ impl Account {
             || self.dropped.contains(&index)
             || record.before_earliest.contains(&index)
             || record.left_out.contains(&index) && !is_after_start()
-            || record.filtered.contains(&index) && (!is_wanted() || self.filter_gaps.iter().any(covers))
+            || record.filtered.contains(&index) && self.filter_gaps.iter().any(covers)
     }
 }

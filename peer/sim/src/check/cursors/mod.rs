@@ -170,7 +170,7 @@ impl CursorChecker {
                 self.last_update = at;
             }
             let mut check = ProgressCheck { mix: &self.mix, catalog: &self.catalog, account, keeper, name };
-            if let Some(what) = check.check_commit(at, before, machines) {
+            if let Some(what) = check.check_commit(at, before) {
                 let detail =
                     format!("keeper {peer} has stored {what} as done for {name}, but no worker has got it");
                 finding = Some((Property::ProgressIsTrue, vec![peer], detail));
@@ -252,7 +252,8 @@ impl CursorChecker {
             }
             Event::Gap(run, GapCause::Removed)
                 if self.is_expired_retry(name, source, *run, store)
-                    || self.are_expired_suspects(name, source, *run, store) =>
+                    || self.are_expired_suspects(name, source, *run, store)
+                    || self.has_expired_under_other_filter(name, source, *run, store) =>
             {
                 self.count("gaps after retention");
                 return None;
@@ -261,7 +262,11 @@ impl CursorChecker {
                 let is_of_filter = *cause == GapCause::OtherFilter;
                 self.count(if is_of_filter { "gaps after another filter" } else { "gaps after retention" });
                 let detail = || format!("keeper {keeper} reports {event:?} for {name}");
-                (Property::NoFalseGaps, self.mix.is_lossless().then(detail)?)
+                // Only keepers that have created a cursor independently pass what another filter selects.
+                let creations = self.accounts[name].creations.get(&source.tenure.identity.life);
+                let is_false =
+                    self.mix.is_lossless() || is_of_filter && creations.is_none_or(|count| *count < 2);
+                (Property::NoFalseGaps, is_false.then(detail)?)
             }
             Event::Erasure(_) => {
                 self.count("deliveries of erasures");
@@ -306,6 +311,29 @@ impl CursorChecker {
         };
         let removed = self.catalog.indices(store.log.removed_within((from, to)));
         removed.len() as u64 == to - from + 1 && removed.iter().all(is_owed)
+    }
+
+    /// Whether retention has removed, in a gap or after it, a transaction that the workers ask for now and
+    /// that another filter has excluded. This too can happen although the workers do not lag.
+    fn has_expired_under_other_filter(
+        &self,
+        name: &str,
+        source: &Source,
+        (from, _): Run,
+        store: &Store,
+    ) -> bool {
+        let account = &self.accounts[name];
+        let identity = source.tenure.identity;
+        let Some(record) = account.identities.get(&identity) else { return false };
+        let is_owed = |index: &usize| {
+            let register = &self.catalog.header(*index).register;
+            source.registers.contains(register)
+                && account.was_excluded(identity.life, register)
+                && !record.acknowledged.contains_key(index)
+                && !record.left_out.contains(index)
+                && !record.before_earliest.contains(index)
+        };
+        self.catalog.indices(store.log.removed_within((from, store.log.head()))).iter().any(is_owed)
     }
 
     /// Describes a delivery if it repeats an acknowledged transaction without an excuse.

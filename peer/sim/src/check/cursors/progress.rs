@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sorcha_peer_core::delivery::{CursorState, Run};
-use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorIdentity, CursorReplica, ParkedState};
+use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorIdentity, CursorReplica, ParkedState, TrackId};
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_cursors::{START_TIMES_ORIGIN, fails_over};
@@ -75,6 +75,7 @@ impl ProgressCheck<'_> {
                 None => header.published <= expired && is_below_all,
             }
         };
+        *self.account.creations.entry(identity.life).or_default() += 1;
         let record = self.account.record(identity);
         record.before_earliest.extend((0..self.catalog.next_index()).filter(is_early));
         self.note_returned(identity);
@@ -89,13 +90,8 @@ impl ProgressCheck<'_> {
     }
 
     /// Compares the keeper's disk with its state `before` the last commit. Returns what the cursor has passed
-    /// wrongly. `machines` tell which disks still exist.
-    pub(super) fn check_commit(
-        &mut self,
-        at: Micros,
-        before: &Snapshot,
-        machines: &[Machine],
-    ) -> Option<String> {
+    /// wrongly.
+    pub(super) fn check_commit(&mut self, at: Micros, before: &Snapshot) -> Option<String> {
         let store = &self.keeper.disk.store;
         let tenure = Tenure::in_store(store, self.name)?;
         let cursor = store.cursors.get(self.name)?;
@@ -104,22 +100,27 @@ impl ProgressCheck<'_> {
             self.note_creation(tenure.identity, cursor);
         }
         self.account.record(tenure.identity).claims.entry(tenure.claim).or_insert(at);
-        self.note_filter(tenure, old_cursor.is_none(), machines);
+        self.note_filter(tenure);
         let replica = store.cursors.replica(self.name).unwrap_or_default();
-        let old_state = old_cursor.map_or_default(|old| old.state.clone());
-        let skipped = self.find_skipped_position(tenure.identity, &replica, &cursor.state, &old_state);
+        let identity = tenure.identity;
+        let skipped = cursor.positions.tracks().find_map(|track| {
+            let old_state = old_cursor.map_or_default(|old| old.positions.get(track));
+            self.find_skipped_position(identity, &replica, track, &cursor.positions.get(track), &old_state)
+        });
         if skipped.is_some() || before.has_same_replica(store, self.name) {
             return skipped;
         }
         let old = before.replica.as_ref().filter(|old| old.identity == replica.identity);
-        let identity = tenure.identity;
-        let acknowledged = (&replica.acknowledged, old.map(|old| &old.acknowledged));
-        let missed = (&replica.missed, old.map(|old| &old.missed));
         // A keeper still delivers a stored transaction whose number is only listed as missed.
         let returned = self.account.record(identity).returned.clone();
-        self.find_skipped_number(identity, &replica, acknowledged, &BTreeSet::new())
-            .or_else(|| self.find_skipped_number(identity, &replica, missed, &returned))
-            .or_else(|| self.find_skipped_parked(&replica))
+        let skipped = replica.tracks().find_map(|(track, numbers)| {
+            let old = old.and_then(|old| old.numbers(track));
+            let acknowledged = (&numbers.acknowledged, old.map(|old| &old.acknowledged));
+            let missed = (&numbers.missed, old.map(|old| &old.missed));
+            self.find_skipped_number(identity, &replica, track, acknowledged, &BTreeSet::new())
+                .or_else(|| self.find_skipped_number(identity, &replica, track, missed, &returned))
+        });
+        skipped.or_else(|| self.find_skipped_parked(&replica))
     }
 
     /// The cursor is new on this disk. Records what lies before its start.
@@ -128,14 +129,18 @@ impl ProgressCheck<'_> {
         let store = &self.keeper.disk.store;
         let is_latest = self.mix.cursors.iter().any(|cursor| cursor.name == self.name && cursor.from_latest);
         let may_leave_out = is_latest || self.mix.has_moves && identity.life > 0;
-        let replica = store.cursors.replica(self.name);
+        // A local cursor has a time in its identity only once it was moved.
+        let replica = store
+            .cursors
+            .replica(self.name)
+            .filter(|replica| fails_over(self.name) || replica.identity.life > 0);
         let started_ms = replica.map_or(u64::MAX, |replica| replica.identity.started_unix_ms);
         let first = if may_leave_out && started_ms > 0 { self.catalog.next_index() } else { 0 };
         let record = self.account.record(identity);
         record.start.from.get_or_insert(first);
         record.creator_ahead_ms.get_or_insert(self.keeper.wall_ahead_ms);
         record.start.disks.insert(DiskId::of(self.keeper));
-        let passed = (1, cursor.state.position);
+        let passed = (1, cursor.positions.first.position);
         if !fails_over(self.name) {
             record.before_earliest.extend(self.catalog.indices(store.log.removed_within(passed)));
         }
@@ -153,30 +158,25 @@ impl ProgressCheck<'_> {
         }
     }
 
-    /// Records that this disk knows the filter of a tenure. `is_new` says that the cursor was just created
-    /// here.
-    fn note_filter(&mut self, tenure: Tenure, is_new: bool, machines: &[Machine]) {
+    /// Records the filter that this disk has for a tenure.
+    fn note_filter(&mut self, tenure: Tenure) {
         let cursors = &self.keeper.disk.store.cursors;
         let has_filter = !fails_over(self.name)
             || cursors.replica(self.name).is_some_and(|replica| replica.filter.is_some());
         let filter = cursors.get(self.name).and_then(|cursor| cursor.filter.as_ref());
         let Some(filter) = filter.filter(|_| has_filter) else { return };
-        let demand = self.account.filters.entry((tenure, RegisterSet::decode(filter))).or_default();
-        // A keeper with a new disk can repeat a claim, which does not revive the demand that was lost with
-        // the old disks.
-        if !demand.disks.iter().any(|disk| disk.exists(machines)) {
-            demand.disks.clear();
-            // Only the filter of the first claim has none before it. A new disk can also learn of the cursor
-            // under a later claim, for example from a keeper that was restored from a backup.
-            let is_first_claim = tenure.claim.is_none_or(|claim| claim.number == 1);
-            demand.from = (is_new && is_first_claim).then_some(0);
-        }
-        demand.disks.insert(DiskId::of(self.keeper));
+        self.account.filters.insert((tenure.identity.life, RegisterSet::decode(filter)));
     }
 
     /// Whether a keeper with this replica may pass a transaction now. If only a filter allows that, the end
     /// of the run decides.
-    fn admit_passing(&mut self, identity: CursorIdentity, replica: &CursorReplica, index: usize) -> bool {
+    fn admit_passing(
+        &mut self,
+        identity: CursorIdentity,
+        replica: &CursorReplica,
+        track: TrackId,
+        index: usize,
+    ) -> bool {
         let record = &self.account.identities[&identity];
         let done = [
             &record.settled,
@@ -191,7 +191,8 @@ impl ProgressCheck<'_> {
         {
             return true;
         }
-        let is_excluded = self.account.was_excluded(identity.life, &self.catalog.header(index).register);
+        let is_excluded = track != TrackId::START
+            && self.account.was_excluded(identity.life, &self.catalog.header(index).register);
         self.account.record(identity).filtered.extend(is_excluded.then_some(index));
         is_excluded
     }
@@ -200,6 +201,7 @@ impl ProgressCheck<'_> {
         &mut self,
         identity: CursorIdentity,
         replica: &CursorReplica,
+        track: TrackId,
         state: &CursorState,
         old: &CursorState,
     ) -> Option<String> {
@@ -216,8 +218,9 @@ impl ProgressCheck<'_> {
             Fate::Vacated => false,
         };
         let indices = self.catalog.indices(passed.filter(needs_reason));
-        let skipped = indices.into_iter().find(|index| !self.admit_passing(identity, replica, *index))?;
-        Some(format!("the position of transaction {skipped}"))
+        let skipped =
+            indices.into_iter().find(|index| !self.admit_passing(identity, replica, track, *index))?;
+        Some(format!("the position of transaction {skipped} in {track:?}"))
     }
 
     /// Finds a number that `new` adds to `old` without a reason. The `exempt` transactions need none.
@@ -225,6 +228,7 @@ impl ProgressCheck<'_> {
         &mut self,
         identity: CursorIdentity,
         replica: &CursorReplica,
+        track: TrackId,
         (new, old): (&AcknowledgedNumbers, Option<&AcknowledgedNumbers>),
         exempt: &BTreeSet<usize>,
     ) -> Option<String> {
@@ -238,9 +242,11 @@ impl ProgressCheck<'_> {
             for number in changed.flat_map(|(from, to)| *from..=*to).filter(is_new) {
                 let index = self.catalog.find_number(stream, number);
                 let is_admitted =
-                    |index| exempt.contains(&index) || self.admit_passing(identity, replica, index);
+                    |index| exempt.contains(&index) || self.admit_passing(identity, replica, track, index);
                 if !index.is_some_and(is_admitted) {
-                    return Some(format!("number {number} of {stream:?} (transaction {index:?})"));
+                    return Some(format!(
+                        "number {number} of {stream:?} (transaction {index:?}) in {track:?}"
+                    ));
                 }
             }
         }

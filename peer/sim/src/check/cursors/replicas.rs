@@ -1,6 +1,8 @@
 //! Checks the *replicas* of a cursor, the copies of its progress that its *keepers* store and exchange: no
 //! message reveals a private register to a non-member, and in the end all replicas are equal.
 
+use std::collections::BTreeSet;
+
 use sorcha_peer_core::failover::{CursorReplica, ExchangeMessage};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::TxId;
@@ -63,11 +65,8 @@ fn open_part(replica: &CursorReplica) -> CursorReplica {
     let parked = replica.parked.iter().filter(|(_, entry)| entry.private.is_none());
     let parked = parked.map(|(id, entry)| (*id, entry.clone())).collect();
     let mut open = CursorReplica { claim: replica.claim, parked, ..CursorReplica::empty(replica.identity) };
-    for (stream, ranges) in replica.acknowledged.iter().filter(|(stream, _)| stream.private().is_none()) {
-        open.acknowledged.add(stream, ranges);
-    }
-    for (stream, ranges) in replica.missed.iter().filter(|(stream, _)| stream.private().is_none()) {
-        open.missed.add(stream, ranges);
+    for (track, numbers) in replica.limited_to(&BTreeSet::new()).tracks() {
+        open.add_numbers(track, numbers);
     }
     open
 }

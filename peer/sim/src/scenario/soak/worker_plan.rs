@@ -21,11 +21,11 @@ use crate::world::{WorkerPhase, World};
 const FOUNDED_AT: Micros = 200 * MS;
 /// In such a run, the faults end this long after the last one has begun.
 const FAULTS_OUTLAST: Micros = 3 * SECOND;
-/// More than the time for which a cursor holds back the transactions of an earlier filter.
+/// How far the clocks jump: more than a day.
 const SKIPPED_MS: u64 = 25 * 3_600_000;
 /// After a jump, a peer trusts its clock again once it has run steadily for ten minutes.
 const REST: Micros = 630 * SECOND;
-/// Transactions of alternating registers. They make more runs of positions than a cursor holds back.
+/// Transactions of alternating registers. A filter splits them into hundreds of runs of positions.
 const BURST: u64 = 1_800;
 /// The transactions of the burst are numbered from here, far above all other submissions.
 const FIRST_BURST_NUMBER: u64 = 1 << 33;

@@ -285,7 +285,7 @@ impl History {
             _ => {
                 let start = position.min(self.pair.model.store.log.head());
                 let update = self.draw_update(name, filter);
-                CursorChange { update, start, positions, exported_to: self.pick_position() }.into()
+                CursorChange { start, positions, exported_to: self.pick_position(), ..update.into() }.into()
             }
         };
         self.pair.write_cursor(name, write);
@@ -312,7 +312,7 @@ impl History {
                 };
             }
             1 => {
-                update.acknowledged =
+                update.first.acknowledged =
                     [Numbered::new(0, self.pick_sent().0.header(), false)].into_iter().collect();
             }
             2 => {

@@ -233,7 +233,10 @@ impl Reads<'_> {
             let labels = [(RegisterLabel::Name((*name).to_owned()), model.private_id(name))].into();
             let selection = failover::Selection { labels, ..failover::Selection::default() };
             let filter = CursorFilter { registers: vec![(*name).to_owned()], ..CursorFilter::default() };
-            assert_eq!(Ok(model.may_have_removed(from, &selection)), real.may_have_removed(from, &filter));
+            assert_eq!(
+                Ok(model.may_have_removed(from, &selection, &[])),
+                real.may_have_removed(from, &filter)
+            );
         }
         let [kept_from, real_kept_from] = [model.kept_from(), real.kept_from()];
         assert!(kept_from.keys().eq(real_kept_from.keys()), "{kept_from:?} and {real_kept_from:?}");
@@ -310,11 +313,15 @@ impl Reads<'_> {
         let states = model
             .names()
             .into_iter()
-            .filter_map(|name| Some((name.clone(), model.get(&name)?.state.clone())));
+            .filter_map(|name| Some((name.clone(), model.get(&name)?.positions.first.clone())));
         assert_eq!(Ok(states.collect()), real.cursor_states());
         for name in self.cursors {
             let filter = model.get(name).and_then(|cursor| cursor.filter.clone());
             assert_eq!(filter, real.cursor_filter(name).map(|filter| filter.encode_to_vec().into()));
+            assert_eq!(
+                Ok(model.get(name).map(|cursor| cursor.positions.clone())),
+                real.cursor_positions(name)
+            );
             let exported_to = model.replicated(name).map(|cursor| cursor.exported_to);
             assert_eq!(exported_to, real.replicated_cursor(name).map(|cursor| cursor.exported_to));
         }

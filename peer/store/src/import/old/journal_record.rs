@@ -155,7 +155,7 @@ impl OperationKind {
                 WriteOperation::RemoveFromOutbox(published_unix_ms.into_iter().zip(ids).map(key).collect())
             }
             Self::Acknowledge(record) => WriteOperation::Acknowledge {
-                state: read_state(&record),
+                state: read_state(record.position, &record.ahead),
                 name: record.name,
                 filter: record.filter,
             },

@@ -112,6 +112,6 @@ fn an_uncounted_loss_outlasts_the_return_of_all_known_transactions() {
     state.apply(&Change::from(LossRecord { settled: (&set_of([3])).into(), ..LossRecord::default() }));
     assert_eq!([2, 3].map(|number| state.losses.position_of(&id(number))), [Some(2), None]);
     state.add_transaction(6, Placement { moved_from: Some(2), ..Placement::default() });
-    assert_eq!(*state.cursors.get("billing").expect("a cursor").state.ahead, [(6, 6)]);
+    assert_eq!(*state.cursors.get("billing").expect("a cursor").positions.first.ahead, [(6, 6)]);
     assert!(state.losses.missing.is_empty() && state.losses.is_uncounted);
 }

@@ -1,6 +1,6 @@
 //! Rare cases of single write operations, and what each operation weighs in the queue.
 
-use sorcha_peer_core::failover::CursorReplica;
+use sorcha_peer_core::failover::{CursorReplica, TrackId};
 
 use super::*;
 use crate::log::change::{Change, CursorRecord, LossRecord};
@@ -104,7 +104,7 @@ fn an_operation_that_changes_nothing_writes_nothing() {
     };
     let commits = run_operations();
     assert_eq!(run_operations(), commits);
-    assert!(store.replicas().contains_key("shared") && !store.is_repeat_for("billing", 1));
+    assert!(store.replicas().contains_key("shared") && !store.is_repeat_for("billing", TrackId::FIRST, 1));
     assert_eq!([1, 2].map(|number| store.is_erased(register, &id(number))), [true, false]);
     store.close();
     let floor = crate::read_stats(directory.path()).expect("read").floor_unix_ms;

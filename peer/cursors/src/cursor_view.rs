@@ -1,0 +1,124 @@
+//! Tells the reader of a cursor (a subscriber's stored progress) what the cursor has passed outside this
+//! subscription: at other peers, before a restore, or under its earlier filters.
+//!
+//! Each filter has a *track*, progress of its own. The track of a new filter begins at the cursor's start, so
+//! its reader meets transactions that an earlier track has passed. It skips those that the earlier filter
+//! selects. A *position* is a transaction's place in this peer's log, and a *run* is a range of positions.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use sorcha_peer_core::delivery::{Run, Series, StoredTransaction};
+use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::failover::{
+    CursorReplica, EarlierTrack, FilterHistory, RegisterLabel, Selection, Stream, TrackId, TrackPositions,
+};
+
+use crate::removed_positions::is_settled;
+use crate::storage::StoreView;
+
+/// The stored cursor, as one subscription sees it.
+#[derive(Debug)]
+pub(crate) struct CursorView {
+    name: Arc<str>,
+    /// The track of the subscription.
+    track: TrackId,
+    /// The other tracks, when the subscription began.
+    earlier: Vec<EarlierTrack>,
+    /// The replica at the last [`Self::refresh`].
+    replica: Arc<CursorReplica>,
+}
+
+impl CursorView {
+    pub(crate) fn new(
+        name: &Arc<str>,
+        history: &FilterHistory,
+        positions: &TrackPositions,
+        store: &dyn StoreView,
+    ) -> Self {
+        Self {
+            name: Arc::clone(name),
+            track: history.current_track(),
+            earlier: history.earlier_tracks(positions),
+            replica: store.replica(name).unwrap_or_default(),
+        }
+    }
+
+    /// Takes in what other peers have sent meanwhile.
+    pub(crate) fn refresh(&mut self, store: &dyn StoreView) {
+        if let Some(replica) = store.replica(&self.name) {
+            self.replica = replica;
+        }
+    }
+
+    /// Whether a transaction that the subscriber's filter selects needs no delivery.
+    pub(crate) fn has_acknowledged(&self, stored: &StoredTransaction, store: &dyn StoreView) -> bool {
+        let header = stored.envelope.header();
+        let is_repeat = |track| store.is_repeat_for(&self.name, track, stored.position);
+        self.replica.has_acknowledged(self.track, header)
+            || is_repeat(self.track)
+            || self.earlier.iter().any(|earlier| {
+                (earlier.state.has(stored.position) || is_repeat(earlier.track))
+                    && earlier.selection.matches(&header.origin, &header.register)
+            })
+    }
+
+    /// The highest number below that of a transaction which the track has passed in one of its series.
+    pub(crate) fn last_before(&self, header: &Header, series: Series) -> Option<u64> {
+        let numbers = self.replica.numbers_from_start(self.track);
+        let sets = numbers.flat_map(|numbers| [&numbers.acknowledged, &numbers.missed]);
+        sets.filter_map(|set| set.last_before(header, series)).max()
+    }
+
+    /// Whether the track has passed all these numbers at some peer.
+    pub(crate) fn has_passed(&self, stream: &Stream, numbers: Run) -> bool {
+        self.replica.has_passed(self.track, stream, numbers)
+    }
+
+    /// Splits a run into parts that each earlier track has passed either wholly or not at all.
+    pub(crate) fn split(&self, run: Run) -> Vec<Run> {
+        let unpassed = self.earlier.iter().flat_map(|earlier| earlier.state.lacks(run));
+        let ends = unpassed.flat_map(|(from, to)| [from - 1, to]).chain([run.1]);
+        let ends: BTreeSet<u64> = ends.filter(|end| *end >= run.0).collect();
+        let mut next = run.0;
+        ends.into_iter().map(|end| (std::mem::replace(&mut next, end.saturating_add(1)), end)).collect()
+    }
+
+    /// Whether a subscriber with this filter may have missed a transaction in a run of removed positions.
+    pub(crate) fn has_missed(&self, selection: &Selection, run: Run, store: &dyn StoreView) -> bool {
+        let replica = &self.replica;
+        let by_position = self.earlier.iter().filter(|earlier| earlier.state.lacks(run).is_empty());
+        let by_number = replica.history.filters().filter(|(track, filter)| {
+            *track != self.track && is_settled(store, replica, *track, &filter.selection, run)
+        });
+        let passed: Vec<&Selection> = by_position
+            .map(|earlier| &earlier.selection)
+            .chain(by_number.map(|(_, filter)| &filter.selection))
+            .collect();
+        let owed = selection.without(&passed);
+        !owed.labels.is_empty()
+            && (owed.matches_all() && passed.is_empty() || store.may_have_removed(run.0, &owed, &passed))
+            && !is_settled(store, replica, self.track, &owed, run)
+    }
+
+    /// What a subscriber with this filter has to read after `position`, and up to which position that is
+    /// enough. It leaves out the open registers that earlier tracks have passed. `None`: all of the filter.
+    ///
+    /// A register with its own series of sequence numbers is never left out, because its numbers would seem
+    /// to be missing.
+    pub(crate) fn narrow(
+        &self,
+        selection: &Selection,
+        position: u64,
+        store: &dyn StoreView,
+    ) -> Option<(u64, Selection)> {
+        let ahead = || self.earlier.iter().filter(|earlier| earlier.state.position > position);
+        let end = ahead().map(|earlier| earlier.state.position).min().filter(|_| !store.is_partial())?;
+        let owed = selection.without(&ahead().map(|earlier| &earlier.selection).collect::<Vec<_>>());
+        let mut narrowed = selection.clone();
+        narrowed.labels.retain(|label, private| {
+            owed.labels.contains_key(label) || private.is_some() || matches!(label, RegisterLabel::Pattern(_))
+        });
+        (1..selection.labels.len()).contains(&narrowed.labels.len()).then_some((end, narrowed))
+    }
+}
