@@ -164,36 +164,17 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_owes_a_forbidden_order_only_if_it_has_had_the_right() {
+    fn a_cursor_owes_a_forbidden_order_even_if_it_began_without_the_right() {
         let forbid = || Event::Rights { application: "acme".into(), complete: false };
         let read =
             || Event::Processed { consumer: "audit".into(), order: 2, id: "other".into(), published_ms: 0 };
-        for (first, second, broken) in [(forbid(), read(), 0), (read(), forbid(), 1)] {
+        for (first, second) in [(forbid(), read()), (read(), forbid())] {
             let registers = set(&[REGISTER, "prices"]);
             let peers = set(&["b"]);
             let script =
                 Script::new().then(Event::ConsumerStarted { consumer: "audit".into(), registers, peers });
             let script = script.then(first).then(second).submit(Ack::Local);
-            assert_eq!(script.calm(&["a", "b", "c"]).broken(check), broken);
-        }
-    }
-
-    #[test]
-    fn a_cursor_forgets_its_earlier_right_only_with_the_disks_of_all_keepers() {
-        let read =
-            |order| Event::Processed { consumer: "audit".into(), order, id: "other".into(), published_ms: 0 };
-        let start =
-            |peer: &str| Event::PeerStarted { peer: peer.into(), firm: "acme".into(), released: false };
-        let lose_c = || Event::DiskReplaced { peer: "c".into(), copied_ms: None };
-        for (first, second, broken) in [(lose_c(), start("b"), 0), (start("b"), lose_c(), 1)] {
-            let registers = set(&[REGISTER, "prices"]);
-            let peers = set(&["b", "c"]);
-            let script = Script::new()
-                .then(Event::ConsumerStarted { consumer: "audit".into(), registers, peers })
-                .then(read(2))
-                .then(Event::Rights { application: "acme".into(), complete: false });
-            let script = script.lose_disk("b").then(first).then(second).then(start("c")).then(read(3));
-            assert_eq!(script.submit(Ack::Local).calm(&["a", "b", "c"]).broken(check), broken);
+            assert_eq!(script.calm(&["a", "b", "c"]).broken(check), 1);
         }
     }
 
