@@ -94,7 +94,10 @@ pub(super) fn check(file: &Path, format: Format, console: &mut Console<'_>) -> R
     let directory = directory.display();
     match &checked.certificate {
         Some(certificate) => writeln!(console.out, "{certificate}")?,
-        None => writeln!(console.out, "its certificates were not checked: there is no {directory} here")?,
+        None => writeln!(
+            console.out,
+            "its certificates were not checked: {directory} is missing here, or closed to this user"
+        )?,
     }
     if let Some(DropIn { path, content }) = &checked.drop_in {
         writeln!(

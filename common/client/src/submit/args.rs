@@ -30,9 +30,9 @@ pub struct SubmitArgs {
     pub private: bool,
     /// Key that makes retries safe. Submitting again with the same key returns the original transaction. By
     /// default, keys are remembered for 24 hours. With --each-line or --import, a new KEY submits the same
-    /// file once more, and the same KEY makes it safe to repeat a pipe
-    #[arg(long, value_name = "KEY", default_value = "", allow_hyphen_values = true)]
-    pub idempotency_key: String,
+    /// file once more, and the same KEY makes it safe to repeat a pipe with the same content
+    #[arg(long, value_name = "KEY", value_parser = parse_key, allow_hyphen_values = true)]
+    pub idempotency_key: Option<String>,
     /// Header that consumers get with the transaction, such as content-type:application/json. Can be
     /// repeated, up to 1 KiB in all. An erasure cannot remove headers, so keep personal data out of them
     #[arg(long = "header", value_name = "NAME:VALUE")]
@@ -63,6 +63,11 @@ impl SubmitArgs {
         self.register.as_deref().unwrap_or_default()
     }
 
+    /// The idempotency key; empty without `--idempotency-key`.
+    pub(super) fn key(&self) -> &str {
+        self.idempotency_key.as_deref().unwrap_or_default()
+    }
+
     /// The `site` or `zone` outside of which a peer must hold the transaction; empty: any peer counts.
     pub(super) fn outside(&self) -> &'static str {
         self.ack.map_or("", |ack| ack.outside)
@@ -87,6 +92,15 @@ pub struct AckLevel {
     holders: u32,
     /// `site` or `zone`; empty: any peer counts.
     outside: &'static str,
+}
+
+/// An empty key, as from an unset variable, would let a retry store the transaction twice.
+fn parse_key(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() {
+        Err("the key is empty: give one, or leave the option out")
+    } else {
+        Ok(text.to_owned())
+    }
 }
 
 fn parse_ack(text: &str) -> Result<AckLevel, String> {

@@ -89,12 +89,12 @@ pub(super) async fn submit_lines(
         return Ok(());
     }
 
-    let needs_key = input.is_pipe() && survey.has_line_without_id && args.idempotency_key.is_empty();
+    let needs_key = input.is_pipe() && survey.has_line_without_id && args.idempotency_key.is_none();
     // Each `RandomState` has other keys, which come from the system's entropy.
     let random_key = needs_key.then(|| format!("{:016x}", RandomState::new().hash_one(0_u8)));
     let plan = UploadPlan {
         args,
-        run_key: random_key.as_deref().unwrap_or(&args.idempotency_key),
+        run_key: random_key.as_deref().unwrap_or(args.key()),
         digest: survey.digest,
         erased_lines: survey.erased_lines,
         // A file with open and private lines needs the ordinary stream. The check has found its private
@@ -133,7 +133,7 @@ pub(super) async fn submit_lines(
         )));
     }
     // With a key of the user's, a repeated run is a retry. A line that was resent may be this run's own.
-    if duplicates > 0 && duplicates == transactions && !has_resent && args.idempotency_key.is_empty() {
+    if duplicates > 0 && duplicates == transactions && !has_resent && args.idempotency_key.is_none() {
         return Err(Failure::Refused(format!(
             "nothing was submitted, because an earlier run has submitted every line of {name}: if the lines are new, add \
              --idempotency-key with a new value"

@@ -37,11 +37,19 @@ struct Source {
     name: String,
     /// Whether the user types the body, and should see any question first.
     is_typed: bool,
+    /// Whether the body comes from standard input.
+    is_pipe: bool,
 }
 
 impl Source {
     fn new(reader: Box<dyn AsyncRead + Unpin>, bytes: u64, name: String) -> Self {
-        Self { reader: BufReader::with_capacity(READ_BYTES, reader), bytes, name, is_typed: false }
+        Self {
+            reader: BufReader::with_capacity(READ_BYTES, reader),
+            bytes,
+            name,
+            is_typed: false,
+            is_pipe: false,
+        }
     }
 }
 
@@ -58,14 +66,14 @@ pub(super) async fn submit_one(
         headers::check_support(&client).await?;
     }
     let register = args.register_name();
-    let doubts = doubt_export(&client, &mut source).await?.into_iter().collect();
+    let doubts = doubt_body(&client, &mut source).await?.into_iter().collect();
     if confirm_readers(&client, args, register, "1 transaction", doubts, console).await?.is_dry_run() {
         return Ok(());
     }
     let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
     let start = SubmitStart {
         register: register.to_owned(),
-        idempotency_key: args.idempotency_key.clone(),
+        idempotency_key: args.key().to_owned(),
         body_bytes: source.bytes,
         headers,
         ..args.to_start(connector.timeout())
@@ -90,7 +98,7 @@ pub(super) async fn submit_one(
         console.warn(&submitted.warning);
     }
     let id = hex::encode(&submitted.id);
-    let key = &args.idempotency_key;
+    let key = args.key();
     // A peer before 0.5.0 reports a reused key in a response that looks like a success.
     if submitted.other_body || submitted.other_register.is_some() {
         return Err(Failure::Refused(escape::text(&format!(
@@ -123,7 +131,7 @@ async fn open(args: &SubmitArgs) -> Result<Source, Failure> {
     if path.as_os_str() == "-" {
         let reader = Box::new(tokio::io::stdin());
         let source = Source::new(reader, 0, "standard input".to_owned());
-        return Ok(Source { is_typed: std::io::stdin().is_terminal(), ..source });
+        return Ok(Source { is_typed: std::io::stdin().is_terminal(), is_pipe: true, ..source });
     }
     let unreadable = |error: std::io::Error| {
         let path = path.display().to_string();
@@ -143,8 +151,9 @@ async fn open(args: &SubmitArgs) -> Result<Source, Failure> {
     Ok(Source::new(Box::new(file), bytes, path.display().to_string()))
 }
 
-/// The warning if the body is an export. A pipe that stays silent for the client's timeout is not checked.
-async fn doubt_export(client: &Client, source: &mut Source) -> Result<Option<String>, Failure> {
+/// The warning if the body is an export, or an empty pipe, whose writer has probably failed. A pipe that
+/// stays silent for the client's timeout is not checked.
+async fn doubt_body(client: &Client, source: &mut Source) -> Result<Option<String>, Failure> {
     if source.is_typed {
         return Ok(None);
     }
@@ -153,6 +162,9 @@ async fn doubt_export(client: &Client, source: &mut Source) -> Result<Option<Str
         return Ok(None);
     };
     let start = start.map_err(|error| describe_read_error(name, &error))?;
+    if start.is_empty() && source.is_pipe {
+        return Ok(Some(format!("{name} is empty, so the transaction would have no content")));
+    }
     Ok(detect_export(start).map(|kind| match kind {
         ExportKind::Private => format!(
             "{name} is an export of a private register, and would become one body that all readers of the target can read: add --import, which keeps its transactions private"

@@ -167,3 +167,15 @@ fn an_application_submits_at_its_rate_and_exports_only_what_it_may_read() -> any
     ensure!(export_texts(peer, "--token-file shop.token")? == lines);
     ensure_ends(peer, "sorcha-peer export --token-file shop.token --register wages", 4, "wages")
 }
+
+#[test]
+fn a_failed_writer_or_an_unset_variable_submits_nothing() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let submit = "sorcha-peer submit - --register prices --idempotency-key";
+    ensure_ends(peer, &format!("false | {submit} sale-1"), 4, "standard input is empty")?;
+    ensure_ends(peer, &format!("printf tea | {submit} \"$UNSET\""), 2, "the key is empty")?;
+    run_script(peer, &format!("printf tea | {submit} sale-1"))?.ok()?;
+    ensure!(export_texts(peer, "")? == ["tea"]);
+    Ok(())
+}

@@ -122,11 +122,13 @@ impl Objection {
 
 /// The core has checked the length and the characters of `label`.
 fn describe_unknown(context: &RequestContext, label: &str) -> String {
+    if label.is_empty() {
+        return "this peer knows no register '': name a register in the submission".to_owned();
+    }
     let spelling = Spelling::of(label);
     let names = context.node.store().private_names().list();
     let advice = match names.iter().find(|name| spelling.is_near(name) && context.access.may_know(name)) {
         Some(name) => format!("did you mean {name}?"),
-        None if label.is_empty() => "name a register in the submission.".to_owned(),
         None => "check the name.".to_owned(),
     };
     let quoted = label.replace('\'', r"'\''");
