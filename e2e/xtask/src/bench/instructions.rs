@@ -87,16 +87,16 @@ fn count(workspace: &Workspace) -> Result<Counts> {
     let transactions: u64 = printed.trim().parse().context("the example prints no number of transactions")?;
     let profile =
         std::fs::read_to_string(target.join("callgrind.out")).context("callgrind wrote no profile")?;
-    for names in ENTRY_POINTS.map(spell) {
-        let is_called = names.iter().any(|name| profile.contains(&format!(" {name}\n")));
-        ensure!(is_called, "callgrind saw no call of {}: correct ENTRY_POINTS in {}", names[0], file!());
+    for [name, _] in ENTRY_POINTS.map(spell) {
+        let is_called = ["\n", "::<"].iter().any(|end| profile.contains(&format!(" {name}{end}")));
+        ensure!(is_called, "callgrind saw no call of {name}: correct ENTRY_POINTS in {}", file!());
     }
     STEPS.into_iter().map(|step| Ok((step.to_owned(), sum_dumps(&profile, step)? / transactions))).collect()
 }
 
-/// The name of a method under each of rustc's two ways to mangle symbols.
+/// Callgrind's patterns for a method, without and with type arguments.
 fn spell((owner, method): (&str, &str)) -> [String; 2] {
-    [format!("sorcha_peer_core::{owner}::{method}"), format!("<sorcha_peer_core::{owner}>::{method}")]
+    ["", "::<*>"].map(|arguments| format!("<sorcha_peer_core::{owner}>::{method}{arguments}"))
 }
 
 fn dump_after(function: &str) -> String {
