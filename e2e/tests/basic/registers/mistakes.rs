@@ -114,7 +114,8 @@ fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
     {
         ensure_refused(&try_submit(owner, label, b"secret")?, 409, ORDERS)?;
     }
-    for label in ["", "oders", "News", "partner.example/orders", "sorcha/wages", "sensors/7"] {
+    ensure_refused(&try_submit(owner, "", b"secret")?, 409, "name a register in the submission")?;
+    for label in ["oders", "News", "partner.example/orders", "sorcha/wages", "sensors/7"] {
         let step = format!("`sorcha-peer register create-open '{label}'`");
         ensure_refused(&try_submit(owner, label, b"secret")?, 409, &step)?;
     }
