@@ -357,6 +357,9 @@ impl Checker {
         for (id, _) in self.secrecy.transactions().iter().filter(|(id, _)| store.find(id).is_some()) {
             self.holdings.add_private_holder(peer, *id);
         }
+        for id in store.transactions.keys() {
+            self.holdings.add_durable(peer, *id, false);
+        }
     }
 
     /// A peer's disk was replaced by one with less data. Transactions in `nowhere_else` had no other copy, so

@@ -77,6 +77,13 @@ fn a_peer_that_cannot_read_at_its_start_does_not_miss_what_it_has_stored() {
     }
 }
 
+/// In this seed, a transaction reaches the other peers only in commits during which they crash.
+#[test]
+fn a_copy_that_lands_in_a_crash_lets_the_transaction_expire() {
+    let report = run(572, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 #[test]
 fn submissions_that_flow_control_delays_are_no_unanswered_effects() {
     let report = run(426, 1, None);
