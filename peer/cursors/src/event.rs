@@ -114,6 +114,9 @@ pub enum Notice {
     /// This peer has claimed a cursor in order to report a gap. The previous server has a new disk, and so
     /// does not know what retention had removed.
     TookOverForGap(Arc<str>),
+    /// Two keepers have created this cursor independently, and neither at the earliest transaction. Only
+    /// their clocks tell which start is the earlier one.
+    CreatedTwice(Arc<str>),
     /// The cursor has put a transaction that keeps failing on its dead-letter list.
     Parked(Arc<str>, TxId, ParkedEntry),
     /// A worker's lease has expired with so many open `events`. `unlogged` counts the cursor's leases that

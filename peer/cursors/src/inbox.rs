@@ -13,6 +13,7 @@ use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
 use crate::effects::{Context, ReadPurpose, WritePurpose};
+use crate::event::Notice;
 use crate::hidden_registers::merge_histories;
 use crate::keeper::Keeper;
 use crate::limits::fails_over;
@@ -103,12 +104,15 @@ fn begin_update(cx: &mut Context<'_>, message: u64, name: &Arc<str>, mut update:
     }
     let mut start = Start::Earliest;
     // `life` increases with each deletion and each new creation of the name.
-    if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life)
-        && let Some(identity) = find_common_start(rival.identity, update.identity)
-    {
-        // A publishing peer with a slow clock can date a wanted transaction before the common start.
-        start = Start::ReceivedFrom(WallTime::from_unix_ms(identity.started_unix_ms));
-        update = CursorReplica::empty(identity);
+    if let Some(rival) = known.filter(|known| known.identity.life == update.identity.life) {
+        if let Some(identity) = find_common_start(rival.identity, update.identity) {
+            // A publishing peer with a slow clock can date a wanted transaction before the common start.
+            start = Start::ReceivedFrom(WallTime::from_unix_ms(identity.started_unix_ms));
+            update = CursorReplica::empty(identity);
+        }
+        if update.identity > rival.identity && update.identity.started_unix_ms > 0 {
+            cx.notify(Notice::CreatedTwice(Arc::clone(name)));
+        }
     }
     cx.read(name, LogRead::Start(start), ReadPurpose::Update { message, update: Box::new(update), start });
 }

@@ -76,6 +76,12 @@ pub(super) fn log_notice(notice: Notice, metrics: Option<&Metrics>) {
             cursor = &*cursor,
             "taking a cursor over from a peer with a new disk, which does not know the cursor's gap"
         ),
+        Notice::CreatedTwice(cursor) => tracing::warn!(
+            target: SUBSCRIPTION_TARGET,
+            cursor = &*cursor,
+            "another peer has created this cursor too, and the clocks have chosen its start: if they differed by more than five minutes, \
+             it may have skipped transactions, so move it back with `sorcha-peer cursors move`"
+        ),
         Notice::Parked(cursor, id, entry) => {
             // A reason may quote the body, and no erasure reaches a log.
             let reason = if entry.private.is_some() {

@@ -196,7 +196,14 @@ fn carry_out(state: &mut State, peer: usize, output: Output) {
             if let Notice::Parked(cursor, id, _) = &notice {
                 state.check_cursors(|checker, _| checker.workers.check_parking(peer, cursor, *id));
             }
+            if let Notice::CreatedTwice(cursor) = &notice {
+                state.check_cursors(|checker, _| {
+                    checker.note_created_twice(cursor);
+                    None
+                });
+            }
             state.count(match notice {
+                Notice::CreatedTwice(_) => "notices of cursors that were created twice",
                 Notice::TookOver(_) => "takeovers",
                 Notice::TookOverForGap(_) => "takeovers for a gap",
                 Notice::Parked(..) => "parked",

@@ -77,6 +77,8 @@ pub(super) struct Account {
     pub(super) filters: BTreeSet<(u64, RegisterSet)>,
     /// How often clients have created the cursor in each life, at keepers that did not know it.
     pub(super) creations: BTreeMap<u64, u32>,
+    /// A keeper has reported that the clocks chose between the starts of two creations.
+    pub(super) is_start_reported: bool,
     pub(super) filter_gaps: Vec<FilterGap>,
     /// What a person has done with failing transactions. A moved cursor keeps its parked list, so these
     /// outlast a life.
@@ -123,10 +125,11 @@ impl Account {
         let rivals = || {
             self.identities.iter().filter(|(other, _)| other.life == identity.life).map(|(_, rival)| rival)
         };
-        // A stated limit: a start may be lost to that of a keeper whose clock is over five minutes behind.
+        // A start may be lost to that of a keeper whose clock is over five minutes behind, but not in silence.
         let slowest_clock_ms = rivals().filter_map(|rival| rival.creator_ahead_ms).min().unwrap_or(0);
         let is_comparable = |rival: &&IdentityRecord| {
-            rival.start.from == Some(0)
+            !self.is_start_reported
+                || rival.start.from == Some(0)
                 || rival
                     .creator_ahead_ms
                     .is_none_or(|ahead_ms| ahead_ms.abs_diff(slowest_clock_ms) <= PUBLISHED_AHEAD_MS_MAX)

@@ -416,6 +416,11 @@ impl CursorChecker {
         self.account(name).suspects.extend(index);
     }
 
+    /// A keeper reports that the clocks have chosen between two starts of a cursor.
+    pub fn note_created_twice(&mut self, name: &str) {
+        self.account(name).is_start_reported = true;
+    }
+
     fn account(&mut self, name: &str) -> &mut Account {
         self.accounts.get_mut(name).expect("a cursor of the mix")
     }
