@@ -18,10 +18,11 @@ pub struct Partner {
         regex(pattern = r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?(\.[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$")
     )]
     pub trust_domain: String,
-    /// Confirms that the partner's peers may read and write all open registers, including their history. Peers cannot keep an open
-    /// register from a partner, so an entry with `roots` needs `true`. Default: false.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub share_open_registers: bool,
+    /// Whether the partner's peers may read and write all open registers, including their history. With `false`, they get only the
+    /// private registers of which they are members, and your peers must be 0.5.0 or later. An entry with `roots` needs this field.
+    /// Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub share_open_registers: Option<bool>,
     /// The addresses of some of the partner's peers, in the same format as `spec.bootstrap.addresses`. If the list is empty, the partner's
     /// peers must connect to yours. Limits: at most 8 entries. Default: none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -52,10 +53,15 @@ impl Partner {
         self.roots.is_empty()
     }
 
-    /// Whether its peers would link to those of `own_trust_domain`, although the entry does not share the
-    /// open registers with them.
+    /// Whether its peers get no open register.
+    pub fn is_private_only(&self) -> bool {
+        self.share_open_registers == Some(false)
+    }
+
+    /// Whether its peers would link to those of `own_trust_domain`, although the entry does not say whether
+    /// they share the open registers.
     pub fn lacks_consent(&self, own_trust_domain: &str) -> bool {
-        !self.share_open_registers && !self.is_retired() && self.trust_domain != own_trust_domain
+        self.share_open_registers.is_none() && !self.is_retired() && self.trust_domain != own_trust_domain
     }
 }
 
@@ -79,7 +85,7 @@ impl PartnerFile {
         for Partner { trust_domain, share_open_registers, addresses, roots, retired_roots } in &self.partners
         {
             lines.push(format!("- trustDomain: {}", quoted(trust_domain)));
-            lines.extend(share_open_registers.then(|| "  shareOpenRegisters: true".to_owned()));
+            lines.extend(share_open_registers.map(|is_shared| format!("  shareOpenRegisters: {is_shared}")));
             lines.push(format!(
                 "  addresses: [{}]",
                 addresses.iter().map(quoted).collect::<Vec<_>>().join(", ")
@@ -106,6 +112,9 @@ pub struct PartnerStatus {
     /// True if transactions can pass between the partner's peers and yours.
     #[serde(default)]
     pub linked: bool,
+    /// True if the partner's entry has `shareOpenRegisters: false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private_only: bool,
     /// The state of the connection to the partner: `Linked`, `LinkedIndirectly` (through another partner), `NotLinked`, `RootNotTrusted`,
     /// `Retired` or `Unknown`.
     #[serde(default)]

@@ -52,8 +52,8 @@ pub fn refused_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     for (index, partner) in spec.partners.iter().enumerate() {
         let refusal = partner.lacks_consent(&spec.tls.trust_domain).then(|| {
             format!(
-                "is not set, and {} can be a partner only if it may read and write all open registers, including their history: set it to \
-                 true, or retire the partner",
+                "is not set: write true if {} may read and write all open registers, including their history, or false to share only \
+                 private registers",
                 partner.trust_domain
             )
         });
@@ -134,7 +134,8 @@ mod tests {
     #[test]
     fn only_a_partner_that_may_link_needs_consent() {
         let spec = "partners: [{trustDomain: sorcha.local, roots: [a]}, {trustDomain: b, retiredRoots: [b]}, \
-                    {trustDomain: c, roots: [c], shareOpenRegisters: true}, {trustDomain: d, roots: [d]}]";
+                    {trustDomain: c, roots: [c], shareOpenRegisters: true}, {trustDomain: d, roots: [d]}, \
+                    {trustDomain: e, roots: [e], shareOpenRegisters: false}]";
         assert_eq!(paths(spec), ["spec.partners[3].shareOpenRegisters"]);
     }
 

@@ -37,7 +37,7 @@ pub struct Tls {
     pub issuer: Option<Issuer>,
     /// The root certificates of other organisations, in PEM format. Their peers can join this network if they use the same `networkId`.
     /// Each root certificate is trusted only for its own trust domain. To also give an organisation's addresses and see its status, use
-    /// `spec.partners` instead. Limits: at most 16 entries. Default: none.
+    /// `spec.partners` instead. Peers share all open registers with every root in this list. Limits: at most 16 entries. Default: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 16),

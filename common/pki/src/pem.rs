@@ -8,7 +8,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use sorcha_text::file::decode_text_leniently;
 use sorcha_text::letters::is_invisible;
-use sorcha_text::plain_letters;
+use sorcha_text::{RESTRICTED_ROOT_LABEL, plain_letters};
 use zeroize::Zeroizing;
 
 use crate::{CERTIFICATES_PER_FILE_MAX, container};
@@ -50,6 +50,21 @@ pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
 /// As [`certificates_from_pem`], without a limit on their number: for a bundle of public roots, such as that
 /// of an operating system.
 pub fn bundle_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
+    read_labelled(pem, &LABELS)
+}
+
+/// Reads the sections with [`RESTRICTED_ROOT_LABEL`], which the other functions ignore.
+pub(crate) fn restricted_roots_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
+    let mut roots = read_labelled(pem, &[LABELS.as_slice(), &[RESTRICTED_ROOT_LABEL]].concat())?;
+    for plain in read_labelled(pem, &LABELS).unwrap_or_default() {
+        if let Some(index) = roots.iter().position(|root| *root == plain) {
+            roots.remove(index);
+        }
+    }
+    Ok(roots)
+}
+
+fn read_labelled(pem: &[u8], labels: &[&str]) -> Result<Vec<Vec<u8>>, PemError> {
     let invalid = |why: String| Err(PemError::Invalid(why));
     let mut found = Vec::new();
     if container::is_der(pem) {
@@ -61,7 +76,7 @@ pub fn bundle_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
             return invalid(MIXED_FORMATS_ERROR.to_owned());
         }
     } else {
-        let Sections { text, begun } = sections(pem);
+        let Sections { text, begun } = sections(pem, labels);
         let mut read = 0;
         for section in CertificateDer::pem_slice_iter(text.as_bytes()) {
             let section = section
@@ -103,8 +118,8 @@ pub(crate) struct Sections {
 }
 
 /// Puts every boundary on its own line and drops the text outside sections, so a commented-out section
-/// (`# -----BEGIN ...`) is ignored.
-pub(crate) fn sections(pem: &[u8]) -> Sections {
+/// (`# -----BEGIN ...`) is ignored. Sections with one of `labels` become `CERTIFICATE`.
+pub(crate) fn sections(pem: &[u8], labels: &[&str]) -> Sections {
     let decoded = unwrapped(Zeroizing::new(decode_text_leniently(pem)));
     let mut text = Zeroizing::new(String::with_capacity(decoded.len() + 64));
     let mut begun = 0;
@@ -117,7 +132,7 @@ pub(crate) fn sections(pem: &[u8]) -> Sections {
             if let Some((boundary, after)) = boundary(rest) {
                 is_inside = boundary.starts_with(BEGIN);
                 let label = boundary.trim_matches('-').split_once(' ').map_or("", |(_, label)| label);
-                if LABELS.contains(&label) {
+                if labels.contains(&label) {
                     begun += usize::from(is_inside);
                     text.push_str(if is_inside { BEGIN } else { END });
                     text.push_str("CERTIFICATE-----");

@@ -119,7 +119,7 @@ pub fn private_key_from_pem(pem: &[u8]) -> Result<PrivateKeyDer<'static>, KeyErr
 pub(crate) fn pkcs8_from_pem(pem: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyError> {
     // Try the text as it is first: a well-formed key is then copied only once.
     let read = PrivateKeyDer::from_pem_slice(pem);
-    match read.or_else(|_| PrivateKeyDer::from_pem_slice(sections(pem).text.as_bytes())) {
+    match read.or_else(|_| PrivateKeyDer::from_pem_slice(sections(pem, &[]).text.as_bytes())) {
         Ok(PrivateKeyDer::Pkcs8(key)) => Ok(Zeroizing::new(key.secret_pkcs8_der().to_vec())),
         Ok(PrivateKeyDer::Sec1(key)) => pkcs8_from_sec1(key.secret_sec1_der()),
         Ok(_) => Err(KeyError::Unusable),

@@ -8,14 +8,17 @@
 
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
+use sorcha_text::RESTRICTED_ROOT_LABEL;
 use x509_parser::certificate::X509Certificate;
 
+use crate::authority::certificate_to_pem;
 pub use crate::certificate::{CheckError, is_outside_validity, leaf_identity_of};
 use crate::certificate::{
     Validity, check_extensions, check_form, check_leaf_form, check_may_sign, check_path_length, check_time,
     leaf_identity, parse, public_key, signs, uris,
 };
 use crate::denied::Revoked;
+use crate::pem::restricted_roots_from_pem;
 use crate::sign::PublicKey;
 use crate::spiffe::{SpiffeId, trust_domain_of_root};
 use crate::{PemError, certificates_from_pem};
@@ -40,9 +43,25 @@ pub struct Root {
     subject: String,
     der: Vec<u8>,
     sha256: [u8; 32],
+    is_restricted: bool,
 }
 
 impl Root {
+    /// Whether its peers share only private registers, because it has the [`RESTRICTED_ROOT_LABEL`].
+    pub fn is_restricted(&self) -> bool {
+        self.is_restricted
+    }
+
+    /// As a section of `ca.crt`, with its restriction.
+    pub fn to_pem(&self) -> String {
+        let pem = certificate_to_pem(&self.der);
+        if self.is_restricted {
+            pem.replace("CERTIFICATE-", &format!("{RESTRICTED_ROOT_LABEL}-"))
+        } else {
+            pem
+        }
+    }
+
     /// The trust domain that it is trusted for.
     pub fn trust_domain(&self) -> &str {
         &self.trust_domain
@@ -85,9 +104,19 @@ pub enum TrustError {
 }
 
 impl TrustBundle {
-    /// From a PEM text with one or more roots.
+    /// From a PEM text with one or more roots. A root that is listed with and without the restriction is
+    /// restricted.
     pub fn from_pem(pem: &[u8]) -> Result<Self, TrustError> {
-        Self::from_der(&certificates_from_pem(pem)?)
+        let restricted = restricted_roots_from_pem(pem)?;
+        let plain = match certificates_from_pem(pem) {
+            Err(PemError::None) => Vec::new(),
+            plain => plain?,
+        };
+        let mut bundle = Self::from_der(&[plain.as_slice(), &restricted].concat())?;
+        for root in &mut bundle.roots {
+            root.is_restricted = restricted.contains(&root.der);
+        }
+        Ok(bundle)
     }
 
     /// From roots in DER.
@@ -254,5 +283,11 @@ fn root_from(der: &[u8]) -> Result<Root, CheckError> {
         return Err(CheckError::invalid(subject, fault));
     }
     let trust_domain = trust_domain.to_owned();
-    Ok(Root { trust_domain, subject, der: der.to_vec(), sha256: Sha256::digest(der).into() })
+    Ok(Root {
+        trust_domain,
+        subject,
+        der: der.to_vec(),
+        sha256: Sha256::digest(der).into(),
+        is_restricted: false,
+    })
 }

@@ -25,6 +25,10 @@ pub mod time;
 pub mod token;
 pub mod yaml;
 
+/// The PEM label of a partner's root in `ca.crt` whose peers share only private registers. The restriction
+/// travels with the root, and a program that does not know the label does not trust the root at all.
+pub const RESTRICTED_ROOT_LABEL: &str = "RESTRICTED CERTIFICATE";
+
 pub use address::{
     HostPort, looks_like_address, parse_host_port, parse_ip, parse_listen_address, parse_network,
 };

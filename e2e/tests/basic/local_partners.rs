@@ -26,10 +26,13 @@ fn start(site: &str) -> anyhow::Result<Network> {
     Network::start_in(directory)
 }
 
-fn entry(network: &Network) -> anyhow::Result<String> {
+fn entry_as_printed(network: &Network) -> anyhow::Result<String> {
     let file = std::fs::read_to_string(network.path().join("state/solo/partner.yaml"))?;
-    let list = file.split_once("partners:\n").context("it has a list")?.1;
-    Ok(format!("{list}  shareOpenRegisters: true\n"))
+    Ok(file.split_once("partners:\n").context("it has a list")?.1.to_owned())
+}
+
+fn entry(network: &Network) -> anyhow::Result<String> {
+    Ok(entry_as_printed(network)?.replace("shareOpenRegisters: false", "shareOpenRegisters: true"))
 }
 
 fn await_state(network: &Network, state: &str) -> anyhow::Result<Value> {
@@ -161,14 +164,86 @@ fn new_peers_at_both_sites_get_the_history_of_a_site_that_was_rebuilt() -> anyho
 }
 
 #[test]
-fn an_entry_that_does_not_share_the_open_registers_makes_no_partner() -> anyhow::Result<()> {
+fn an_entry_that_does_not_say_what_it_shares_makes_no_partner() -> anyhow::Result<()> {
     let us = start("us")?;
     let uk = start("uk")?;
-    let as_printed = entry(&uk)?.replace("  shareOpenRegisters: true\n", "");
-    std::fs::write(us.manifest_file(), manifest("us", &as_printed))?;
+    let silent = entry(&uk)?.replace("  shareOpenRegisters: true\n", "");
+    std::fs::write(us.manifest_file(), manifest("us", &silent))?;
     let refusal = wait::until("the manifest is refused", SOON, || us.events("manifest-rejected").pop())?;
     ensure!(refusal.to_string().contains("spec.partners[0].shareOpenRegisters"), "{refusal}");
     let roots = std::fs::read_to_string(us.path().join("state/solo/solo-peers-0/tls/ca.crt"))?;
     ensure!(roots.matches("-----BEGIN").count() == 1, "the partner's root is trusted");
+    Ok(())
+}
+
+#[test]
+fn a_partner_shares_a_private_register_and_gets_open_ones_only_when_its_entry_says_so() -> anyhow::Result<()>
+{
+    let us = start("us")?;
+    let uk = start("uk")?;
+    let submit = |site: &Network, register: &str| -> anyhow::Result<String> {
+        let args = ["submit", "--register", register, "--text", "text", "--ack", "1", "--yes"];
+        Ok(site.cli("peers-0", &args)?.ok()?.text().trim().to_owned())
+    };
+    let has =
+        |site: &Network, peer: &str, id: &str| site.cli(peer, &["get", id]).is_ok_and(|got| got.ok().is_ok());
+    let await_stored = |site: &Network, id: &str| {
+        wait::until(&format!("{id} arrives"), SOON, || has(site, "peers-1", id).then_some(()))
+    };
+    let payroll = submit(&us, "payroll")?;
+    let prices = submit(&uk, "prices")?;
+    let register = "  registers: [{name: orders, members: ['solo-*', 'spiffe://uk.example/solo/*']}]\n";
+    std::fs::write(us.manifest_file(), manifest("us", &entry_as_printed(&uk)?) + register)?;
+    // The restriction of one side is enough.
+    std::fs::write(uk.manifest_file(), manifest("uk", &entry(&us)?))?;
+    for site in [&us, &uk] {
+        await_state(site, "Linked")?;
+    }
+    for (from, to) in [(&us, &uk), (&uk, &us)] {
+        let order = wait::until("the register exists", SOON, || submit(from, "us.example/orders").ok())?;
+        await_stored(to, &order)?;
+    }
+    let later = submit(&us, "payroll")?;
+    for peer in ["peers-0", "peers-1"] {
+        for site in [&us, &uk] {
+            site.cli(peer, &["wait", "--synced", "--timeout", "60s"])?.ok()?;
+        }
+        ensure!(!has(&uk, peer, &payroll) && !has(&uk, peer, &later), "the partner has an open register");
+        ensure!(!has(&us, peer, &prices), "the partner has written to an open register");
+    }
+    for site in [&us, &uk] {
+        wait::until("no problem is left", SOON, || {
+            site.status("peers-0").ok()?["problems"].as_array().is_none_or(Vec::is_empty).then_some(())
+        })
+        .with_context(|| format!("{:?}", site.status("peers-0")))?;
+    }
+
+    let starts = us.events("started").len();
+    std::fs::write(us.manifest_file(), manifest("us", &entry(&uk)?) + register)?;
+    await_stored(&uk, &payroll)?;
+    await_stored(&us, &prices)?;
+    ensure!(us.events("started").len() == starts, "a peer has restarted");
+    Ok(())
+}
+
+#[test]
+fn a_released_peer_does_not_trust_a_root_whose_restriction_it_cannot_enforce() -> anyhow::Result<()> {
+    for released in
+        all_released_programs!("a_released_peer_does_not_trust_a_root_whose_restriction_it_cannot_enforce")
+    {
+        let site = start("us")?;
+        let old = Solo::prepare_in("old.example", "old-0")?.by(&released.peer);
+        let trust = old.path().join("tls/ca.crt");
+        let root = std::fs::read_to_string(&trust)?;
+        let ours = std::fs::read_to_string(site.path().join("state/solo/ca/ca.crt"))?;
+        std::fs::write(trust, root.clone() + &ours.replace("CERTIFICATE", "RESTRICTED CERTIFICATE"))?;
+        let running = old.start()?;
+        let entry = json!({ "trustDomain": "old.example", "shareOpenRegisters": true, "addresses": [old.peer_address()], "roots": [root] });
+        std::fs::write(site.manifest_file(), manifest("us", &format!("- {entry}")))?;
+        wait::until("the released peer refuses the root", SOON, || {
+            running.log().contains("trust domain without a root").then_some(())
+        })
+        .with_context(|| running.log())?;
+    }
     Ok(())
 }

@@ -61,7 +61,7 @@ fn write_partner_file(
     let first = plan.peers.iter().take(ADDRESSES_SHOWN);
     let partner = Partner {
         trust_domain: plan.trust_domain.clone(),
-        share_open_registers: false,
+        share_open_registers: Some(false),
         addresses: first.flat_map(|peer| peer.config.texts("advertise")).collect(),
         roots: parse_roots(own.bundle.as_bytes()).into_iter().map(|it| it.pem).collect(),
         retired_roots: retired.filter(|it| it.trust_domain == plan.trust_domain).map(|it| it.pem).collect(),

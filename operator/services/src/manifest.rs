@@ -105,7 +105,7 @@ mod tests {
     fn partner(roots: Vec<String>) -> Partner {
         Partner {
             trust_domain: "b.example".to_owned(),
-            share_open_registers: true,
+            share_open_registers: Some(true),
             roots,
             ..Partner::default()
         }
@@ -116,15 +116,18 @@ mod tests {
         let authority = Authority::generate("b.example", Timestamp::now(), ROOT_VALIDITY).expect("a root");
         let root = authority.certificate_pem().to_owned();
         let mut manifest = load(QUICKSTART).expect("the example is right");
-        manifest.spec.partners = vec![Partner { share_open_registers: false, ..partner(vec![root.clone()]) }];
-        for (domain, state, trusted) in [
-            ("c.example", "Linked", ""),
-            ("b.example", "Retired", ""),
-            ("b.example", "NotLinked", root.as_str()),
+        manifest.spec.partners = vec![Partner { share_open_registers: None, ..partner(vec![root.clone()]) }];
+        let restricted = root.replace("CERTIFICATE", "RESTRICTED CERTIFICATE");
+        for (domain, state, private_only, trusted) in [
+            ("c.example", "Linked", false, ""),
+            ("b.example", "Retired", false, ""),
+            ("b.example", "NotLinked", false, root.as_str()),
+            ("b.example", "Linked", true, restricted.as_str()),
         ] {
             let known = PartnerStatus {
                 trust_domain: domain.into(),
                 state: state.into(),
+                private_only,
                 ..PartnerStatus::default()
             };
             manifest.status.get_or_insert_default().partners = vec![known];

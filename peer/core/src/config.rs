@@ -9,6 +9,7 @@ pub use sorcha_settings::{DeclaredBy, DiscoverySection, LimitsSection, Registers
 use crate::data::keeping::Keeping;
 use crate::data::payload::Codings;
 use crate::data::register::OpenRegisters;
+use crate::data::sharing::OpenSharing;
 use crate::network::path::TraversalConfig;
 use crate::types::{Address, PeerId, WallTime};
 
@@ -71,6 +72,8 @@ pub struct ProtocolConfig {
     /// The trust domains that the peer trusts or has trusted, besides its own. A register named
     /// `<trust domain>/<name>` is private.
     pub trust_domains: Vec<String>,
+    /// The trust domains that share the open registers with this peer.
+    pub sharing: OpenSharing,
     /// Labels (names of open registers) under which an earlier version of this peer published. They stay open
     /// until a private register of that name is declared.
     pub kept_labels: BTreeSet<String>,
@@ -108,6 +111,7 @@ impl Default for ProtocolConfig {
             registers: RegistersSection::default(),
             holds: OpenRegisters::All,
             trust_domains: Vec::new(),
+            sharing: OpenSharing::default(),
             kept_labels: BTreeSet::new(),
             // It needs a driver that reports the addresses of links.
             traversal: None,

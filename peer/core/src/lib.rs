@@ -61,7 +61,7 @@ pub mod rules {
 
 pub use config::{Identity, ProtocolConfig};
 pub use data::{
-    chunk_set, envelope, erasure, headers, keeping, label, participation, payload, register, tree,
+    chunk_set, envelope, erasure, headers, keeping, label, participation, payload, register, sharing, tree,
 };
 pub use event::{Input, Output};
 pub use membership::KnownRecords;

@@ -209,7 +209,10 @@ impl Peer {
             }
             Input::Leaving { register, is_leaving } => ctx.copy_checks.set_leaving(register, is_leaving),
             Input::CheckCopies { register, is_new } => participation::check_copies(self, register, is_new),
-            Input::TrustDomains { domains } => ctx.config.trust_domains = domains,
+            Input::TrustDomains { domains, sharing } => {
+                ctx.config.trust_domains = domains;
+                link_events::change_sharing(self, sharing);
+            }
             Input::Removals { removed_at } => {
                 for id in ctx.registers.set_removals(removed_at, &ctx.uri) {
                     ctx.signal(Signal::RegisterChanged { id, removed: Vec::new() });

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use sorcha_pki::TrustBundle;
+use sorcha_pki::trust::Root;
 
 const ROOTS: &str = include_str!("bundles/roots.pem");
 /// `openssl crl2pkcs7 -nocrl -certfile roots.pem`.
@@ -60,5 +61,20 @@ fn an_unreadable_certificate_format_is_named_with_a_fix() {
     ] {
         let error = domains(&bundle).expect_err(expected);
         assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_restriction_is_read_and_written_with_its_root_and_wins_over_a_plain_copy() {
+    let plain = TrustBundle::from_pem(ROOTS.as_bytes()).unwrap();
+    let [own, partner] = [0, 1].map(|index| plain.roots().nth(index).unwrap().to_pem());
+    let restricted = partner.replace("CERTIFICATE", "RESTRICTED CERTIFICATE");
+    for text in [
+        format!("{own}{restricted}"),
+        format!("{own}{partner}{restricted}"),
+        format!("\u{feff}{restricted}{own}").replace('\n', "\r\n"),
+    ] {
+        let bundle = TrustBundle::from_pem(text.as_bytes()).unwrap();
+        assert_eq!(Vec::from_iter(bundle.roots().map(Root::to_pem)), [own.as_str(), &restricted]);
     }
 }

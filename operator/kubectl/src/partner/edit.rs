@@ -18,7 +18,7 @@ use crate::{MANAGER, PROGRAM};
 
 /// A change of the list. Partners are named by their trust domain.
 pub(super) enum Change<'a> {
-    Add { file: PartnerFile, shares_open_registers: bool, drops_old_roots: bool },
+    Add { file: PartnerFile, shares_open_registers: Option<bool>, drops_old_roots: bool },
     AddOwnRoots(PartnerFile),
     Retire(&'a str),
     Remove(&'a str),
@@ -88,7 +88,7 @@ pub(super) async fn apply(
             let partner = &mut network.spec.partners[index];
             partner.retired_roots.splice(..0, std::mem::take(&mut partner.roots));
             partner.addresses.clear();
-            partner.share_open_registers = false;
+            partner.share_open_registers = None;
             vec![format!(
                 "{domain} is retired from {name}: its transactions stay valid, and its peers cannot link"
             )]
@@ -138,14 +138,14 @@ pub(super) async fn apply(
 
 /// Takes `shareOpenRegisters` from the flag or from the `known` entry, never from the file, which the partner
 /// has written.
-fn set_consent(new: &mut Partner, known: Option<&Partner>, has_flag: bool) -> Result<(), Failure> {
+fn set_consent(new: &mut Partner, known: Option<&Partner>, flag: Option<bool>) -> Result<(), Failure> {
     let active = known.filter(|known| !known.is_retired());
-    new.share_open_registers = has_flag || active.is_some_and(|known| known.share_open_registers);
-    if has_flag || active.is_some() || new.is_retired() {
+    new.share_open_registers = flag.or(active.and_then(|known| known.share_open_registers));
+    if flag.is_some() || active.is_some() || new.is_retired() {
         return Ok(());
     }
     Err(Failure::Refused(format!(
-        "as a partner, {} could read and write all open registers, including their history: add --share-open-registers to allow that",
+        "say what {} gets: --share-open-registers=false for private registers only, or --share-open-registers for all open registers too, including their history",
         new.trust_domain
     )))
 }
@@ -164,7 +164,12 @@ fn describe_change(name: &str, before: &[Partner], after: &[Partner]) -> Effect 
             _ if new.is_retired() => {
                 format!("change which earlier transactions of {domain} the peers of {name} accept")
             }
-            _ if was_active => format!("replace the roots and addresses that {name} has for {domain}"),
+            Some(old) if was_active && old.is_private_only() == new.is_private_only() => {
+                format!("replace the roots and addresses that {name} has for {domain}")
+            }
+            _ if new.is_private_only() => {
+                format!("let the peers of {domain} link to {name}, for private registers only")
+            }
             _ => format!(
                 "let every peer with a certificate of {domain} read and write all open registers of {name}"
             ),
@@ -210,6 +215,9 @@ fn add(network: &mut SorchaPeerNetwork, own: &Partner, file: PartnerFile) -> Res
             Some(known) => {
                 let effect = if known.is_retired() && !partner.is_retired() {
                     ", and no longer retired".to_owned()
+                } else if known.is_private_only() != partner.is_private_only() {
+                    let verb = if partner.is_private_only() { "no longer shares" } else { "now shares" };
+                    format!(", and {verb} the open registers")
                 } else if known.addresses == partner.addresses {
                     String::new()
                 } else {
@@ -291,20 +299,26 @@ mod tests {
 
     #[test]
     fn the_file_of_a_partner_cannot_give_consent() {
-        let shared =
-            Partner { share_open_registers: true, roots: vec!["root".to_owned()], ..Partner::default() };
-        let silent = Partner { share_open_registers: false, ..shared.clone() };
+        let shared = Partner {
+            share_open_registers: Some(true),
+            roots: vec!["root".to_owned()],
+            ..Partner::default()
+        };
+        let restricted = Partner { share_open_registers: Some(false), ..shared.clone() };
+        let silent = Partner { share_open_registers: None, ..shared.clone() };
         let retired = Partner { roots: Vec::new(), ..shared.clone() };
-        for (known, has_flag, expected) in [
-            (None, false, None),
-            (Some(&retired), false, None),
-            (None, true, Some(true)),
-            (Some(&shared), false, Some(true)),
-            (Some(&silent), false, Some(false)),
+        for (known, flag, expected) in [
+            (None, None, None),
+            (Some(&retired), None, None),
+            (None, Some(true), Some(Some(true))),
+            (Some(&shared), None, Some(Some(true))),
+            (Some(&shared), Some(false), Some(Some(false))),
+            (Some(&restricted), None, Some(Some(false))),
+            (Some(&silent), None, Some(None)),
         ] {
             let mut new = shared.clone();
-            let outcome = set_consent(&mut new, known, has_flag).ok().map(|()| new.share_open_registers);
-            assert_eq!(outcome, expected, "{known:?} {has_flag}");
+            let outcome = set_consent(&mut new, known, flag).ok().map(|()| new.share_open_registers);
+            assert_eq!(outcome, expected, "{known:?} {flag:?}");
         }
     }
 

@@ -41,10 +41,10 @@ pub(super) enum PartnerVerb {
         /// File with the output of `partner show`, or - for standard input
         #[arg(short, long = "file", value_name = "FILE")]
         file: PathBuf,
-        /// Confirm that the partner may read and write all open registers, including their history. A new
-        /// partner needs this flag
-        #[arg(long)]
-        share_open_registers: bool,
+        /// Let the partner read and write all open registers, including their history. With `=false`, it gets
+        /// only the private registers of which it is a member. A new partner needs this option
+        #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        share_open_registers: Option<bool>,
         /// Accept a file that lists several partners. Use this only if you trust the sender to supply the
         /// root certificates of all of them
         #[arg(long)]
@@ -116,7 +116,7 @@ pub(super) async fn run(
         PartnerVerb::Show { of: Some(domain), .. } => {
             let network = decode(&network)?;
             let mut entry = network.spec.partners[edit::find(&network, domain)?].clone();
-            entry.share_open_registers = false;
+            entry.share_open_registers = None;
             return show::print(cluster, &network, vec![entry], console);
         }
         PartnerVerb::Show { addresses, .. } => {
@@ -180,6 +180,7 @@ pub(super) fn table(console: &mut Console<'_>, partners: &[PartnerStatus]) -> Re
         };
         let contact = partner.last_contact.as_deref().unwrap_or(if partner.linked { "now" } else { "-" });
         let behind = partner.behind.map_or_else(|| "-".to_owned(), |count| count.to_string());
+        let behind = if partner.private_only { "private registers only".to_owned() } else { behind };
         vec![Cell::new(&partner.trust_domain), state, Cell::new(contact), Cell::new(behind)]
     };
     console.table(&["PARTNER", "STATE", "LAST CONTACT", "BEHIND"], partners.iter().map(row))

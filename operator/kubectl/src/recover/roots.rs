@@ -43,7 +43,8 @@ pub(super) struct RootInventory {
 impl RootInventory {
     /// `authority` is the CA's Secret.
     pub(super) fn new(network: &Validated, authority: Option<&Value>) -> Self {
-        let of_manifest = network.federated_roots() + &network.retired_partner_roots();
+        let current = network.federated_roots().replace(sorcha_text::RESTRICTED_ROOT_LABEL, "CERTIFICATE");
+        let of_manifest = current + &network.retired_partner_roots();
         let configured =
             authority.into_iter().flat_map(list_authority_roots).chain(parse_roots(&of_manifest));
         let own_domain = network.spec.tls.trust_domain.clone();

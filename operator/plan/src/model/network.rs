@@ -6,6 +6,7 @@
 //! which of them its peers store.
 
 use sorcha_crds::{Partner, Pool, Problem, SorchaPeerNetworkSpec};
+use sorcha_text::RESTRICTED_ROOT_LABEL;
 
 use crate::names;
 
@@ -124,9 +125,15 @@ impl Validated {
         self.partners().filter(|partner| !partner.is_retired())
     }
 
-    /// The roots of `spec.tls.federated` and of the partners, as one PEM text.
+    /// The roots of `spec.tls.federated` and of the partners, as one PEM text. Those of a partner that shares
+    /// no open registers have the [`RESTRICTED_ROOT_LABEL`].
     pub fn federated_roots(&self) -> String {
-        join_pem(self.spec.tls.federated.iter().chain(self.partners().flat_map(|partner| &partner.roots)))
+        let mut pem = join_pem(self.spec.tls.federated.iter());
+        for partner in self.partners() {
+            let label = if partner.is_private_only() { RESTRICTED_ROOT_LABEL } else { "CERTIFICATE" };
+            pem += &join_pem(partner.roots.iter()).replace("CERTIFICATE-", &format!("{label}-"));
+        }
+        pem
     }
 
     /// The retired roots in `spec.partners`, as one PEM text. Those of this network's own entry count too: a

@@ -77,6 +77,7 @@ pub fn assess(
         partners.push(PartnerStatus {
             trust_domain: partner.trust_domain.clone(),
             linked,
+            private_only: partner.is_private_only(),
             state: state.as_str().to_owned(),
             last_contact: last_contact.filter(|_| !linked),
             behind: lags.min().and_then(|lag| i64::try_from(lag).ok()),

@@ -35,14 +35,17 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
 }
 
 /// Drops the roots of each partner that lacks consent, so that its peers cannot link. A partner that the
-/// status shows as trusted keeps them: it was added before entries had `shareOpenRegisters`.
+/// status shows as trusted keeps them, and the access that it had.
 pub(super) fn withhold_trust(spec: &mut SorchaPeerNetworkSpec, status: Option<&SorchaPeerNetworkStatus>) {
     let known = status.map_or(&[][..], |status| &status.partners);
     for partner in &mut spec.partners {
-        let is_trusted =
-            known.iter().any(|known| known.trust_domain == partner.trust_domain && !known.is_retired());
-        if partner.lacks_consent(&spec.tls.trust_domain) && !is_trusted {
-            partner.roots.clear();
+        if !partner.lacks_consent(&spec.tls.trust_domain) {
+            continue;
+        }
+        match known.iter().find(|known| known.trust_domain == partner.trust_domain && !known.is_retired()) {
+            Some(known) if known.private_only => partner.share_open_registers = Some(false),
+            Some(_) => {}
+            None => partner.roots.clear(),
         }
     }
 }

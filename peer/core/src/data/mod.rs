@@ -13,4 +13,5 @@ pub mod participation;
 pub mod payload;
 pub mod register;
 pub(crate) mod shared_key;
+pub mod sharing;
 pub mod tree;

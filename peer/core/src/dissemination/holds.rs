@@ -62,9 +62,11 @@ pub(crate) fn answer(link: LinkId, ids: Vec<TxId>, tables: &mut Tables<'_>, net:
     if pending > 0 && pending == ids.len() {
         return;
     }
-    // Recent transactions of open registers, which any peer may know of, are answered from memory. Under load
-    // most questions are about these, and a read of the store would wake another thread.
-    let is_stored = |id: &TxId| tables.seen.is_surely_stored(id, net.ctx.now.wall, net.ctx.open_floor());
+    // Recent transactions of open registers are answered from memory. Under load most questions are about
+    // these, and a read of the store would wake another thread.
+    let shares_open = session.may_know(None, net.ctx);
+    let is_stored =
+        |id: &TxId| shares_open && tables.seen.is_surely_stored(id, net.ctx.now.wall, net.ctx.open_floor());
     let stored: Vec<TxId> = ids.iter().copied().filter(is_stored).collect();
     if pending + stored.len() == ids.len() {
         return net.links.send(link, SendPriority::Push, Message::Holds { ids: stored }, net.ctx);
@@ -88,7 +90,7 @@ pub(crate) fn answer_from_store(
     let queued_ids = session.transactions.end_lookup();
     let may_reveal = |held: &StoredAs| match held {
         StoredAs::Absent => false,
-        StoredAs::Open => true,
+        StoredAs::Open => session.may_know(None, net.ctx),
         StoredAs::Private(id) => session.may_know(Some(*id), net.ctx),
     };
     let ids = ids.into_iter().zip(held).filter(|(_, held)| may_reveal(held)).map(|(id, _)| id).collect();

@@ -27,6 +27,7 @@ use crate::data::participation::ParticipationChange;
 use crate::data::payload::Payload;
 use crate::data::register::{RegisterId, SignedDeclaration, StoredAs, TransactionNumber};
 use crate::data::shared_key::SharedKey;
+use crate::data::sharing::OpenSharing;
 use crate::data::tree::Body;
 use crate::failure_domain::FailureDomain;
 use crate::message::{Fingerprint, Frame, SyncBound};
@@ -81,6 +82,8 @@ pub enum Input {
     TrustDomains {
         /// The complete new list.
         domains: Vec<String>,
+        /// Which of them share the open registers. Links for which this has changed are opened again.
+        sharing: OpenSharing,
     },
     /// The peers that the network has removed, revoked or banned. This peer needs no links to them to count
     /// as `online`.

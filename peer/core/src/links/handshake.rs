@@ -15,6 +15,7 @@ use super::table::Links;
 use crate::context::timers::Timer;
 use crate::context::{self, Context};
 use crate::data::envelope::SignedRecord;
+use crate::data::register::OpenRegisters;
 use crate::event::{EvidenceKind, SendPriority};
 use crate::message::{Frame, GoodbyeReason, Hello, Message};
 use crate::types::{Address, LinkId, PeerId};
@@ -48,6 +49,12 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
     }
 }
 
+/// Adapts this peer's hello to one link. A restricted peer is told that this peer holds no open register, so
+/// that it neither sends nor requests any.
+fn adapt_hello(hello: Hello, session: &Session) -> Hello {
+    if session.is_restricted { Hello { holds: Some(OpenRegisters::chosen([])), ..hello } } else { hello }
+}
+
 /// Accepts or refuses a link that the transport has opened, and sends `hello` if this peer dialled. `ban` is
 /// the reason of the ban, if the remote peer is banned.
 pub(crate) fn open(
@@ -62,6 +69,7 @@ pub(crate) fn open(
     if links.get(link).is_some() {
         return;
     }
+    let hello = adapt_hello(hello, &session);
     let refusal = refusal(links, &session.peer.id, ban, ctx);
     links.insert(session);
     if let Some((reason, detail)) = refusal {
@@ -129,7 +137,11 @@ pub(crate) fn receive_hello(
     session.liveness.quiet = theirs.quiet.then(|| heartbeats.start_link(&session.peer.id, theirs, ctx));
     session.rows = theirs.rows;
     session.incarnation = theirs.incarnation;
+    let ours = adapt_hello(ours, session);
     session.capabilities = Capabilities::negotiate(&ours, theirs);
+    if session.is_restricted {
+        session.capabilities.holds = OpenRegisters::chosen([]);
+    }
     // If the remote peer supports it, transactions carry a short reference in place of their certificate,
     // once the configured delay has passed.
     let references = ctx.config.references_after.filter(|_| theirs.references);
@@ -191,6 +203,20 @@ pub(crate) fn close_all(links: &mut Links, ctx: &mut Context) {
     for link in links.ids() {
         if links.get(link).is_some_and(|session| session.phase != LinkPhase::Closing) {
             links.close(link, reason, detail, ctx);
+        }
+    }
+}
+
+/// Closes the links whose remote peer has gained or lost the open registers, because only a new hello can
+/// tell it so. The transport closes the links of domains that are no longer trusted.
+pub(crate) fn close_reshared(links: &mut Links, ctx: &mut Context) {
+    for link in links.ids() {
+        if let Some(session) = links.get(link)
+            && session.phase != LinkPhase::Closing
+            && ctx.config.sharing.get(&session.peer.uri) == Some(session.is_restricted)
+        {
+            // After this reason, the remote peer soon dials again.
+            links.close(link, GoodbyeReason::Shutdown, "the sharing of open registers has changed", ctx);
         }
     }
 }

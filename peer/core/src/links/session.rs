@@ -162,6 +162,8 @@ pub(crate) struct Session {
     /// The link was opened to a bootstrap address, as a shortcut, or to check that its peer is alive or near.
     /// The grid does not count it.
     pub(crate) visit: bool,
+    /// The remote peer shares only private registers ([`OpenSharing`](crate::sharing::OpenSharing)).
+    pub(crate) is_restricted: bool,
     pub(crate) capabilities: Capabilities,
     pub(crate) hubs: LinkHubs,
     pub(crate) transactions: LinkTransactions,
@@ -265,8 +267,12 @@ impl Session {
     /// Whether the remote peer may learn that a transaction exists. `private`: the id of the transaction's
     /// register, if that is private.
     pub(crate) fn may_know(&self, private: Option<RegisterId>, ctx: &Context) -> bool {
-        private.is_none()
-            || self.capabilities.knows_registers && ctx.registers.may_disclose(private, &self.peer.id)
+        match private {
+            None => !self.is_restricted,
+            Some(_) => {
+                self.capabilities.knows_registers && ctx.registers.may_disclose(private, &self.peer.id)
+            }
+        }
     }
 
     /// How many entries the remote peer may fill in a queue of `max`. A peer of another trust domain gets

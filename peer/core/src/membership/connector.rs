@@ -512,7 +512,8 @@ impl Connector {
                 site: record.site.clone(),
                 zone: record.zone.clone(),
                 software: record.software.clone(),
-                is_partial: record.is_partial,
+                is_partial: !ctx.config.sharing.is_full_holder(record)
+                    || session.is_some_and(|session| session.capabilities.holds.is_partial()),
                 link: session.map(|session| session.view(now, ctx.config.discovery.heartbeat_interval)),
                 detour: None,
                 last_seen: session

@@ -108,9 +108,11 @@ impl Directory {
         self.link_rows(sites).row(peer, member.map_or(sites.location, |member| member.location))
     }
 
-    /// Whether another member holds only some of the open registers.
-    pub(crate) fn has_partial_peers(&self) -> bool {
+    /// Whether any peer, this one included, may lack some of the open registers.
+    pub(crate) fn has_partial_peers(&self, ctx: &Context) -> bool {
         self.members.known.partial > 0
+            || ctx.config.holds.is_partial()
+            || ctx.config.sharing.has_restricted_domain()
     }
 
     /// All other peers that are known, by id.
@@ -223,7 +225,8 @@ impl Directory {
             local.count += 1;
             local.dialable[grid::row(peer, ROWS_MAX) as usize] += u16::from(member.is_reachable);
             let start = (member.record.record.incarnation, *peer);
-            if !member.record.record.is_partial && start < (ctx.incarnation, self.me) {
+            if ctx.config.sharing.is_full_holder(&member.record.record) && start < (ctx.incarnation, self.me)
+            {
                 earliest = earliest.min(start);
                 seniority = Seniority { rank: seniority.rank + 1, senior: Some(earliest.1) };
             }

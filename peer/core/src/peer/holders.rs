@@ -119,10 +119,13 @@ impl<'a> HolderTracker<'a> {
     }
 
     fn apply_record(&mut self, peer: PeerId, record: &Record) {
-        let linked = self.links.active_link_to(&peer).map(|session| &session.holder);
-        let known = linked.or_else(|| self.ctx.holders.get(&peer));
+        let session = self.links.active_link_to(&peer);
+        let known = session.map(|session| &session.holder).or_else(|| self.ctx.holders.get(&peer));
+        // Only a link shows that a partner keeps its open registers to itself.
+        let is_partial = !self.ctx.config.sharing.is_full_holder(record)
+            || session.is_some_and(|session| session.capabilities.holds.is_partial());
         let is_news = match known {
-            Some(known) => known.keeping != record.keeping || known.is_partial != record.is_partial,
+            Some(known) => known.keeping != record.keeping || known.is_partial != is_partial,
             // A record shows no distance, so an unknown peer matters only if it can keep transactions for
             // longer than this peer. That requires this peer to limit its own retention.
             None => self.ctx.holders.can_be_outlasted(),
@@ -134,7 +137,7 @@ impl<'a> HolderTracker<'a> {
         holder.uri.clone_from(&record.uri);
         holder.keeping = record.keeping;
         holder.is_volatile = record.keeping.map_or(holder.is_volatile, |keeping| keeping.is_volatile);
-        holder.is_partial = record.is_partial;
+        holder.is_partial = is_partial;
         self.store(peer, holder);
     }
 

@@ -5,6 +5,7 @@
 use super::Peer;
 use super::holders::HolderTracker;
 use crate::context::timers::Timer;
+use crate::data::sharing::OpenSharing;
 use crate::dissemination;
 use crate::event::{Event, LinkOrigin, LinkUp, SendPriority};
 use crate::links::{LinkChoice, Session, handshake, hubs};
@@ -21,7 +22,16 @@ pub(super) fn open_link(local: &mut Peer, up: LinkUp) {
         _ => false,
     };
     let ban = trust.refusal(&up.peer.id, &up.address, ctx.now.wall);
-    handshake::open(links, Session::new(up, visit, ctx.now), ban, membership.hello(ctx), ctx);
+    let mut session = Session::new(up, visit, ctx.now);
+    session.is_restricted = ctx.config.sharing.excludes(&session.peer.uri);
+    handshake::open(links, session, ban, membership.hello(ctx), ctx);
+}
+
+/// Applies a new list of the trust domains that share the open registers.
+pub(super) fn change_sharing(local: &mut Peer, sharing: OpenSharing) {
+    let Peer { context: ctx, links, .. } = local;
+    ctx.config.sharing = sharing;
+    handshake::close_reshared(links, ctx);
 }
 
 /// Handles the remote peer's first message on a link. If two links lead to that peer, one of them is retired.

@@ -126,6 +126,11 @@ impl Views<'_> {
         self.peer.context.registers.may_disclose(Some(register), peer)
     }
 
+    /// Whether a peer is linked, and may learn of the open registers.
+    pub fn shares_open_registers(&self, peer: &PeerId) -> bool {
+        self.peer.links.active_link_to(peer).is_some_and(|session| !session.is_restricted)
+    }
+
     /// Whether all members of a private register are known to be inside this peer's failure domain. A member
     /// without a link is not, because it may return in another site or zone.
     pub fn is_confined(&self, register: &str, domain: FailureDomain) -> bool {
@@ -208,6 +213,7 @@ impl Views<'_> {
     pub fn linked_peers(&self) -> Vec<LinkedPeer> {
         let linked = self.peer.links.active().filter_map(|session| {
             let is_partial = self.peer.membership.directory.is_partial(&session.peer.id)?;
+            let is_partial = is_partial || session.capabilities.holds.is_partial();
             Some(LinkedPeer { link: session.link, id: session.peer.id, is_partial })
         });
         linked.collect()

@@ -71,10 +71,13 @@ impl ExpiredRange {
     }
 }
 
-/// Drops the ranges of the private registers that this peer does not share with `peer`. Both the sender and
-/// the receiver of a report apply it.
+/// Drops the ranges of the registers that this peer does not share with `peer`. Both the sender and the
+/// receiver of a report apply it.
 pub fn keep_shared(view: Views<'_>, peer: &PeerId, mut ranges: Vec<ExpiredRange>) -> Vec<ExpiredRange> {
-    ranges.retain(|range| range.stream.private().is_none_or(|register| view.may_disclose(register, peer)));
+    let shares_open = view.shares_open_registers(peer);
+    ranges.retain(|range| {
+        range.stream.private().map_or(shares_open, |register| view.may_disclose(register, peer))
+    });
     ranges
 }
 

@@ -4,7 +4,7 @@
 //! and revocations. The roster is the signed list of members of a network without an operator. Retired roots,
 //! those of a replaced certificate authority, still verify old transactions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
+use sorcha_peer_core::sharing::OpenSharing;
 use sorcha_peer_core::types::PeerId;
 use sorcha_pki::files::{FileError, IdentityContent, ROSTER_FILE, read_identity};
 use sorcha_pki::{
@@ -97,6 +98,17 @@ impl Credentials {
     /// The trust domains of the current and the retired roots.
     pub fn trust_domains(&self) -> Vec<String> {
         self.chains.trust_domains().map(str::to_owned).collect()
+    }
+
+    /// The trust domains that share the open registers with this peer: its own, and each without a restricted
+    /// root.
+    pub fn open_sharing(&self) -> OpenSharing {
+        let mut domains = BTreeMap::new();
+        for root in self.bundle.roots() {
+            *domains.entry(root.trust_domain().to_owned()).or_insert(true) &= !root.is_restricted();
+        }
+        domains.insert(self.uri.trust_domain().to_owned(), true);
+        OpenSharing::with_domains(domains)
     }
 
     /// The peers that the network has shut out: revoked for good, banned in the file `denied`, or removed
@@ -189,13 +201,13 @@ pub(super) fn digest_of(files: &IdentityContent, denied_sha256: [u8; 32]) -> Fil
 }
 
 /// The current and the retired roots.
-fn all_roots(files: &IdentityContent) -> Result<TrustBundle, TrustError> {
-    let mut roots = certificates_from_pem(&files.trust)?;
-    match certificates_from_pem(&files.retired) {
-        Ok(retired) => roots.extend(retired),
-        Err(PemError::None) => {}
-        Err(error) => return Err(error.into()),
-    }
+fn all_roots(current: &TrustBundle, retired: &[u8]) -> Result<TrustBundle, TrustError> {
+    let retired = match TrustBundle::from_pem(retired) {
+        Err(TrustError::Unreadable(PemError::None)) => TrustBundle::default(),
+        retired => retired?,
+    };
+    let roots: Vec<Vec<u8>> =
+        current.roots().chain(retired.roots()).map(|root| root.der().to_vec()).collect();
     TrustBundle::from_der(&roots)
 }
 
@@ -229,7 +241,7 @@ pub(super) fn credentials_from(
     let tls_key = private_key_from_pem(&content.key).map_err(TlsError::invalid(&files.key))?;
     let roots = TrustBundle::from_pem(&content.trust).map_err(TlsError::invalid(&files.trust))?;
     let bundle = Arc::new(roots.clone().with_revocations(deny_list.denied.revoked.clone()));
-    let all_roots = all_roots(content).map_err(TlsError::invalid(&files.retired))?;
+    let all_roots = all_roots(&roots, &content.retired).map_err(TlsError::invalid(&files.retired))?;
     let history = all_roots.clone().with_revocations(deny_list.denied.revoked.clone());
 
     let (leaf, intermediates) = chain.split_first().expect("a PEM text without certificates was refused");

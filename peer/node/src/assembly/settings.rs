@@ -135,6 +135,7 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
             OpenRegisters::All
         },
         trust_domains: registers.tls.iter().flat_map(|tls| tls.current().trust_domains()).collect(),
+        sharing: registers.tls.as_ref().map_or_default(|tls| tls.current().open_sharing()),
         registers: core_registers,
         kept_labels: registers.own_labels.list().before_upgrade,
         traversal: Some(TraversalConfig { punches: punches_holes(config) }),

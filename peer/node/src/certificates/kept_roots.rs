@@ -12,9 +12,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use sorcha_peer_identity::tls::{CertificateStatus, KeptRoot, TlsState};
 use sorcha_peer_store::Store;
+use sorcha_pki::TrustBundle;
 use sorcha_pki::authority::certificate_to_pem;
 use sorcha_pki::files::{self, FileError, RETIRED_FILE, TRUST_FILE};
-use sorcha_pki::{TrustBundle, certificates_from_pem};
 use sorcha_state_file::{Format, OnDamage, OnFailedWrite, Policy, StateFile};
 
 use crate::handle::ConfigWarning;
@@ -126,8 +126,9 @@ impl RootFolder {
 }
 
 fn read_bundle(paths: &[PathBuf]) -> TrustBundle {
-    let readable = paths.iter().filter_map(|path| certificates_from_pem(&files::read(path).ok()?).ok());
-    TrustBundle::from_der(&readable.flatten().collect::<Vec<_>>()).unwrap_or_default()
+    let readable = paths.iter().filter_map(|path| TrustBundle::from_pem(&files::read(path).ok()?).ok());
+    let roots = readable.flat_map(|bundle| Vec::from_iter(bundle.roots().map(|root| root.der().to_vec())));
+    TrustBundle::from_der(&roots.collect::<Vec<_>>()).unwrap_or_default()
 }
 
 fn read_all_roots(tls_directory: &Path) -> TrustBundle {

@@ -72,7 +72,10 @@ async fn apply_reloads(tls: &TlsState, users: &CertificateUsers) {
 
 /// Tells the core which trust domains exist, and which peers the network has shut out.
 fn send_trust(credentials: &Credentials, inputs: &Completions) {
-    inputs.send(Input::TrustDomains { domains: credentials.trust_domains() });
+    inputs.send(Input::TrustDomains {
+        domains: credentials.trust_domains(),
+        sharing: credentials.open_sharing(),
+    });
     inputs.send(Input::Removals { removed_at: credentials.chains.last_removals() });
     inputs.send(Input::Excluded(credentials.excluded_peers()));
 }

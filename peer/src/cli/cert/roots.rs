@@ -5,8 +5,8 @@ use std::path::Path;
 
 use sorcha_cli::{Console, Failure};
 use sorcha_pki::applications::is_issued_by;
-use sorcha_pki::authority::certificate_to_pem;
 use sorcha_pki::files::{self, CERTIFICATE_FILE, KEY_FILE, RETIRED_FILE, TRUST_FILE};
+use sorcha_pki::trust::Root;
 use sorcha_pki::{Authority, IssuedCertificate, TrustBundle, certificates_from_pem, describe};
 use sorcha_text::file::decode_text_leniently;
 
@@ -101,7 +101,7 @@ fn add_root(directory: &Path, authority: &Authority) -> Result<Vec<String>, file
         ));
     }
     let mut text = authority.certificate_pem().to_owned();
-    text.extend(others().map(|root| certificate_to_pem(root.der())));
+    text.extend(others().map(Root::to_pem));
     files::write(&path, text.as_bytes(), 0o644)?;
     Ok(warnings)
 }

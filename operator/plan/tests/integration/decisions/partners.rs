@@ -22,7 +22,7 @@ fn entry(trust_domain: &str) -> Partner {
     let addresses = vec![format!("peer.{trust_domain}:443")];
     Partner {
         trust_domain: trust_domain.to_owned(),
-        share_open_registers: true,
+        share_open_registers: Some(true),
         addresses,
         roots: vec![root("AA")],
         retired_roots: Vec::new(),

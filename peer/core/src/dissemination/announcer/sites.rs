@@ -134,8 +134,7 @@ pub(super) fn announce(
         }
     }
     // Partial peers leave gaps in the grids of sites, which only announcements bridge.
-    let has_gaps = net.directory.has_partial_peers() || net.ctx.config.holds.is_partial();
-    let count = if has_gaps {
+    let count = if net.directory.has_partial_peers(net.ctx) {
         PARTIAL_LINKS
     } else {
         usize::from(misses.is_lossy() && is_among(LOSSY_ANNOUNCERS, members, &me))

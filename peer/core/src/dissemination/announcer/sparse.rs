@@ -31,8 +31,7 @@ fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
     net.directory.routing_grid.len() > 1
         && header.private.is_none()
         && header.body_bytes <= PUSH_BODY_BYTES_MAX as u64
-        && !net.directory.has_partial_peers()
-        && !net.ctx.config.holds.is_partial()
+        && !net.directory.has_partial_peers(net.ctx)
 }
 
 /// Whether a transaction came by the two hops of the grid. If the origin retries a transaction or ignores the

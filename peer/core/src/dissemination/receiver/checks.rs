@@ -65,7 +65,7 @@ pub(super) fn check_register(
     let ctx = &mut *net.ctx;
     let Some(session) = net.links.get(link) else { return false };
     let is_accepted = match header.private {
-        None => ctx.config.holds.contains(&header.register),
+        None => session.may_know(None, ctx) && ctx.config.holds.contains(&header.register),
         private => session.may_know(private, ctx) && ctx.registers.is_valid(header),
     };
     if !is_accepted {

@@ -7,6 +7,8 @@
 
 use std::collections::BTreeMap;
 
+use sorcha_registers::trust_domain_of;
+
 use crate::context::Context;
 use crate::failure_domain::{FailureDomain, FailureDomains};
 use crate::membership::directory::Directory;
@@ -36,16 +38,22 @@ pub(super) fn neighbours_in(set: &[PeerId], me: &PeerId) -> Vec<PeerId> {
 /// The peers with all open registers that this peer should link to; empty if no peer is partial. With partial
 /// peers, the grid alone connects neither the full peers to each other nor every partial peer to a full peer.
 pub(super) fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
-    let is_partial = ctx.config.holds.is_partial();
-    if !is_partial && directory.members.known.partial == 0 {
+    if !directory.has_partial_peers(ctx) {
         return Vec::new();
     }
-    let full = directory.members.iter().filter(|(_, member)| !member.record.record.is_partial);
-    if is_partial {
-        let mut full: Vec<_> = full.map(|(peer, member)| (!member.is_reachable, *peer)).collect();
-        // Peers with an address come first. `preference` differs from peer to peer, which spreads the links.
-        full.sort_by_key(|(is_hidden, peer)| (*is_hidden, grid::preference(&ctx.me, peer)));
-        return full.into_iter().take(FULL_HOLDERS).map(|(_, peer)| peer).collect();
+    let full = directory
+        .members
+        .iter()
+        .filter(|(_, member)| ctx.config.sharing.is_full_holder(&member.record.record));
+    if ctx.config.holds.is_partial() {
+        let mut full: Vec<_> = full.collect();
+        // Peers with an address come first, and then the own organisation, because a partner may keep its
+        // open registers to itself. `preference` differs from peer to peer, which spreads the links.
+        full.sort_by_cached_key(|(peer, member)| {
+            let is_partner = trust_domain_of(&member.record.record.uri) != trust_domain_of(&ctx.uri);
+            (!member.is_reachable, is_partner, grid::preference(&ctx.me, peer))
+        });
+        return full.into_iter().take(FULL_HOLDERS).map(|(peer, _)| *peer).collect();
     }
     let mut full: Vec<PeerId> = full.map(|(peer, _)| *peer).chain([ctx.me]).collect();
     full.sort_unstable();
@@ -65,7 +73,7 @@ pub(super) fn outside_holders<'a>(
         let record = &member.record.record;
         if FailureDomains::between(&ctx.config, record).contains(domain) {
             let rank = (
-                record.is_partial,
+                !ctx.config.sharing.is_full_holder(record),
                 !directory.is_dialable(peer, &ctx.sites),
                 grid::preference(&ctx.me, peer),
             );

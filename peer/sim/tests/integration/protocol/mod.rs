@@ -11,6 +11,7 @@ mod quiet;
 mod references;
 mod refused;
 mod renewals;
+mod restricted;
 mod retention;
 mod scripted;
 mod signed_again;

@@ -66,7 +66,7 @@ impl State {
         let mut next = self.clone();
         next.network.spec.partners.push(Partner {
             trust_domain: "uk.example".into(),
-            share_open_registers: true,
+            share_open_registers: Some(true),
             addresses: vec!["uk.example:443".into()],
             roots: vec!["uk".into()],
             retired_roots: Vec::new(),
