@@ -30,6 +30,7 @@ impl ConfiguredBackup {
         let Some(to) = &settings.to else { return Ok(None) };
         let mut address: Address =
             to.parse().map_err(|advice| Failure::Usage(format!("backup.to is no location: {advice}")))?;
+        address.check_not_remote().map_err(|refusal| Failure::Usage(format!("backup.to: {refusal}")))?;
         // The commands in the status must work from any directory.
         if let Address::Directory(path) = &mut address
             && let Ok(absolute) = std::path::absolute(path.as_path())

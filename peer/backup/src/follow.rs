@@ -94,14 +94,9 @@ pub(crate) async fn write(
     args: &WriteArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    args.restore.check()?;
+    args.restore.check(&args.location.address)?;
+    args.location.address.check_not_remote()?;
     let session = Session::new(connector, args);
-    let address = &args.location.address;
-    if let Some(machine) = address.remote_machine().filter(|machine| !machine.contains('@')) {
-        console.warn(&format!(
-            "{address} is a directory on this machine, not on {machine}: write ./{address} if you mean that"
-        ));
-    }
     if args.confirm.dry_run {
         let previewing = preview_writing(
             args.confirm,
@@ -167,7 +162,7 @@ impl WriteArgs {
 impl<'a, A: PeerConnector> Session<'a, A> {
     fn new(connector: &'a A, args: &'a WriteArgs) -> Self {
         let report = BackupReport {
-            location: args.location.address.to_string(),
+            location: args.location.address.to_absolute().to_string(),
             every_ms: args.find_interval().unwrap_or_default().as_millis() as u64,
             encrypted: args.location.key_path().is_some(),
             ..BackupReport::default()
@@ -188,7 +183,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
     /// than 0.4.0.
     async fn read_earlier_report(&self, client: &Client) -> &BackupReport {
         let read = || async {
-            let request = BackupLocationRequest { location: self.args.location.address.to_string() };
+            let request = BackupLocationRequest { location: self.report.borrow().location.clone() };
             let report = client.answer_within(client.timeout(), client.backup().read_report(request)).await;
             report.map_or_default(tonic::Response::into_inner)
         };
@@ -374,13 +369,7 @@ impl<'a, A: PeerConnector> Session<'a, A> {
     /// prints.
     fn announce_new_backup(&self, writer: &mut Writer, console: &mut Console<'_>) -> Result<(), Failure> {
         if writer.take_new_backup() && (console.progress || self.args.is_configured) {
-            let mut address = self.args.location.address.clone();
-            if let Address::Directory(path) = &mut address
-                && let Ok(absolute) = std::path::absolute(path.as_path())
-            {
-                *path = absolute;
-            }
-            let address = escape::text(&address.to_string());
+            let address = escape::text(&self.report.borrow().location);
             writeln!(console.err, "{}: started a new backup in {address}", console.program)?;
         }
         Ok(())

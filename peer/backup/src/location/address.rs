@@ -4,6 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use sorcha_cli::Failure;
+
 /// A location as the user has written it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Address {
@@ -16,14 +18,36 @@ pub(crate) enum Address {
 }
 
 impl Address {
+    /// Refuses to begin a backup in a local directory whose name seems to mean another machine.
+    pub(crate) fn check_not_remote(&self) -> Result<(), Failure> {
+        let is_new = || matches!(self, Self::Directory(path) if !path.exists());
+        let Some(machine) = self.remote_machine().filter(|_| is_new()) else {
+            return Ok(());
+        };
+        Err(Failure::Usage(format!(
+            "{self} would be a directory on this machine, because backups do not use SSH or NFS: mount the storage of {machine} and give \
+             that path, or write ./{self} for a local directory"
+        )))
+    }
+
     /// The machine that `scp` would take from this address, with any user: `anna@nas` of `anna@nas:backups`.
     /// A name with a time of day, such as `monday-12:30`, has none.
-    pub(crate) fn remote_machine(&self) -> Option<&str> {
+    fn remote_machine(&self) -> Option<&str> {
         let Self::Directory(path) = self else { return None };
         let (machine, rest) = path.to_str()?.split_once(':')?;
         let is_digit = |letter: char| letter.is_ascii_digit();
         let is_time = machine.ends_with(is_digit) && rest.starts_with(is_digit);
         (!machine.is_empty() && !machine.contains('/') && !is_time).then_some(machine)
+    }
+
+    /// The address by which the peer knows the location, whatever the writer's working directory.
+    pub(crate) fn to_absolute(&self) -> Self {
+        match self {
+            Self::Directory(path) => {
+                Self::Directory(std::path::absolute(path).unwrap_or_else(|_| path.clone()))
+            }
+            Self::Bucket { .. } => self.clone(),
+        }
     }
 }
 

@@ -75,12 +75,7 @@ impl Location {
     /// Creates a directory that does not exist. A writer must not call this after its first write, because a
     /// directory that has vanished since then is on an unmounted volume.
     pub(crate) async fn prepare_for_writing(&self) -> Result<(), Failure> {
-        if let Some(machine) = self.address.remote_machine().filter(|machine| machine.contains('@')) {
-            return Err(Failure::Usage(format!(
-                "{self} would be a directory on this machine, because backups do not use SSH: mount the storage of {machine} and give \
-                 that path, or write ./{self} for a local directory"
-            )));
-        }
+        self.address.check_not_remote()?;
         self.writable()?.create().await?;
         self.remove_unfinished().await
     }

@@ -60,8 +60,14 @@ pub(crate) struct InitialRestoreArgs {
 }
 
 impl InitialRestoreArgs {
-    /// Fails if options select what to restore although nothing is restored.
-    pub(crate) fn check(&self) -> Result<(), Failure> {
+    /// Fails if options select what to restore although nothing is restored, or if the location that is only
+    /// to be read is the `written` one.
+    pub(crate) fn check(&self, written: &Address) -> Result<(), Failure> {
+        if self.restore_from.as_ref() == Some(written) {
+            return Err(Failure::Usage(format!(
+                "--restore-from {written} is also the location that is written: in a test network, write to another location"
+            )));
+        }
         if self.is_wanted() || self.selection == RestoreArgs::default() {
             return Ok(());
         }

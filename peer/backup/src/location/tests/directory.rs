@@ -59,7 +59,9 @@ async fn a_folder_is_closed_only_after_its_last_object_is_gone() {
 
 #[tokio::test]
 async fn no_local_directory_is_created_for_an_address_of_scp() {
-    let location = Location::open(&"anna@nas:backups/ledger".parse().unwrap(), None).unwrap();
-    let failure = location.prepare_for_writing().await.unwrap_err();
-    assert!(failure.code() == 2 && failure.to_string().contains("SSH"), "{failure}");
+    for address in ["anna@nas:backups/ledger", "nas:/backups"] {
+        let location = Location::open(&address.parse().unwrap(), None).unwrap();
+        let failure = location.prepare_for_writing().await.unwrap_err();
+        assert!(failure.code() == 2 && failure.to_string().contains("SSH"), "{failure}");
+    }
 }
