@@ -169,6 +169,39 @@ fn the_client_in_shell_writes_each_body_once() -> anyhow::Result<()> {
 }
 
 #[test]
+fn the_client_in_shell_sends_its_token_and_stops_at_a_gap() -> anyhow::Result<()> {
+    let test = "the_client_in_shell_sends_its_token_and_stops_at_a_gap";
+    if !is_there("jq") || !is_there("curl") {
+        skip!(test, "curl or jq is missing");
+    }
+    let alice = Solo::prepare("alice")?;
+    let token = alice.path().join("token");
+    std::fs::write(&token, "secret\n")?;
+    let follow = |cursor: &str| {
+        let mut follow = Command::new("sh");
+        follow.arg(guides("clients/follow.sh")).arg("orders").arg(alice.path().join("inbox"));
+        follow.env("SORCHA_PEER", alice.api()).env("SORCHA_TOKEN_FILE", &token).env("SORCHA_CURSOR", cursor);
+        follow
+    };
+    let running = alice.start()?;
+    let id = alice.cli(&["submit", "--register", "orders", "--text", "one"])?.ok()?.text().trim().to_owned();
+    // A position that the peer has never issued gives a gap.
+    let url = format!("http://{}/v1/subscribe?cursor=late&register=orders&from=1", alice.api());
+    programs::run(Command::new("curl").args(["--max-time", "2", &url]))?;
+    running.stop()?;
+    alice.set_token_file(Some(&token))?;
+    let _running = alice.spawn()?;
+
+    Follower(Worker::start(&follow("early"))?).await_ids(std::slice::from_ref(&id))?;
+    let stopped = programs::run(&mut follow("late"))?;
+    ensure!(
+        stopped.code == Some(1) && stopped.out.is_empty() && stopped.err.contains("SKIP_MISSED"),
+        "{stopped:?}"
+    );
+    Follower(Worker::start(follow("late").env("SKIP_MISSED", "1"))?).await_ids(&[id])
+}
+
+#[test]
 fn the_commands_of_the_guide_work_as_documented() -> anyhow::Result<()> {
     let test = "the_commands_of_the_guide_work_as_documented";
     let grpcurl = built("grpcurl").filter(|directory| directory.join("grpcurl").is_file());
