@@ -118,6 +118,11 @@ impl Access {
         self.readable().is_none_or(|patterns| matches_any(patterns, register))
     }
 
+    /// Whether the caller may read any register that a pattern matches.
+    pub(crate) fn may_read_some(&self, pattern: &str) -> bool {
+        self.readable().is_none_or(|rights| rights.iter().any(|right| patterns_overlap(pattern, right)))
+    }
+
     /// Whether the caller may read all that a filter selects.
     pub(crate) fn may_read_all(&self, filter: &CursorFilter) -> bool {
         self.readable().is_none_or(|readable| {

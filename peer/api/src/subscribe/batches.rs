@@ -222,8 +222,8 @@ fn count_deliveries(context: &RequestContext, events: &[Event]) {
     }
 }
 
-/// Names an origin that no peer can have, a name that may be meant as a pattern, or a private register that
-/// the application may read and cannot get at this peer.
+/// Warns of a name that may be meant as a pattern, or of a private register that the application may read and
+/// cannot get at this peer.
 fn warn_of_filter(context: &RequestContext, open: &v1::SubscribeOpen) -> Option<String> {
     label_warnings::for_subscription(context, open).or_else(|| {
         let node = &context.node;

@@ -22,6 +22,7 @@ use sorcha_text::{excerpt, origin_warning};
 use crate::context::{RequestContext, own_identity};
 use crate::error::ApiError;
 use crate::store_reads::read_store;
+use crate::subscribe::token_change::check_keeps_progress;
 use crate::transactions::register_filter::{FILTER_MAX, RegisterFilter};
 
 /// Characters of a cursor's name.
@@ -46,6 +47,7 @@ pub(super) async fn read_subscription(
     let registers =
         RegisterFilter::new(&context.node, &access, open.registers.clone(), &open.register_patterns)?;
     registers.check_subscription()?;
+    check_keeps_progress(context, open).await?;
     let stored = CursorFilter { origins, ..registers.for_store() };
     let start = if open.start() == subscribe_open::Start::Last && open.last > 0 {
         let count = open.last as usize;

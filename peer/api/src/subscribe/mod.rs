@@ -11,3 +11,4 @@ mod refusals;
 pub(crate) mod stream_slots;
 pub(crate) mod subscription;
 pub(crate) mod take_request;
+mod token_change;

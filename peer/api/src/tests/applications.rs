@@ -230,6 +230,29 @@ async fn applications_have_their_own_keys_and_cursors() {
 }
 
 #[tokio::test]
+async fn a_worker_that_gets_its_own_token_neither_repeats_nor_skips() {
+    let fixture = PeerWithApplications::start().await;
+    let take = async |token: &str, query: &str| {
+        fixture.call(token, Method::POST, &format!("/v1/cursors/billing/take?{query}")).await
+    };
+    fixture.peer.submit("orders", "billed").await;
+    let batch = take("admin", "register=orders&wait=30s").await.json();
+    let done = format!("register=orders&max=0&done={}", batch["batch"].as_str().expect("a batch"));
+    assert_eq!(take("admin", &done).await.json()["acknowledged"], true);
+    let waiting = fixture.peer.submit("orders", "waiting").await.to_string();
+
+    assert_eq!(take("shop", "register=orders&from=latest&wait=0").await.code, 409);
+    let refusal = take("shop", "register=orders&wait=0").await.text();
+    let step = refusal.split(' ').find(|word| word.starts_with("/v1/")).expect(&refusal);
+    assert_eq!(take("payroll", "register=salaries&wait=0").await.code, 200, "it reads other registers");
+
+    assert_eq!(fixture.open("shop", &format!("GET {step}"), "").await.0, 200);
+    let batch = take("shop", "register=orders&wait=30s").await.json();
+    assert_eq!(batch["events"].as_array().map(Vec::len), Some(1), "{batch}");
+    assert_eq!(batch["events"][0]["id"], waiting);
+}
+
+#[tokio::test]
 async fn lag_and_gaps_of_a_wildcard_are_those_of_the_registers_that_it_matches() {
     let fixture = PeerWithApplications::start().await;
     let at = WallTime::from_unix_ms;
