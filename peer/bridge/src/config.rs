@@ -19,7 +19,7 @@ pub(crate) struct LoadedConfig {
     /// The parsed form of `services.redis`. Its parser needs the Redis client, which `sorcha-settings` must
     /// not depend on.
     pub(crate) redis: Option<RedisAddress>,
-    /// Ignored and doubtful values, for the log.
+    /// Ignored values and tolerated slips, for the log.
     pub(crate) warnings: Vec<Problem>,
 }
 

@@ -17,7 +17,7 @@ pub(crate) struct ConfigFile {
     pub sha256: [u8; 32],
     /// All settings with their sources.
     pub settings: Vec<Setting>,
-    /// Its ignored and doubtful values.
+    /// Its ignored values, and the slips that are tolerated in a file from the operator.
     pub warnings: Vec<ConfigWarning>,
     /// The file `partners` beside it.
     pub partners: Option<PathBuf>,

@@ -47,7 +47,7 @@ struct Inner {
     exclusion: Option<Exclusion>,
     /// Knows whether this peer is revoked.
     tls: Option<Arc<TlsState>>,
-    /// Ignored and doubtful values of the configuration.
+    /// About the configuration and the files that belong to it.
     config_warnings: Vec<ConfigWarning>,
     /// The faulty lines of the file `denied`.
     denied_warning: Option<String>,
