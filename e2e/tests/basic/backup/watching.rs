@@ -2,9 +2,9 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::client::{await_answer, items, submit, text};
+use sorcha_e2e::client::{await_answer, get, items, submit, text};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::peers::{network, start_linked};
+use sorcha_e2e::peers::{configure, network, start_linked};
 use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{skip, wait};
@@ -112,5 +112,33 @@ fn the_backup_of_a_group_without_a_majority_is_not_dated_now() -> anyhow::Result
     let now_unix_ms = std::time::UNIX_EPOCH.elapsed()?.as_millis() as u64;
     let of_half = location.back_up(first, &[])?;
     ensure!(of_half["completedUnixMs"].as_u64() < Some(now_unix_ms), "{of_half}");
+    Ok(())
+}
+
+#[test]
+fn a_peer_that_restarts_during_a_partition_does_not_date_its_backup_now() -> anyhow::Result<()> {
+    let location = Location::directory()?;
+    let [first, second, third, fourth] = &network(["first", "second", "third", "fourth"])?;
+    let peers = [first, second, third, fourth];
+    configure(&peers, "discovery: {heartbeatInterval: 1s, forgetAfter: 3s}\n")?;
+    let [first_runs, _second_runs, third_runs, fourth_runs] = start_linked(peers)?;
+    third_runs.kill();
+    fourth_runs.kill();
+    for peer in [first, second] {
+        await_answer(peer, "/v1/status", |status| status["peersKnown"] == 1)?;
+    }
+    // A request for the problems makes the peer check for them.
+    get(first, "/v1/problems")?;
+    first_runs.stop()?;
+
+    let _first_runs = first.start()?;
+    await_answer(first, "/v1/status", |status| status["peersLinked"] == 1 && status["caughtUp"] == true)?;
+    let report = location.back_up(first, &[])?;
+    let warnings = &report["warnings"];
+    ensure!(has_kind(warnings, "behind") && warnings.to_string().contains("fourth"), "{report}");
+
+    let _returned = [third.start()?, fourth.start()?];
+    let back_up = || location.back_up(first, &[]);
+    wait::for_answer("the backup is current", SOON, back_up, |report| items(&report["warnings"]).is_empty())?;
     Ok(())
 }

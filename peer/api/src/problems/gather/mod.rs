@@ -3,6 +3,7 @@
 
 mod cursors;
 mod load;
+mod lost_peers;
 mod network;
 mod registers;
 #[cfg(test)]

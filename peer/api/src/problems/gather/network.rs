@@ -17,6 +17,7 @@ use sorcha_peer_node::registers::ShutOut;
 use sorcha_registers::trust_domain_of;
 use tokio::time::Instant;
 
+use super::lost_peers::LostPeers;
 use crate::error::ApiError;
 use crate::manage::members::count;
 use crate::problems::facts::{AwayPeer, NetworkFacts, OtherSpelling};
@@ -29,9 +30,6 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Peers that are reported as away; further ones appear when these have returned. Guess: more than people
 /// read.
 const AWAY_MAX: usize = 64;
-/// Without a roster, nothing says whether a lost peer should return, so it is reported only for this time.
-/// Guess: an administrator has seen it by then.
-const LOST_REPORTED_MS: u64 = 7 * 86_400_000;
 
 /// The last sample.
 #[derive(Debug, Default)]
@@ -51,6 +49,7 @@ impl NetworkSampler {
         let is_cheap = status.peers_known <= CHEAP_PEERS_MAX;
         if is_cheap || self.sampled_at.is_none_or(|at| at.elapsed() >= SAMPLE_INTERVAL) {
             let survey = Survey::take(&api.node, &api.partners, status).await?;
+            survey.lost.save(&api.node).await;
             let mut facts = survey.summarize(&self.facts.away);
             facts.away = count_lacking(api, facts.away).await?;
             self.update_last_ips(&survey.peers, &facts.away);
@@ -164,6 +163,8 @@ struct Survey<'a> {
     rules: PresenceRules,
     peers: Vec<PeerView>,
     bans: Vec<Ban>,
+    /// Empty in a network with a roster, which lists the absent members itself.
+    lost: LostPeers,
 }
 
 impl<'a> Survey<'a> {
@@ -172,9 +173,12 @@ impl<'a> Survey<'a> {
         partners: &'a Partners,
         status: &'a StatusView,
     ) -> Result<Self, ApiError> {
-        let peers = node.network().peers().await?.into_iter().map(|known| known.peer).collect();
+        let peers: Vec<PeerView> =
+            node.network().peers().await?.into_iter().map(|known| known.peer).collect();
         let bans = if status.bans == 0 { Vec::new() } else { node.network().bans(None).await? };
-        Ok(Self { node, partners, status, rules: partners.presence_rules(status), peers, bans })
+        let has_roster = !node.network().members().members.is_empty();
+        let lost = if has_roster { LostPeers::default() } else { LostPeers::read(node, &peers).await };
+        Ok(Self { node, partners, status, rules: partners.presence_rules(status), peers, bans, lost })
     }
 
     fn summarize(&self, away_before: &[AwayPeer]) -> NetworkFacts {
@@ -287,11 +291,9 @@ impl<'a> Survey<'a> {
             });
             return away.map(|member| (member.uri.clone(), member.since_unix_ms)).collect();
         }
-        let oldest = self.rules.now.as_unix_ms().saturating_sub(LOST_REPORTED_MS);
-        let lost = departures.into_iter().filter(|(_, it)| it.is_lost && it.at.as_unix_ms() >= oldest);
+        let lost = self.lost.since_unix_ms.clone().into_iter();
         let missing = self.peers.iter().filter(|peer| self.is_missing(peer));
-        lost.map(|(uri, departure)| (uri, departure.at.as_unix_ms()))
-            .chain(missing.map(|peer| (peer.uri.clone(), peer.last_seen.map_or(0, WallTime::as_unix_ms))))
+        lost.chain(missing.map(|peer| (peer.uri.clone(), peer.last_seen.map_or(0, WallTime::as_unix_ms))))
             .collect()
     }
 
