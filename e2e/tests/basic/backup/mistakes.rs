@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_answer, submit, text};
+use sorcha_e2e::client::{await_answer, items, submit, text};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::random::noise;
 use sorcha_e2e::s3::find_seaweedfs;
@@ -82,6 +82,25 @@ fn a_mistyped_location_does_not_replace_a_good_backup_in_the_status() -> anyhow:
         Worker::start(write.args(["--api", &peer.api(), "backup", "write", &address]))?.finish(SOON)?;
     ensure_one_message(&output, &[&address, "does not exist"])?;
     await_answer(peer, "/v1/status", |status| text(&status["backup"]["location"]) == location.address())?;
+    Ok(())
+}
+
+#[test]
+fn a_run_ends_the_fault_of_its_directory_however_the_path_is_written() -> anyhow::Result<()> {
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("first")?;
+    let _running = peer.start()?;
+    location.back_up(peer, &[])?;
+    let write_here = |key_file: &str| {
+        let mut write = location.program();
+        write.current_dir(location.address()).args(["--api", &peer.api(), "backup", "write", "."]);
+        Worker::start(write.args(["--key-file", key_file]))?.finish(SOON)
+    };
+    write_here("none")?.ok()?;
+    ensure_one_message(&write_here("mistyped.key")?, &["mistyped.key"])?;
+    location.back_up(peer, &[])?;
+    let backups = &peer.status()?["backups"];
+    ensure!(matches!(items(backups), [only] if text(&only["fault"]).is_empty()), "{backups}");
     Ok(())
 }
 
