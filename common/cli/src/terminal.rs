@@ -65,7 +65,9 @@ pub enum OutputKind {
     Pipe,
     /// A regular file.
     File,
-    /// A terminal, another device, or a caller's buffer.
+    /// A device that is no terminal, such as `/dev/null`. Rust opens that in place of a closed output.
+    Null,
+    /// A terminal, or a caller's buffer.
     Other,
 }
 
@@ -75,6 +77,7 @@ impl OutputKind {
         match duplicate_stdout().and_then(|output| output.metadata()).map(|found| found.file_type()) {
             Ok(kind) if kind.is_fifo() || kind.is_socket() => Self::Pipe,
             Ok(kind) if kind.is_file() => Self::File,
+            Ok(kind) if kind.is_char_device() && !io::stdout().is_terminal() => Self::Null,
             _ => Self::Other,
         }
     }

@@ -101,6 +101,15 @@ pub fn is_end_of(end: &str, name: &str) -> bool {
     name.strip_suffix(end).is_some_and(|rest| !end.is_empty() && rest.ends_with('-'))
 }
 
+/// The full name of the private register that `given` most resembles. Trust domains are not compared,
+/// because a long common one would make any two names look alike.
+pub fn suggest_private_name<'a>(given: &str, full_names: &'a [String]) -> Option<&'a str> {
+    let given_short_name = given.split_once('/').map_or(given, |(_, short_name)| short_name);
+    let candidates = full_names.iter().filter_map(|name| Some((name.split_once('/')?.1, name.as_str())));
+    sorcha_text::nearest(given_short_name.trim(), candidates)
+        .filter(|name| *name != given && !given_short_name.is_empty())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

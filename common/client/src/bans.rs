@@ -13,6 +13,7 @@ use sorcha_proto::v1::{BanEntry, BanRequest, Bans, ListBansRequest, PeerInfo, Un
 use sorcha_text::peer_name;
 
 use crate::client::{Client, PeerConnector};
+use crate::name_hints::doubt_unknown_peers;
 use crate::{links, print_list};
 
 /// Known peers that an error message lists.
@@ -54,10 +55,30 @@ pub async fn ban(
 ) -> Result<(), Failure> {
     let client = connector.connect().await?;
     let request = resolve_ban(&client, args).await?;
-    if args.confirm.confirm(console, &describe_ban(&request.who, "this peer", args.length))?.is_dry_run() {
+    let doubt = doubt_ban([connector], &args.who).await;
+    let effect = describe_ban(&request.who, "this peer", args.length).with_doubts(doubt);
+    if args.confirm.confirm(console, &effect)?.is_dry_run() {
         return Ok(());
     }
     show(connector, console, &client.answer(client.node().ban(request)).await?)
+}
+
+/// The doubt about a SPIFFE URI or id that none of these peers knows, because a mistyped ban has no effect.
+/// Peers that do not answer are ignored, so that they cannot hold a ban up.
+pub async fn doubt_ban<'a, C: PeerConnector + 'a>(
+    connectors: impl IntoIterator<Item = &'a C>,
+    who: &str,
+) -> Option<String> {
+    let mut doubt = None;
+    for connector in connectors.into_iter().filter(|_| is_identity(who)) {
+        let Ok(client) = connector.connect().await else { continue };
+        match doubt_unknown_peers(&client, &[who.to_owned()]).await {
+            Ok(doubts) if doubts.is_empty() => return None,
+            Ok(mut doubts) => doubt = doubts.pop(),
+            Err(_) => {}
+        }
+    }
+    doubt
 }
 
 /// The effect of a ban. `enforcers` names the peers that enforce it.

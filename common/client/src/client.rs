@@ -122,6 +122,17 @@ impl Client {
         self.answer(self.node().get_status(GetStatusRequest {})).await
     }
 
+    /// The status with its counts. Fails for an application, to which the peer reports them as 0.
+    pub(crate) async fn full_status(&self) -> Result<v1::Status, Failure> {
+        let status = self.status().await?;
+        if status.restricted {
+            return Err(Failure::Refused(
+                "the peer shows its counts only to its administrator: give the token of listen.tokenFile with --token-file".to_owned(),
+            ));
+        }
+        Ok(status)
+    }
+
     /// The SPIFFE URI of the peer, which [`sorcha_text::peer_name`] needs.
     pub async fn own_uri(&self) -> Result<String, Failure> {
         Ok(self.status().await?.uri)

@@ -27,7 +27,7 @@ const DISCONNECT_DELAY: Duration = Duration::from_millis(500);
 const SUGGESTED_MAX: usize = 3;
 
 /// The cursor of this name, if it exists.
-async fn find_cursor(client: &Client, name: &str) -> Result<Option<Cursor>, Failure> {
+pub(crate) async fn find_cursor(client: &Client, name: &str) -> Result<Option<Cursor>, Failure> {
     let listed = client.answer(client.node().list_cursors(ListCursorsRequest {})).await?;
     Ok(listed.cursors.into_iter().find(|cursor| cursor.name == name))
 }
@@ -103,6 +103,30 @@ pub(crate) async fn find_other_server<'a>(
     Ok((client.status().await?.name != server).then_some(server))
 }
 
+/// Whether the peer hides a cursor's backlog, because the caller may not read all its registers. The peer
+/// then reports 0, and names no registers.
+pub(crate) async fn is_backlog_hidden(client: &Client, cursor: &Cursor) -> Result<bool, Failure> {
+    Ok(lacks_backlog(cursor) && client.status().await?.restricted)
+}
+
+/// Whether a cursor is described without its backlog and its registers.
+pub(crate) fn lacks_backlog(cursor: &Cursor) -> bool {
+    cursor.behind == 0
+        && !cursor.all_registers
+        && cursor.registers.is_empty()
+        && cursor.register_patterns.is_empty()
+}
+
+/// The number of transactions that wait for a cursor, as far as the caller and this peer can see them.
+async fn describe_backlog(client: &Client, cursor: &Cursor, noun: &str) -> Result<String, Failure> {
+    if is_backlog_hidden(client, cursor).await? {
+        return Ok(format!("an unknown number of {noun}s"));
+    }
+    // The serving peer may hold registers that this peer lacks.
+    let place = if find_other_server(client, cursor).await?.is_some() { " at this peer" } else { "" };
+    Ok(format!("{}{place}", text::count(cursor.behind, noun)))
+}
+
 /// `tail --cursor`.
 pub(crate) async fn describe_reading(client: &Client, name: &str) -> Result<Effect, Failure> {
     let Some(cursor) = find_cursor(client, name).await? else {
@@ -116,7 +140,7 @@ pub(crate) async fn describe_reading(client: &Client, name: &str) -> Result<Effe
              to only look at them, add --peek"
         )
     });
-    let waiting = text::count(cursor.behind, "waiting transaction");
+    let waiting = describe_backlog(client, &cursor, "waiting transaction").await?;
     Ok(Effect::new(format!("take over cursor {name} with {waiting} in the registers that it last read, and acknowledge all that are printed"))
         .with_doubts(doubt))
 }
@@ -138,7 +162,7 @@ pub(crate) async fn describe_deletion(client: &Client, name: &str) -> Result<Eff
         ));
     }
     let place = if cursor.served_by.is_empty() { "" } else { " at all serving peers" };
-    let waiting = text::count(cursor.behind, "waiting transaction");
+    let waiting = describe_backlog(client, &cursor, "waiting transaction").await?;
     Ok(Effect::new(format!("delete cursor {name}{place}, with its progress and {waiting}"))
         .with_doubts(doubts))
 }
@@ -151,7 +175,15 @@ pub(crate) async fn describe_move(client: &Client, request: &MoveCursorRequest) 
     let skip =
         |count: &str| Effect::new(format!("make cursor {name} skip {count} that it has not processed"));
     if request.to() == Start::Latest {
-        return Ok(skip(&text::count(cursor.behind, "transaction")));
+        return Ok(skip(&describe_backlog(client, &cursor, "transaction").await?));
+    }
+    if is_backlog_hidden(client, &cursor).await? {
+        let doubt = (request.to() == Start::Time).then(|| {
+            format!("this application may not read all registers of cursor {name}, so it cannot tell whether the cursor moves forward")
+        });
+        let verb = if doubt.is_some() { "skip or repeat" } else { "repeat" };
+        return Ok(Effect::new(format!("make cursor {name} {verb} an unknown number of transactions"))
+            .with_doubts(doubt));
     }
     let filter = SubscribeOpen { headers_only: true, ..select_filter(client, &cursor).await };
     if request.to() == Start::Time && cursor.behind > 0 {

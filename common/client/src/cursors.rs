@@ -124,6 +124,7 @@ pub async fn cursors(
     let client = connector.connect().await?;
     let format = connector.output();
     let list = async || client.answer(client.node().list_cursors(ListCursorsRequest {})).await;
+    let is_restricted = async || client.status().await.is_ok_and(|status| status.restricted);
     if Box::pin(is_dry_run(&client, verb, console)).await? {
         return Ok(());
     }
@@ -133,13 +134,13 @@ pub async fn cursors(
             for cursor in &mut found.cursors {
                 include_parked_retries(&client, format, cursor).await;
             }
-            print(console, format, &found, &found.cursors)
+            print(console, format, &found, &found.cursors, is_restricted().await)
         }
         CursorsVerb::Show { name } => {
             let list_command = console.verb(&connector.options(), "cursors list");
             let mut cursor = cursor_effects::select_cursor(&list().await?.cursors, name, &list_command)?;
             include_parked_retries(&client, format, &mut cursor).await;
-            print_one(console, format, &cursor)?;
+            print_one(console, format, &cursor, is_restricted().await)?;
             if format == Format::Table {
                 writeln!(console.out, "\nregisters: {}", escape::text(&describe_registers(&cursor)))?;
                 // A caller that may not read the peer's status still gets the cursor.
@@ -161,7 +162,7 @@ pub async fn cursors(
             let request = ReleaseLeasesRequest { cursor: name.clone() };
             let mut cursor = client.answer(client.node().release_leases(request)).await?;
             include_parked_retries(&client, format, &mut cursor).await;
-            print_one(console, format, &cursor)
+            print_one(console, format, &cursor, is_restricted().await)
         }
         CursorsVerb::Parked { name } => {
             let request = ListParkedRequest { cursor: name.clone() };
@@ -172,7 +173,7 @@ pub async fn cursors(
             let mut cursor =
                 client.answer(client.node().move_cursor(request).map_err(advise_upgrade)).await?;
             include_parked_retries(&client, format, &mut cursor).await;
-            print_one(console, format, &cursor)
+            print_one(console, format, &cursor, is_restricted().await)
         }
         CursorsVerb::Park { name, ids, all } => {
             let request = parked_ids(&client, name, ids).await?;
@@ -333,6 +334,7 @@ fn print(
     format: Format,
     value: &impl Serialize,
     cursors: &[Cursor],
+    is_restricted: bool,
 ) -> Result<(), Failure> {
     // Further columns come only where they say something, and last, so that scripts find the others at their
     // places.
@@ -341,13 +343,14 @@ fn print(
     let row = |cursor: &Cursor| {
         let flag =
             |is_set, tone| if is_set { Cell::toned("yes", tone) } else { Cell::toned("no", Tone::Dim) };
+        let is_hidden = is_restricted && cursor_effects::lacks_backlog(cursor);
         let mut row = vec![
             Cell::new(&cursor.name),
             Cell::new(cursor.position.to_string()),
             Cell::new(cursor.ahead.to_string()),
-            Cell::new(cursor.behind.to_string()),
+            if is_hidden { Cell::toned("unknown", Tone::Dim) } else { Cell::new(cursor.behind.to_string()) },
             flag(cursor.subscribed, Tone::Good),
-            flag(cursor.gap, Tone::Bad),
+            if is_hidden { Cell::toned("unknown", Tone::Dim) } else { flag(cursor.gap, Tone::Bad) },
         ];
         if has_failures {
             let tone = if cursor.parked > 0 { Tone::Bad } else { Tone::Dim };
@@ -372,8 +375,13 @@ fn print(
     Ok(())
 }
 
-fn print_one(console: &mut Console<'_>, format: Format, cursor: &Cursor) -> Result<(), Failure> {
-    print(console, format, cursor, std::slice::from_ref(cursor))?;
+fn print_one(
+    console: &mut Console<'_>,
+    format: Format,
+    cursor: &Cursor,
+    is_restricted: bool,
+) -> Result<(), Failure> {
+    print(console, format, cursor, std::slice::from_ref(cursor), is_restricted)?;
     if format == Format::Table {
         print_workers(console, &cursor.workers)?;
         print_leases(console, &cursor.leases)?;
@@ -512,7 +520,7 @@ mod tests {
         let cursor = Cursor { workers: vec![worker], ..Cursor::default() };
         let mut out = Vec::new();
         let mut err = Vec::new();
-        print_one(&mut Console::plain("sorcha-peer", &mut out, &mut err), Format::Table, &cursor)
+        print_one(&mut Console::plain("sorcha-peer", &mut out, &mut err), Format::Table, &cursor, false)
             .expect("printed");
         let shown = String::from_utf8_lossy(&out);
         let row: Vec<&str> = shown.lines().last().expect("a row").split_whitespace().take(7).collect();
@@ -525,7 +533,7 @@ mod tests {
         let cursor = Cursor { name: "billing".to_owned(), stuck: "all fail".to_owned(), ..Cursor::default() };
         let mut out = Vec::new();
         let mut err = Vec::new();
-        print_one(&mut Console::plain("sorcha-peer", &mut out, &mut err), Format::Table, &cursor)
+        print_one(&mut Console::plain("sorcha-peer", &mut out, &mut err), Format::Table, &cursor, false)
             .expect("printed");
         assert!(out.ends_with(b"\n\nbilling is stuck: all fail\n"));
     }

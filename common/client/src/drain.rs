@@ -40,7 +40,7 @@ pub async fn drain(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let client = connector.connect().await?;
-    let effect = client.status().await.map(|status| {
+    let effect = client.full_status().await.map(|status| {
         let ending = match (args.leave, args.force) {
             (false, _) => "",
             (true, false) => ", and then make the other peers forget it",

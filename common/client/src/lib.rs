@@ -40,6 +40,7 @@ pub mod several;
 pub mod status;
 pub mod submit;
 pub mod tail;
+mod tail_start;
 mod tail_subscription;
 mod tail_warnings;
 mod term_hints;

@@ -1,13 +1,14 @@
-//! Explains names that do not mean what the caller expects: an open register in place of a private one, or
-//! only the end of a peer's name.
+//! Explains names that do not mean what the caller expects: an open register in place of a private one, a
+//! mistyped register or peer, or only the end of a peer's name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use sorcha_cli::escape::shell_word;
-use sorcha_cli::{Console, Failure, text};
+use sorcha_cli::{Console, Failure, escape, text};
 use sorcha_proto::v1::{
-    GetRegisterRequest, ListOpenRegistersRequest, ListRegistersRequest, OpenRegisters, SearchRequest,
+    GetRegisterRequest, ListMembersRequest, ListOpenRegistersRequest, ListRegistersRequest, OpenRegisters,
+    SearchRequest,
 };
 use sorcha_text::peer_name;
 
@@ -45,6 +46,11 @@ pub(crate) async fn list_private(client: &Client) -> Option<Vec<String>> {
     Some(listed.registers.into_iter().map(|register| register.name).collect())
 }
 
+/// The private register that a mistyped name probably means, escaped for a message.
+pub(crate) async fn suggest_private(client: &Client, given: &str) -> Option<String> {
+    text::suggest_private_name(given, &list_private(client).await?).map(escape::text)
+}
+
 /// Searches some registers, for when the peer's list of all is slow or too long. `false` if the peer does not
 /// say.
 pub(crate) async fn has_no_transaction(client: &Client, selection: SearchRequest) -> bool {
@@ -53,8 +59,8 @@ pub(crate) async fn has_no_transaction(client: &Client, selection: SearchRequest
     answer.is_ok_and(|step| step.get_ref().matches.is_empty() && step.get_ref().next == 0)
 }
 
-/// If a command for private registers was refused, and `name` is only an open register, describes that
-/// register before the refusal.
+/// Adds to the refusal of a command that needs the private register `name`: describes the open register of
+/// that name, or else suggests a similar private one.
 pub async fn explain_refusal(
     connector: &impl PeerConnector,
     name: Option<&str>,
@@ -67,7 +73,12 @@ pub async fn explain_refusal(
         return result;
     }
     let found = list_open(&client, name).await.unwrap_or_default().open_registers;
-    let Some(open) = found.iter().find(|open| open.name == name) else { return result };
+    let Some(open) = found.iter().find(|open| open.name == name) else {
+        return match suggest_private(&client, name).await {
+            Some(meant) => Err(Failure::Refused(format!("{refusal}. Did you mean {meant}?"))),
+            None => result,
+        };
+    };
     let noun = if open.transactions == 1 { "transaction" } else { "transactions" };
     Err(Failure::Refused(format!(
         "{} is an open register with {} {noun} ({}, the last at {}). It has no members, and every peer can read it with {}. \
@@ -118,20 +129,45 @@ pub(crate) async fn complete_member_names(client: &Client, peers: Vec<&mut Strin
     doubts.into_iter().collect()
 }
 
-/// A doubt for each new member that was given by the end of a peer's name. `added` has their URIs. The name
-/// is not completed, because it may belong to a peer that joins later.
-pub(crate) async fn doubt_partial_names(client: &Client, added: &[String]) -> Vec<String> {
-    if added.is_empty() {
-        return Vec::new();
+/// A doubt for each of these names, SPIFFE URIs or ids that no known peer has. It may be mistyped, or belong
+/// to a peer that joins later. Patterns are left to the peer, which refuses one that matches nothing.
+pub(crate) async fn doubt_unknown_peers(client: &Client, peers: &[String]) -> Result<Vec<String>, Failure> {
+    if peers.is_empty() {
+        return Ok(Vec::new());
     }
-    let Ok(own_uri) = client.own_uri().await else { return Vec::new() };
-    let names = list_peer_names(client, &own_uri).await;
-    let doubt = |member: &String| {
-        let short = peer_name(member, &own_uri);
-        let full = complete_name(short, &names)?;
-        Some(format!(
-            "no known peer is named {short}, and a member needs its full name. If you meant {full}, write that name"
-        ))
-    };
-    added.iter().filter_map(doubt).collect()
+    let own = client.status().await?;
+    let known = links::known(client).await?;
+    let ids: Vec<String> =
+        known.iter().map(|peer| &peer.peer_id).chain([&own.peer_id]).map(hex::encode).collect();
+    let shorten = |uri: &str| peer_name(uri, &own.uri).to_owned();
+    let given: BTreeSet<String> =
+        peers.iter().map(|peer| shorten(&peer.trim().to_ascii_lowercase())).collect();
+    let mut names: Vec<String> =
+        known.iter().map(|peer| &peer.uri).chain([&own.uri]).map(|uri| shorten(uri)).collect();
+    let mut unknown: Vec<&String> =
+        given.iter().filter(|name| !name.contains('*') && !ids.contains(name)).collect();
+    if unknown.iter().any(|name| !names.contains(name)) {
+        // This call is slower, but also lists the members of a network that have long been away.
+        let listed = client.answer(client.node().list_members(ListMembersRequest {})).await;
+        names
+            .extend(listed.map_or_default(|listed| listed.members).iter().map(|member| shorten(&member.uri)));
+    }
+    unknown.retain(|name| !names.contains(name));
+    names.retain(|name| !given.contains(name));
+    names.sort_unstable();
+    names.dedup();
+    Ok(unknown.into_iter().map(|name| describe_unknown_peer(name, &names)).collect())
+}
+
+fn describe_unknown_peer(given: &str, names: &[String]) -> String {
+    let candidates = names.iter().map(|name| (strip_network(name), name.as_str()));
+    match complete_name(given, names).or_else(|| sorcha_text::nearest(strip_network(given), candidates)) {
+        Some(meant) => format!("no known peer is named {given}. If you meant {meant}, write that name"),
+        None => format!("no known peer is named {given}: check the name with the command `peers`"),
+    }
+}
+
+/// The name at the end of a SPIFFE URI.
+fn strip_network(peer: &str) -> &str {
+    peer.rsplit_once('/').map_or(peer, |(_, name)| name)
 }

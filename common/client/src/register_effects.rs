@@ -12,7 +12,7 @@ use sorcha_text::{format_duration, is_doubtful_shortening};
 use tonic::{Code, Response};
 
 use crate::client::Client;
-use crate::name_hints::{complete_member_names, doubt_partial_names};
+use crate::name_hints::{complete_member_names, doubt_unknown_peers, is_private};
 use crate::register_removals::announce_removal;
 
 /// Peers that an effect names. Guess: a line or two.
@@ -51,11 +51,19 @@ pub(crate) async fn confirm_change(
         Ok(previewed) => previewed,
         // The change itself may wait for a register that this peer is still fetching.
         Err(failure) if !shows_effect(flags, console) => {
+            if let Change::Add(request) = change
+                && !matches!(failure, Failure::TimedOut(_))
+                && is_private(client, &request.name).await
+            {
+                let action = format!("add {} to register {}", join_names(&request.peers), request.name);
+                let unknown = doubt_unknown_peers(client, &request.peers).await?;
+                return flags.confirm(console, &Effect::new(action).with_doubts(unknown));
+            }
             return flags.confirm_if_known(console, Err(failure));
         }
         Err(failure) => return Err(failure),
     };
-    doubts.extend(doubt_partial_names(client, &preview.added_members).await);
+    doubts.extend(doubt_unknown_peers(client, &preview.added_members).await?);
     // A real run gets these warnings once the change is made.
     if flags.dry_run {
         for warning in &preview.warnings {
@@ -170,7 +178,8 @@ fn describe(change: &Change, preview: &RegisterChangePreview, is_exact: bool, re
     }
 }
 
-fn join_names(names: &[String]) -> String {
+/// The first names, and the number of the others.
+pub(crate) fn join_names(names: &[String]) -> String {
     match names.split_at_checked(NAMES_MAX) {
         Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
         _ => names.join(", "),

@@ -335,7 +335,7 @@ pub async fn accept_loss(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let client = connector.connect().await?;
-    let effect = client.status().await.map(|status| {
+    let effect = client.full_status().await.map(|status| {
         let unknown = if status.damage_uncounted { ", and a loss of unknown size" } else { "" };
         Effect::new(format!("stop reporting {} as missing{unknown}", transactions(status.damaged_missing)))
     });

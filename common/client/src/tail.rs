@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use crate::client::{Client, PeerConnector};
 use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer, refuse_stray_words};
+use crate::tail_start::check_start;
 use crate::tail_subscription::{PrintedTransactions, Subscription};
 use crate::tail_warnings::{
     ScriptWarning, warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers,
@@ -43,7 +44,7 @@ const AGAIN_MAX: Duration = Duration::from_secs(5);
 pub struct TailArgs {
     /// Name of a cursor in which the peer saves your progress. The next `tail` with this cursor continues
     /// where this one stopped, even after the peer restarts. Other programs that use the cursor do not get
-    /// the printed transactions. Output into a pipe needs --yes, because its reader may lose them
+    /// the printed transactions. Output into a pipe or /dev/null needs --yes, because they may be lost there
     #[arg(long, value_name = "NAME", default_value = "")]
     pub cursor: String,
     /// Print what is waiting for the cursor, without acknowledging it or disturbing the programs that use the
@@ -170,17 +171,14 @@ pub async fn tail(
 ) -> Result<(), Failure> {
     refuse_stray_words(&args.stray_words)?;
     let client = connector.connect().await?;
+    check_start(&client, &args.cursor, &args.from).await?;
     if args.cursor.is_empty() || args.peek {
         if args.confirm.dry_run {
             return args.confirm.confirm(console, &Effect::new("only print transactions")).map(drop);
         }
     } else {
-        if console.out_kind == OutputKind::Pipe && !args.confirm.yes && !args.confirm.dry_run {
-            return Err(Failure::Refused(format!(
-                "cursor {} would acknowledge each transaction as it enters the pipe, so a reader that fails would lose \
-                 transactions: use `sorcha-peer consume --exec`, or add --yes to accept that",
-                escape::text(&args.cursor)
-            )));
+        if !args.confirm.yes && !args.confirm.dry_run {
+            check_output(&args.cursor, console.out_kind)?;
         }
         let effect = cursor_effects::describe_reading(&client, &args.cursor).await;
         if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
@@ -189,6 +187,21 @@ pub async fn tail(
     }
     let args = if args.peek { start_at_cursor(&client, args, console).await? } else { args.clone() };
     Box::pin(print_transactions(connector, client, &args, console)).await
+}
+
+/// Refuses an output at which acknowledged transactions can get lost.
+fn check_output(cursor: &str, output: OutputKind) -> Result<(), Failure> {
+    let loss = match output {
+        OutputKind::Pipe => {
+            "each transaction as it enters the pipe, so a reader that fails would lose transactions: use `sorcha-peer consume --exec`"
+        }
+        OutputKind::Null => {
+            "transactions that are lost, because standard output is closed or /dev/null: redirect it to a file"
+        }
+        OutputKind::File | OutputKind::Other => return Ok(()),
+    };
+    let cursor = escape::text(cursor);
+    Err(Failure::Refused(format!("cursor {cursor} would acknowledge {loss}, or add --yes to accept that")))
 }
 
 /// The arguments that print what waits for the cursor, without using the cursor.

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, PeerConnector, TIMEOUT_DEFAULT};
 use crate::lag::find_lag;
+use crate::register_effects::join_names;
 use crate::wait_until;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,23 +35,42 @@ pub async fn wait_until_synced(
     let end = timeout.map(|timeout| Instant::now() + timeout);
     let mut obstacle = "the peer does not answer".to_owned();
     let polling = poll_until_synced(connector, &mut obstacle);
-    let Some(status) = progress::shown("waiting until the peer is in sync", wait_until(end, polling)).await
+    let Some(synced) = progress::shown("waiting until the peer is in sync", wait_until(end, polling)).await
     else {
         let timeout = timeout.unwrap_or_default();
         return Err(Failure::TimedOut(format!("not in sync after {timeout:?}: {obstacle}")));
     };
-    Ok(writeln!(console.out, "{} is in sync", escape::text(&status?.name))?)
+    let (status, registers) = synced?;
+    Ok(writeln!(console.out, "{}", escape::text(&describe_sync(&status, &registers)))?)
 }
 
-/// Returns the first status that is in sync. Until then, `obstacle` says why the last one was not.
-async fn poll_until_synced(connector: &impl PeerConnector, obstacle: &mut String) -> Result<Status, Failure> {
+/// Claims nothing about the peers that are away, and names the registers that no linked peer has.
+fn describe_sync(status: &Status, registers: &[RegisterInfo]) -> String {
+    let linked = count(status.peers_linked.into(), "linked peer");
+    let sentence = format!("{} is in sync with {linked}", status.name);
+    let unlinked: Vec<String> = registers
+        .iter()
+        .filter(|register| register.is_member && register.members.len() > 1 && register.linked.is_empty())
+        .map(|register| register.name.clone())
+        .collect();
+    if unlinked.is_empty() {
+        return sentence;
+    }
+    format!("{sentence}, but has no link to another member of {}", join_names(&unlinked))
+}
+
+/// Returns the first status that is in sync, with the private registers. Until then, `obstacle` says why the last one was not.
+async fn poll_until_synced(
+    connector: &impl PeerConnector,
+    obstacle: &mut String,
+) -> Result<(Status, Vec<RegisterInfo>), Failure> {
     let mut client = None;
     // Without a timeout, a mistyped address must not make the command wait for ever.
     let mut may_retry = connector.timeout().is_some();
     loop {
         match read_state(connector, &mut client).await {
             Ok((status, registers)) => match find_obstacle(&status, &registers) {
-                None => return Ok(status),
+                None => return Ok((status, registers)),
                 Some(found) => {
                     *obstacle = found;
                     may_retry = true;

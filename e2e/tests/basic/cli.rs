@@ -74,7 +74,7 @@ fn the_output_of_every_command_matches_the_snapshot() -> anyhow::Result<()> {
 
     session.at("0", &["ban", "2", "--reason", "maintenance", "--for", "1h"])?.ok()?;
     session.at("0", &["ban", "7"])?;
-    session.at("0", &["ban", "spiffe://sorcha.local/demo/demo-peers-7"])?.ok()?;
+    session.at("0", &["ban", "spiffe://sorcha.local/demo/demo-peers-7", "--yes"])?.ok()?;
     session.at("0", &["ping", "2"])?;
     session.at("0", &["bans"])?.ok()?;
     session.at("0", &["unban", "2"])?.ok()?;

@@ -116,7 +116,7 @@ fn a_restarted_till_still_waits_for_a_forgotten_office_until_that_is_banned() ->
 
     let _first_runs = first.start()?;
     await_undelivered(first)?;
-    first.cli(&["ban", &office.uri()])?.ok()?;
+    first.cli(&["ban", &office.uri(), "--yes"])?.ok()?;
     await_synced(first)
 }
 

@@ -14,7 +14,7 @@ use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::text::long_duration;
 use sorcha_cli::{Console, Failure, escape, text};
 use sorcha_client::PeerConnector as _;
-use sorcha_client::bans::{describe_ban, describe_unban, is_connected_peer, is_network};
+use sorcha_client::bans::{describe_ban, describe_unban, doubt_ban, is_connected_peer, is_network};
 use sorcha_proto::v1::{BanRequest, UnbanRequest};
 
 use super::cluster::{Cluster, Network};
@@ -73,7 +73,10 @@ pub(super) async fn ban(cluster: &Cluster, args: &BanArgs, console: &mut Console
             "disconnect {who} from {enforcers} until you lift the ban, and end its roles in the private registers that they own"
         ))
     };
-    if args.confirm.confirm(console, &effect)?.is_dry_run() {
+    // A ban in the manifest also works while no peer runs.
+    let peers = cluster.all_peers().await.unwrap_or_default();
+    let doubt = doubt_ban(peers.iter().map(|(_, connection)| connection), &who).await;
+    if args.confirm.confirm(console, &effect.with_doubts(doubt))?.is_dry_run() {
         return Ok(());
     }
     if let Some(duration) = args.duration {

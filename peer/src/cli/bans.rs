@@ -77,7 +77,9 @@ pub(super) async fn ban(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     if args.all {
-        let effect = bans::describe_ban(&args.ban.who, ALL_PEERS, args.ban.length);
+        let peers = options.for_each_peer()?;
+        let doubt = bans::doubt_ban(peers.iter().map(|(_, options)| options), &args.ban.who).await;
+        let effect = bans::describe_ban(&args.ban.who, ALL_PEERS, args.ban.length).with_doubts(doubt);
         if args.ban.confirm.confirm(console, &effect)?.is_dry_run() {
             return Ok(());
         }

@@ -1,13 +1,13 @@
 //! Refuses an export of a register that its peer does not have, because the empty file would look like a
 //! result.
 
-use sorcha_cli::{Failure, escape};
+use sorcha_cli::{Failure, escape, text};
 use sorcha_proto::v1::SearchRequest;
 
 use crate::client::Client;
 use crate::name_hints::{has_no_transaction, list_open_briefly, list_private};
 use crate::patterns::find_unmatched_pattern;
-use crate::tail_warnings::describe_empty_register;
+use crate::tail_warnings::{describe_empty_register, suggest_register};
 
 /// Fails unless each name and each pattern selects a private register or a stored transaction.
 pub(super) async fn check_names(
@@ -37,7 +37,11 @@ async fn find_unknown_register(client: &Client, registers: &[String]) -> Option<
         let selection = SearchRequest { registers: vec![given.clone()], ..SearchRequest::default() };
         if is_complete || has_no_transaction(client, selection).await {
             let is_full_name = |name: &&str| name.split_once('/').is_some_and(|(_, short)| short == given);
-            return Some(match names().find(is_full_name) {
+            let similar_private = || {
+                text::suggest_private_name(given, &private)
+                    .filter(|_| suggest_register(given, names()).is_none())
+            };
+            return Some(match names().find(is_full_name).or_else(similar_private) {
                 Some(full) => {
                     format!("this peer has no transaction in register {given}: did you mean {full}?")
                 }

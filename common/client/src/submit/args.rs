@@ -30,7 +30,7 @@ pub struct SubmitArgs {
     pub private: bool,
     /// Key that makes retries safe. Submitting again with the same key returns the original transaction. By
     /// default, keys are remembered for 24 hours. With --each-line or --import, a new KEY submits the same
-    /// file once more, and the same KEY makes it safe to repeat a pipe with the same content
+    /// file once more, and the same KEY skips the lines that it has submitted and refuses other content
     #[arg(long, value_name = "KEY", value_parser = parse_key, allow_hyphen_values = true)]
     pub idempotency_key: Option<String>,
     /// Header that consumers get with the transaction, such as content-type:application/json. Can be

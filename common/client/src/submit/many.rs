@@ -3,8 +3,8 @@
 //! Nothing is submitted unless every line is good. The idempotency keys depend on the whole file, so a file
 //! that was corrected after half of it was submitted would be submitted from its beginning again.
 //!
-//! Equal input from a pipe is usually new data, such as another hour with the same sales. Its keys therefore
-//! also depend on a random value.
+//! With `--idempotency-key`, the keys depend on that key instead. Equal input from a pipe is usually new data,
+//! such as another hour with the same sales, so it gets a random key.
 
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -94,7 +94,7 @@ pub(super) async fn submit_lines(
     let random_key = needs_key.then(|| format!("{:016x}", RandomState::new().hash_one(0_u8)));
     let plan = UploadPlan {
         args,
-        run_key: random_key.as_deref().unwrap_or(args.key()),
+        run_key: random_key.as_deref().or(args.idempotency_key.as_deref()),
         digest: survey.digest,
         erased_lines: survey.erased_lines,
         // A file with open and private lines needs the ordinary stream. The check has found its private
@@ -110,7 +110,10 @@ pub(super) async fn submit_lines(
         result = upload.run(connector, client, console) => result,
         () = stopped => Err(Failure::Interrupted("interrupted".to_owned())),
     };
-    let UploadCounts { transactions, duplicates, has_resent } = upload.finish();
+    let UploadCounts { transactions, duplicates, has_resent, has_other_content } = upload.finish();
+    if has_other_content {
+        return result;
+    }
     let advice = match &random_key {
         Some(key) => format!(
             "give the same input to the same command at the same peer, and add --idempotency-key {key}"

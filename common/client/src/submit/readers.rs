@@ -8,7 +8,7 @@ use sorcha_proto::v1::{ListRegistersRequest, RegisterInfo};
 
 use super::args::SubmitArgs;
 use crate::client::Client;
-use crate::name_hints::list_open_briefly;
+use crate::name_hints::{list_open_briefly, suggest_private};
 use crate::register_list::quote_name;
 use crate::tail_warnings::suggest_register;
 
@@ -37,9 +37,12 @@ pub(super) async fn confirm_readers(
             )
         }
         None if args.private => {
-            return Err(Failure::Refused(escape::text(&format!(
-                "this peer knows no private register '{label}': write the full name that `register list` shows"
-            ))));
+            let advice = suggest_private(client, label).await.map_or_else(
+                || "write the full name that `register list` shows".to_owned(),
+                |meant| format!("did you mean {meant}?"),
+            );
+            let label = escape::text(label);
+            return Err(Failure::Refused(format!("this peer knows no private register '{label}': {advice}")));
         }
         None => format!(
             "publish {transactions} to all peers, in the open register {}, which cannot be undone",

@@ -25,6 +25,8 @@ const CELL_SEPARATORS: [char; 3] = [',', ';', '\t'];
 pub(super) struct Record {
     /// The number of its line, from 1.
     pub(super) line: u64,
+    /// Its place among the records, from 1. Skipped lines do not count.
+    pub(super) number: u64,
     pub(super) register: String,
     pub(super) headers: BTreeMap<String, String>,
     pub(super) body: Bytes,
@@ -52,6 +54,8 @@ pub(super) struct RecordReader<'a> {
     is_json: Option<bool>,
     is_csv: bool,
     digest: Sha256,
+    /// The records that were read.
+    count: u64,
 }
 
 impl<'a> RecordReader<'a> {
@@ -70,6 +74,7 @@ impl<'a> RecordReader<'a> {
             is_json: is_csv.then_some(false),
             is_csv,
             digest: Sha256::new(),
+            count: 0,
         })
     }
 
@@ -79,6 +84,7 @@ impl<'a> RecordReader<'a> {
         let Some((line, text)) = next else { return Ok(None) };
         self.digest.update(line.to_be_bytes());
         self.digest.update(&text);
+        self.count += 1;
         let record =
             if self.args.import { self.parse_export(line, &text) } else { self.parse_body(line, text) };
         record.map(Some).map_err(|fault| Failure::Usage(format!("{}: line {line} {fault}", self.name)))
@@ -126,7 +132,7 @@ impl<'a> RecordReader<'a> {
             );
         }
         let register = self.args.register_name().to_owned();
-        Ok(Record { line, register, headers, body: text.into(), exported: None })
+        Ok(Record { line, number: self.count, register, headers, body: text.into(), exported: None })
     }
 
     fn parse_export(&self, line: u64, text: &str) -> Result<Record, String> {
@@ -145,7 +151,7 @@ impl<'a> RecordReader<'a> {
         headers.extend(self.headers.clone());
         let exported =
             ExportedTransaction { id, register: original.unwrap_or_default(), is_private: private };
-        Ok(Record { line, register, headers, body, exported: Some(exported) })
+        Ok(Record { line, number: self.count, register, headers, body, exported: Some(exported) })
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use sha2::{Digest as _, Sha256};
-use sorcha_cli::{Console, Failure};
+use sorcha_cli::{Console, Failure, escape};
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
 use tokio::sync::mpsc;
@@ -36,8 +36,8 @@ const WARNINGS_MAX: usize = 8;
 /// What the check of the file has decided.
 pub(super) struct UploadPlan<'a> {
     pub(super) args: &'a SubmitArgs,
-    /// Runs with the same value and the same file derive the same idempotency keys.
-    pub(super) run_key: &'a str,
+    /// The value of `--idempotency-key`, or a random one that stands in for it.
+    pub(super) run_key: Option<&'a str>,
     /// Of the whole file.
     pub(super) digest: [u8; 32],
     /// The lines to leave out.
@@ -53,14 +53,23 @@ pub(super) struct UploadPlan<'a> {
 
 impl UploadPlan<'_> {
     /// The idempotency key of a record. Equal lines get different keys, and so do different registers.
+    ///
+    /// With a run key, it does not depend on the content, so that the peer refuses other content under the
+    /// same run key. Without one, the file's digest identifies the run.
     fn derive_key(&self, record: &Record) -> String {
-        let digest = Sha256::new()
-            .chain_update(self.digest)
-            .chain_update(record.line.to_be_bytes())
-            .chain_update([u8::from(self.args.import)])
-            .chain_update((self.run_key.len() as u64).to_be_bytes())
-            .chain_update(self.run_key)
-            .chain_update(&record.register);
+        let digest = match self.run_key {
+            Some(run_key) => Sha256::new()
+                .chain_update(record.number.to_be_bytes())
+                .chain_update((run_key.len() as u64).to_be_bytes())
+                .chain_update(run_key)
+                .chain_update(self.args.register_name()),
+            None => Sha256::new()
+                .chain_update(self.digest)
+                .chain_update(record.line.to_be_bytes())
+                .chain_update([u8::from(self.args.import)])
+                .chain_update(0_u64.to_be_bytes())
+                .chain_update(&record.register),
+        };
         hex::encode(digest.finalize())
     }
 
@@ -90,6 +99,16 @@ pub(super) struct UploadCounts {
     pub(super) duplicates: u64,
     /// Whether records were sent again after a broken connection.
     pub(super) has_resent: bool,
+    /// Whether the peer knows a record's key with other content, so that a repeated run would fail too.
+    pub(super) has_other_content: bool,
+}
+
+/// How a stream has ended without a failure.
+enum StreamEnd {
+    /// All records are answered.
+    Complete,
+    /// The peer has ended the stream at a record that an earlier run has submitted.
+    Skipped,
 }
 
 /// The state of an upload, which outlasts its streams.
@@ -135,7 +154,8 @@ impl<'a> Upload<'a> {
         let mut retries = Retries::default();
         loop {
             match self.run_stream(&client, &level, console).await {
-                Ok(()) => return Ok(()),
+                Ok(StreamEnd::Complete) => return Ok(()),
+                Ok(StreamEnd::Skipped) => {}
                 Err(StreamError::Final(failure)) => return Err(failure),
                 Err(StreamError::Busy(failure)) => {
                     self.window = self.window.div_ceil(2);
@@ -162,7 +182,7 @@ impl<'a> Upload<'a> {
         client: &Client,
         level: &SubmitStart,
         console: &mut Console<'_>,
-    ) -> Result<(), StreamError> {
+    ) -> Result<StreamEnd, StreamError> {
         let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
         let mut answers = open_stream(client, self.plan.is_private, queued).await?;
         let timeout = answer_timeout(client, level);
@@ -183,7 +203,9 @@ impl<'a> Upload<'a> {
                 let Ok(slot) = parts.try_reserve() else { break };
                 slot.send(SubmitPart { part: unsent_parts.pop_front() });
             }
-            let Some(line) = self.unanswered.front().map(|record| record.line) else { return Ok(()) };
+            let Some(line) = self.unanswered.front().map(|record| record.line) else {
+                return Ok(StreamEnd::Complete);
+            };
             let next = async {
                 tokio::select! {
                     biased;
@@ -196,14 +218,17 @@ impl<'a> Upload<'a> {
                 Some(Ok(Some(answer))) if in_flight > 0 => {
                     self.accept_answer(&answer, console)?;
                     in_flight -= 1;
-                    window = if self.plan.keeps_order { self.window } else { 1 };
+                    // While the file repeats an earlier run, the next record may differ from that run's. No
+                    // later record must be stored before the peer has refused that one.
+                    let may_differ = answer.duplicate && self.plan.args.idempotency_key.is_some();
+                    window = if self.plan.keeps_order && !may_differ { self.window } else { 1 };
                 }
                 Some(Ok(_)) => {
                     return Err(StreamError::Broken(Failure::failed(
                         "the peer ended the call without an answer",
                     )));
                 }
-                Some(Err(status)) if is_key_reused(&status) => return Err(describe_changed_line(line).into()),
+                Some(Err(status)) if is_key_reused(&status) => return Ok(self.accept_known_key()?),
                 Some(Err(status)) => return Err(name_line(StreamError::from_status(client, &status), line)),
             }
         }
@@ -224,6 +249,21 @@ impl<'a> Upload<'a> {
         Ok(false)
     }
 
+    /// Takes the refusal of the oldest unanswered record's key. A key that comes from the file's digest proves
+    /// that the content is the same, so the peer has only deleted the transaction since.
+    fn accept_known_key(&mut self) -> Result<StreamEnd, Failure> {
+        let record = self.unanswered.pop_front().expect("a record is unanswered");
+        if self.plan.args.idempotency_key.is_some() {
+            self.counts.has_other_content = true;
+            return Err(describe_other_line(record.line, self.plan.args));
+        }
+        self.unanswered_bytes -= record.body.len();
+        self.counts.transactions += 1;
+        self.counts.duplicates += 1;
+        self.meter.set(self.counts.transactions);
+        Ok(StreamEnd::Skipped)
+    }
+
     /// Takes the answer to the oldest unanswered record.
     fn accept_answer(&mut self, answer: &SubmitResponse, console: &mut Console<'_>) -> Result<(), Failure> {
         let record = self.unanswered.pop_front().expect("a record is in flight");
@@ -234,7 +274,8 @@ impl<'a> Upload<'a> {
         }
         // A peer before 0.5.0 reports a reused key in a response that looks like a success.
         if answer.other_body || answer.other_register.is_some() {
-            return Err(describe_changed_line(line));
+            self.counts.has_other_content = true;
+            return Err(describe_other_line(line, self.plan.args));
         }
         // The peer may have returned from a restart with an earlier version.
         if !record.headers.is_empty() && !answer.headers_accepted {
@@ -261,8 +302,15 @@ impl<'a> Upload<'a> {
 }
 
 /// The failure for a line whose idempotency key the peer knows with another body.
-fn describe_changed_line(line: u64) -> Failure {
-    Failure::Failed(format!("line {line} was changed while the file was being submitted"))
+fn describe_other_line(line: u64, args: &SubmitArgs) -> Failure {
+    let Some(key) = &args.idempotency_key else {
+        return Failure::Failed(format!("line {line} was changed while the file was being submitted"));
+    };
+    Failure::Refused(format!(
+        "an earlier run with the idempotency key '{}' had other content at line {line}, or retention has deleted that line: \
+         submit the lines that are new with a new key",
+        escape::text(key)
+    ))
 }
 
 /// Adds the number of the line to a refusal that another attempt would get too.

@@ -75,7 +75,7 @@ fn a_network_with_a_new_ca_restores_once_the_old_root_is_confirmed() -> anyhow::
 
 fn run_old_network(owner: &Solo) -> anyhow::Result<()> {
     create_orders(owner, &[])?;
-    owner.cli(&["register", "add", ORDERS, "member", "--writer"])?.ok()?;
+    owner.cli(&["register", "add", ORDERS, "member", "--writer", "--yes"])?.ok()?;
     ["news", ORDERS]
         .into_iter()
         .try_for_each(|register| submit(owner, register, b"under the old root").map(drop))

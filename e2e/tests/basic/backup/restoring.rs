@@ -98,7 +98,7 @@ fn register_and_until_select_transactions_and_a_later_removal_applies_all_the_sa
     let location = Location::directory()?;
     let peer = &Solo::prepare("owner")?;
     let running = peer.start()?;
-    run_register_command(peer, &["create", ORDERS, "--members", "owner,removed"])?;
+    run_register_command(peer, &["create", ORDERS, "--members", "owner,removed", "--yes"])?;
     create_open(&[peer], "news")?;
     create_open(&[peer], "weather")?;
     let [news, weather, order] =

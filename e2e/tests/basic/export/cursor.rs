@@ -1,12 +1,13 @@
 //! `tail --cursor` as the source of a file or a pipe.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_answer, await_empty_outbox, get, submit};
+use sorcha_e2e::client::{SOON, await_answer, await_empty_outbox, get, submit};
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{certify, configure, network, start_linked};
+use sorcha_e2e::wait;
 
-use super::harness::{ensure_ends, run_script, write_numbered_lines};
+use super::harness::{ensure_ends, run_script, start_with_shop, write_numbered_lines};
 
 const TAIL: &str = "sorcha-peer tail --cursor report --raw --no-follow";
 const CURSOR: &str = "/v1/cursors/report";
@@ -59,5 +60,62 @@ fn a_cursor_stops_at_a_gap_until_it_is_told_to_skip_it() -> anyhow::Result<()> {
     ensure_ends(&office, &format!("{report} --skip-missed"), 0, "are gone")?;
     submit(&office, "sales", b"kept")?;
     assert_eq!(run_script(&office, &format!("{report} && cat sales"))?.ok()?.text(), "kept");
+    Ok(())
+}
+
+#[test]
+fn a_cursor_acknowledges_nothing_into_a_closed_output() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(peer, "sales", b"tea")?;
+    for output in [">&-", "> /dev/null"] {
+        ensure_ends(peer, &format!("{TAIL} {output}"), 4, "closed or /dev/null")?;
+    }
+    assert_eq!(run_script(peer, &format!("{TAIL} > sales && cat sales"))?.ok()?.text(), "tea");
+    Ok(())
+}
+
+#[test]
+fn a_number_that_is_no_position_is_refused_and_creates_no_cursor() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(peer, "sales", b"tea")?;
+    for number in ["7", "1800000000000", "99999999999999999"] {
+        ensure_ends(peer, &format!("{TAIL} --from {number} > sales"), 2, "is no position")?;
+        ensure_ends(peer, &format!("sorcha-peer tail --no-follow --from {number}"), 2, "is no position")?;
+    }
+    assert_eq!(peer.cli(&["cursors", "show", "report"])?.code, Some(4));
+    run_script(peer, &format!("{TAIL} --from 0 > sales"))?.ok()?;
+    // An existing cursor ignores `--from`.
+    run_script(peer, &format!("{TAIL} --from 7 > sales"))?.ok().map(drop)
+}
+
+#[test]
+fn an_application_is_shown_no_count_of_what_it_may_not_read() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = start_with_shop(peer, 1_000)?;
+    let shop = |line: &str| format!("sorcha-peer --token-file shop.token {line}");
+    run_script(peer, &shop("tail --cursor report --register prices --no-follow > prices"))?.ok()?;
+    run_script(peer, &shop("submit --register prices --text tea"))?.ok()?;
+    let show = |line: &str| anyhow::Ok(run_script(peer, &shop(line))?.ok()?.text());
+    let deletion = "cursors delete report --dry-run";
+    ensure!(show(deletion)?.contains("1 waiting transaction"));
+
+    let file = peer.path().join("applications.yaml");
+    std::fs::write(&file, std::fs::read_to_string(&file)?.replace("read: [prices]", "read: [wages]"))?;
+    wait::for_answer("the right has ended", SOON, || show(deletion), |shown| !shown.contains("1 waiting"))?;
+    for line in [
+        deletion,
+        "tail --cursor report --dry-run",
+        "cursors move report --to latest --dry-run",
+        "cursors move report --to earliest --dry-run",
+        "cursors list",
+    ] {
+        let shown = show(line)?;
+        ensure!(shown.contains("unknown"), "{line}: {shown}");
+    }
+    for line in ["drain --dry-run", "store accept-loss --dry-run"] {
+        ensure_ends(peer, &shop(line), 4, "only to its administrator")?;
+    }
     Ok(())
 }

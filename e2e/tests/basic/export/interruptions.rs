@@ -136,3 +136,26 @@ fn an_export_that_retention_overtakes_has_whole_lines_and_fails() -> anyhow::Res
     run_script(&office, "sorcha-peer submit --import --dry-run all.jsonl")?.ok()?;
     Ok(())
 }
+
+#[test]
+fn a_key_whose_transaction_is_deleted_is_refused_but_a_file_still_resumes() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let clock = Clock::make(folder.path())?;
+    let [office, till] = network(["office", "till"])?.map(|peer| peer.with_clock(&clock));
+    let peers = [&office, &till];
+    configure(&peers, "retention: {bytes: 1Mi}\n")?;
+    // Retention spares what is younger than a minute, so it begins when the clock is set forward.
+    clock.set(-3600)?;
+    certify(&clock, &peers)?;
+    let _running = start_linked(peers)?;
+    let order = "sorcha-peer submit --register prices --idempotency-key order-7 --text";
+    run_script(&office, &format!("{order} tea"))?.ok()?;
+    write_numbered_lines(&office, 40, 60_000)?;
+    run_script(&office, SUBMIT)?.ok()?;
+    await_empty_outbox(&office)?;
+    clock.set(0)?;
+    await_answer(&office, "/v1/status", |status| status["expired"].as_u64() > Some(20))?;
+
+    ensure_ends(&office, &format!("{order} rum"), 4, "has deleted since")?;
+    ensure_ends(&office, SUBMIT, 4, "an earlier run has submitted every line")
+}

@@ -179,3 +179,17 @@ fn a_failed_writer_or_an_unset_variable_submits_nothing() -> anyhow::Result<()> 
     ensure!(export_texts(peer, "")? == ["tea"]);
     Ok(())
 }
+
+#[test]
+fn a_key_with_other_lines_is_refused_and_nothing_is_stored_twice() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let submit = |lines: &str| format!("printf '{lines}' | {SUBMIT} - --idempotency-key monday");
+    run_script(peer, &submit("tea\\nrum\\n"))?.ok()?;
+    ensure_ends(peer, &submit("gin\\nrum\\n"), 4, "'monday' had other content at line 1")?;
+    ensure_ends(peer, &submit("\\ntea\\ngin\\nale\\nsoda\\n"), 4, "'monday' had other content at line 3")?;
+    assert_eq!(export_texts(peer, "")?, ["tea", "rum"]);
+    run_script(peer, &submit("tea\\nrum\\nale\\n"))?.ok()?;
+    assert_eq!(export_texts(peer, "")?, ["tea", "rum", "ale"]);
+    Ok(())
+}

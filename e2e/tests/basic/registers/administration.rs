@@ -76,7 +76,7 @@ fn the_last_owner_leaves_only_by_force_and_the_members_report_that_it_is_gone() 
     let _running = start_linked([first, last, member])?;
     create(first, ORDERS, &[last, member])?;
     // An owner that does not exist is no successor.
-    run_register_command(first, &["add", "orders", "mistyped", "--owner"])?;
+    run_register_command(first, &["add", "orders", "mistyped", "--owner", "--yes"])?;
     ensure_fails(first, &["drain", "--leave"], &["only owner", ORDERS, "--force"])?;
     for path in ["/v1/drain?leave=true", "/v1/leave"] {
         ensure_refused(&request(first, "POST", path)?, 409, "only owner")?;
@@ -104,7 +104,7 @@ fn an_emptied_owner_that_creates_a_register_again_warns_that_it_reaches_no_membe
 
     let started = Instant::now();
     let owner_runs = owner.start()?;
-    let created = run_register_command(owner, &["create", "orders", "--members", "member"])?;
+    let created = run_register_command(owner, &["create", "orders", "--members", "member", "--yes"])?;
     ensure!(started.elapsed() >= Duration::from_secs(2), "the members had no time to bring the register");
     ensure!(created.contains("no member was asked"), "{created}");
     let stranded = submit(owner, ORDERS, b"stranded")?;

@@ -79,3 +79,18 @@ fn neither_a_partial_peer_nor_one_outside_a_private_register_is_behind() -> anyh
     ensure!(table.contains("partial"), "{table}");
     Ok(())
 }
+
+#[test]
+fn being_in_sync_is_not_claimed_for_a_register_without_a_linked_member() -> anyhow::Result<()> {
+    let [till, neighbour, office] = &network(["till", "neighbour", "office"])?;
+    let [_till_runs, _neighbour_runs, office_runs] = start_linked([till, neighbour, office])?;
+    create(office, ORDERS, &[till])?;
+    till.cli(&["wait", "--synced", "--timeout", "1m"])?.ok()?;
+    office_runs.stop()?;
+    await_answer(till, "/v1/status", |status| status["peersLinked"] == 1)?;
+    assert_eq!(
+        till.cli(&["wait", "--synced", "--timeout", "1m"])?.ok()?.text(),
+        "till is in sync with 1 linked peer, but has no link to another member of solo.test/orders\n"
+    );
+    Ok(())
+}

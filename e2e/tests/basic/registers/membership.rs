@@ -73,7 +73,7 @@ fn a_restart_keeps_the_declarations() -> anyhow::Result<()> {
     let running = start_linked([owner, member])?;
     create(owner, ORDERS, &[member])?;
     let first = submit(owner, &format!("{ORDERS}&ack=1"), b"before")?;
-    run_register_command(owner, &["add", "orders", "not-started-yet"])?;
+    run_register_command(owner, &["add", "orders", "not-started-yet", "--yes"])?;
     let before = await_register(owner, ORDERS, |_| true)?;
     // Kills both.
     drop(running);

@@ -51,7 +51,7 @@ fn a_short_name_means_the_one_partner_that_has_it_and_an_unknown_peer_is_pointed
     await_register(paris, ORDERS, |known| known["isMember"] == true)?;
 
     for unknown in ["rome", "spiffe://c.tset/solo/rome"] {
-        let added = run_register_command(owner, &["add", "orders", unknown])?;
+        let added = run_register_command(owner, &["add", "orders", unknown, "--yes"])?;
         ensure!(added.contains("unknown peer") && added.contains(&rome.uri()), "{added}");
     }
     run_register_command(owner, &["remove", "orders", "paris"])?;
@@ -59,8 +59,8 @@ fn a_short_name_means_the_one_partner_that_has_it_and_an_unknown_peer_is_pointed
     ensure!([paris, rome, other_rome].iter().all(|peer| !contains_peer(&known["members"], peer)), "{known}");
 
     // A peer of the own firm that is away keeps its name.
-    run_register_command(owner, &["create", "wages", "--members", "spiffe://solo.test/solo/paris"])?;
-    let created = run_register_command(owner, &["create", "prices", "--members", "paris"])?;
+    run_register_command(owner, &["create", "wages", "--members", "spiffe://solo.test/solo/paris", "--yes"])?;
+    let created = run_register_command(owner, &["create", "prices", "--members", "paris", "--yes"])?;
     ensure!(!contains_peer(&get(owner, "/v1/registers/solo.test/prices")?["members"], paris), "{created}");
     Ok(())
 }

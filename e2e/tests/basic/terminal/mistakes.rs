@@ -84,3 +84,57 @@ fn status_advises_local_mode_after_it_has_stopped() -> anyhow::Result<()> {
     network.await_end()?;
     check("Start it again with `sorcha-operator local")
 }
+
+#[test]
+fn a_peer_that_was_never_seen_needs_a_confirmation() -> anyhow::Result<()> {
+    let [office, berlin] = &network(["office", "berlin"])?;
+    let _running = start_linked([office, berlin])?;
+    let run = |line: &str| office.cli(&line.split(' ').collect::<Vec<_>>());
+    run("register create orders")?.ok()?;
+    for line in [
+        "register create wages --members berlni",
+        "register create wages --writers berlni",
+        "register create wages --owners berlni",
+        "register add orders berlni",
+        "register add orders spiffe://solo.tset/solo/berlin --writer",
+        "ban spiffe://solo.test/solo/berlni",
+    ] {
+        let refused = run(line)?;
+        ensure!(
+            refused.code == Some(4) && refused.err.contains("If you meant berlin,"),
+            "{line}: {refused:?}"
+        );
+    }
+    assert_eq!(run("register show wages")?.code, Some(4));
+    assert_eq!(run("register show orders -o json")?.ok()?.json()?["number"], 1);
+    assert_eq!(office.status()?["bans"], 0);
+
+    assert_eq!(run("register add orders rome")?.code, Some(4));
+    run("register add orders rome --yes")?.ok()?;
+    // The name has been confirmed once.
+    run("register add orders rome --writer")?.ok()?;
+    run("register add orders berlin")?.ok().map(drop)
+}
+
+#[test]
+fn the_refusal_of_a_mistyped_private_register_suggests_its_name() -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let _running = peer.start()?;
+    peer.cli(&["register", "create", "wages"])?.ok()?;
+    for line in [
+        "register show NAME",
+        "register add NAME office",
+        "register leave NAME",
+        "submit --text Ann --register NAME",
+        "submit --text Ann --private --register NAME",
+        "submit --text Ann --private --dry-run --register NAME",
+        "export --register NAME",
+    ] {
+        for (name, is_similar) in [("wgaes", true), ("solo.test/wgaes", true), ("orders", false)] {
+            let refused = peer.cli(&line.replace("NAME", name).split(' ').collect::<Vec<_>>())?;
+            let is_suggested = refused.err.contains("id you mean solo.test/wages?");
+            ensure!(refused.code == Some(4) && is_suggested == is_similar, "{line}, {name}: {refused:?}");
+        }
+    }
+    Ok(())
+}

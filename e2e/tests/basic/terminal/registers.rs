@@ -14,7 +14,7 @@ const WAGES: &str = "solo.test/wages";
 fn a_dry_run_gives_the_warnings_of_the_real_run() -> anyhow::Result<()> {
     let [owner, till] = &network(["owner", "berlin-till"])?;
     let _running = start_linked([owner, till])?;
-    run_register_command(owner, &["create", "wages", "--members", "laptop"])?;
+    run_register_command(owner, &["create", "wages", "--members", "laptop", "--yes"])?;
     run_register_command(owner, &["remove", "wages", "laptop", "--writer", "--force"])?;
     for (added, warning) in [
         (&["stranger"][..], "unknown peer: this peer has never seen"),

@@ -123,7 +123,9 @@ fn cause_trouble(network: &Network) -> anyhow::Result<()> {
         submit_to(&api, &format!("orders_of_a_branch_office_with_a_very_long_name_{number}"))?;
     }
     network.cli("0", &["register", "create", "wages"])?.ok()?;
-    network.cli("0", &["ban", "spiffe://sorcha.local/page/retired", "--reason", "it floods"])?.ok()?;
+    network
+        .cli("0", &["ban", "spiffe://sorcha.local/page/retired", "--reason", "it floods", "--yes"])?
+        .ok()?;
     Ok(())
 }
 

@@ -36,7 +36,7 @@ pub(super) fn a_register_has_one_member(scenario: &mut Scenario<'_>) -> anyhow::
 pub(super) fn a_member_is_mistyped(scenario: &mut Scenario<'_>) -> anyhow::Result<()> {
     let [berlin, paris] = scenario.start_linked(network(["berlin", "paris"])?)?;
     let mistyped = paris.uri().replace("paris", "pairs");
-    run(&berlin, &format!("sorcha-peer register create wages --members {mistyped}"))?;
+    run(&berlin, &format!("sorcha-peer register create wages --members {mistyped} --yes"))?;
     let problem = scenario.await_problem(&berlin, "RegisterNotShared", WAGES)?;
 
     ensure_says(&run(&berlin, &problem.command)?, "pairs")?;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use sorcha_content::export_line::{ExportKind, detect_export};
 use sorcha_peer_core::event::SubmitRefused;
-use sorcha_peer_core::label::{Spelling, has_private_form};
+use sorcha_peer_core::label::has_private_form;
 use sorcha_peer_node::assembly::TEST_REGISTER;
 use sorcha_text::excerpt;
 
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::registers::label_warnings::{find_full_name, list_full_names};
+use crate::registers::label_warnings::{find_full_name, list_full_names, suggest_private_name};
 use crate::store_reads::read_store;
 
 /// Why a submission may go only to a private register.
@@ -104,7 +104,7 @@ impl Objection {
                 "the body is an export of a private register, and every peer can read register '{shown}': publish the export with `sorcha-peer submit --import`"
             ),
             _ if context.node.registers().is_private_name(label) => {
-                return SubmitRefused::Undeclared { register: label.to_owned() }.into();
+                return word_refusal(context, SubmitRefused::Undeclared { register: label.to_owned() });
             }
             Self::ShortName => match find_full_name(context, label) {
                 Some(name) => format!(
@@ -120,14 +120,27 @@ impl Objection {
     }
 }
 
+/// The error for a refusal of the core. One about an unknown name suggests a similar private register.
+pub(super) fn word_refusal(context: &RequestContext, refused: SubmitRefused) -> ApiError {
+    let meant = match &refused {
+        SubmitRefused::Undeclared { register }
+        | SubmitRefused::NotPrivate { register }
+        | SubmitRefused::NotListed { register } => suggest_private_name(context, register),
+        _ => None,
+    };
+    let mut error = ApiError::from(refused);
+    if let Some(name) = meant {
+        error.message = format!("{}. Did you mean {name}?", error.message);
+    }
+    error
+}
+
 /// The core has checked the length and the characters of `label`.
 fn describe_unknown(context: &RequestContext, label: &str) -> String {
     if label.is_empty() {
         return "this peer knows no register '': name a register in the submission".to_owned();
     }
-    let spelling = Spelling::of(label);
-    let names = context.node.store().private_names().list();
-    let advice = match names.iter().find(|name| spelling.is_near(name) && context.access.may_know(name)) {
+    let advice = match suggest_private_name(context, label) {
         Some(name) => format!("did you mean {name}?"),
         None => "check the name.".to_owned(),
     };

@@ -2,7 +2,8 @@
 //!
 //! A retry has the register and the body of the key's first transaction. Its headers may differ, because a
 //! trace context changes with each attempt. Any other submission is refused, as in the IETF draft of the
-//! header `Idempotency-Key`.
+//! header `Idempotency-Key`. So is one whose first transaction is deleted: the store then has only the key, and
+//! a success could hide that new content was dropped.
 
 use bytes::Bytes;
 use sorcha_peer_core::envelope::Header;
@@ -19,28 +20,38 @@ use crate::error::{ApiError, ErrorKind};
 pub(super) enum Comparison {
     /// The submission repeats the transaction with this header.
     Retry(Box<Header>),
-    /// Retention has removed the transaction, so the submission counts as a retry.
-    Expired,
     Reuse(KeyReuse),
 }
 
-/// A submission that differs from the first transaction of its idempotency key.
+/// A submission that is not known to repeat the first transaction of its idempotency key.
 #[derive(Debug)]
 pub(super) struct KeyReuse {
     first: TxId,
-    /// The register of the first transaction; `None` if only the body differs.
-    other_register: Option<String>,
+    difference: Difference,
+}
+
+#[derive(Debug)]
+enum Difference {
+    /// The first transaction is in this other register.
+    Register(String),
+    Body,
+    /// The peer has deleted the first transaction.
+    Unknown,
 }
 
 impl KeyReuse {
     /// The refusal. `key` says in words which key was reused.
     pub(super) fn refuse(self, key: &str, advice: &str) -> ApiError {
-        let Self { first, other_register } = self;
-        let difference = match other_register {
-            Some(register) => format!(" in the register '{}'", excerpt(&register)),
-            None => ", which has another body".to_owned(),
+        let Self { first, difference } = self;
+        let difference = match difference {
+            Difference::Register(register) => format!(" in the register '{}':", excerpt(&register)),
+            Difference::Body => ", which has another body:".to_owned(),
+            Difference::Unknown => {
+                ", which this peer has deleted since and cannot compare. If this is a retry, the first attempt has succeeded. Otherwise"
+                    .to_owned()
+            }
         };
-        let message = format!("{key} belongs to transaction {first}{difference}: {advice}");
+        let message = format!("{key} belongs to transaction {first}{difference} {advice}");
         ApiError {
             field: Some("idempotencyKey"),
             first_transaction: Some(Box::new(first)),
@@ -56,15 +67,14 @@ pub(super) fn compare(
     register: &str,
     body: Bytes,
 ) -> Result<Comparison, StoreFault> {
-    let Some(stored) = store.transaction(&first)? else { return Ok(Comparison::Expired) };
+    let reuse = |difference| Comparison::Reuse(KeyReuse { first, difference });
+    let Some(stored) = store.transaction(&first)? else { return Ok(reuse(Difference::Unknown)) };
     let header = stored.envelope.header();
-    let other_register = (header.register != register).then(|| header.register.clone());
-    let is_retry = other_register.is_none()
-        && header.body_bytes == body.len() as u64
-        && header.body_root == Body::new(body).root();
-    Ok(if is_retry {
-        Comparison::Retry(Box::new(header.clone()))
+    Ok(if header.register != register {
+        reuse(Difference::Register(header.register.clone()))
+    } else if header.body_bytes != body.len() as u64 || header.body_root != Body::new(body).root() {
+        reuse(Difference::Body)
     } else {
-        Comparison::Reuse(KeyReuse { first, other_register })
+        Comparison::Retry(Box::new(header.clone()))
     })
 }

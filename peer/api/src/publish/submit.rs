@@ -33,9 +33,6 @@ use crate::store_reads::read_store;
 /// headers to say that in.
 const STRANDED: &str = "the transaction is dated in the future, so other peers hold it back: submit it at another peer with the same key";
 
-/// The warning of a duplicate whose first transaction is gone.
-const NOT_COMPARED: &str = "retention has deleted the first transaction of this idempotency key, so the peer takes the submission for a retry: if it is a new transaction, use a new key";
-
 /// A transaction that is durable at this peer, and whose submission is not answered yet.
 #[derive(Debug)]
 pub(crate) struct DurableSubmission {
@@ -185,7 +182,7 @@ pub(crate) async fn accept(
     }
     let mut accepted = result.map_err(|refused| match (refused, objection) {
         (SubmitRefused::NotPrivate { register }, Some(objection)) => objection.refuse(context, &register),
-        (refused, _) => refused.into(),
+        (refused, _) => open_rule::word_refusal(context, refused),
     })?;
     let mut warning = None;
     let mut dated_unix_ms = accepted.published_unix_ms;
@@ -198,7 +195,6 @@ pub(crate) async fn accept(
                 dated_unix_ms = header.published.as_unix_ms();
                 accepted.is_private = header.private.is_some();
             }
-            Comparison::Expired => warning = Some(NOT_COMPARED.to_owned()),
             Comparison::Reuse(reuse) => {
                 let key = format!("the idempotency key '{}'", excerpt(&idempotency_key));
                 return Err(reuse.refuse(&key, "give each transaction its own key"));

@@ -1,6 +1,7 @@
 //! Warns a reader whose open label may be meant as the name of a private register, or as a pattern. A warning
 //! names only private registers that the caller may read or write.
 
+use sorcha_cli::text;
 use sorcha_peer_core::label::{Spelling, has_private_form};
 use sorcha_proto::v1::SubscribeOpen;
 use sorcha_registers::wildcard::matches_pattern;
@@ -78,6 +79,15 @@ pub(crate) fn for_reader(context: &RequestContext, label: &str) -> Option<String
     Some(format!(
         "this peer knows no private register '{shown}', so only open transactions are read: {advice}"
     ))
+}
+
+/// The private register that the caller may know of, and that a refused name probably means.
+pub(crate) fn suggest_private_name(context: &RequestContext, label: &str) -> Option<String> {
+    let mut names = context.node.store().private_names().list();
+    names.retain(|name| context.access.may_know(name));
+    let spelling = Spelling::of(label);
+    let near = names.iter().map(String::as_str).find(|name| *name != label && spelling.is_near(name));
+    near.or_else(|| text::suggest_private_name(label, &names)).map(str::to_owned)
 }
 
 /// The private register that the caller may know of, and whose name without its trust domain is this label.
