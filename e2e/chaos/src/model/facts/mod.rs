@@ -287,10 +287,10 @@ impl<'a> Facts<'a> {
     }
 
     /// Whether a retention may have deleted the order by this time. A peer deletes by a clock that is ahead
-    /// only if a second clock confirms it.
+    /// only if a second clock of its network confirms it.
     pub(super) fn may_be_deleted(&self, order: &Order<'a>, by_ms: u64) -> bool {
         self.may_look_expired(order, by_ms, |life| {
-            let mut ahead_ms = Vec::from_iter(self.peers.values().map(|peer| peer.clock_ahead_ms(life)));
+            let mut ahead_ms = Vec::from_iter(self.network(order.firm).map(|peer| peer.clock_ahead_ms(life)));
             ahead_ms.sort_unstable();
             let largest_ms = ahead_ms.pop().unwrap_or(0);
             let tolerated_ms = if largest_ms <= CLOCK_TOLERANCE_MS { largest_ms } else { 0 };

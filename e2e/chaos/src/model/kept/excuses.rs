@@ -99,7 +99,7 @@ fn knew_the_time(case: &OrderCase, origin: &PeerFacts) -> bool {
         && !origin.clock_jumped(order.call.with_lead(NOTICE_MS))
         && !facts.stalled(period)
         && facts.network(order.firm).filter(is_other).any(|peer| peer.was_in_network(period))
-        && facts.peers.values().filter(is_other).all(|peer| peer.was_healthy(period))
+        && facts.network(order.firm).filter(is_other).all(|peer| peer.was_healthy(period))
 }
 
 /// Why no member may have a copy left that it can pass on.

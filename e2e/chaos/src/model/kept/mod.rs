@@ -265,6 +265,20 @@ mod tests {
     }
 
     #[test]
+    fn a_peer_of_another_firm_excuses_no_wrong_time() {
+        let fast = Impairment::Clock { ahead_ms: 600_000 };
+        let with_bank = || {
+            let started = Event::PeerStarted { peer: "bank".into(), firm: "bank".into(), released: false };
+            Script::new().then(started).impair("bank", Impairment::Removed).impair("bank", fast)
+        };
+        let retention = Event::Retention { register: REGISTER.into(), age_ms: Some(60_000) };
+        let deleted = with_bank().then(retention).submit(Ack::Local).wait(1).impair("b", fast);
+        assert_eq!(deleted.calm(&["a", "c"]).broken(check), 1);
+        let misdated = with_bank().impair("a", fast).wait(20).submit(Ack::Local);
+        assert_eq!(misdated.calm(&["a"]).broken(check), 2);
+    }
+
+    #[test]
     fn an_origin_that_knows_of_its_fast_clock_dates_no_order_in_the_future() {
         let fast = || Script::new().impair("a", Impairment::Clock { ahead_ms: 600_000 }).wait(20);
         assert_eq!(fast().submit(Ack::Local).calm(&["a"]).broken(check), 2);
