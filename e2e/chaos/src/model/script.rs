@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::facts::Facts;
 use super::verdict::Verdict;
-use crate::journal::{Ack, Entry, Event, Impairment, Outcome, Role, RoleChange, Submission};
+use crate::journal::{Ack, Entry, Event, Impairment, Outcome, Problem, Role, RoleChange, Submission};
 
 /// A private register of the peers `a`, `b` and `c`.
 pub(super) const REGISTER: &str = "acme/orders";
@@ -69,6 +69,18 @@ impl Script {
 
     pub(super) fn lose_disk(self, peer: &str) -> Self {
         self.then(Event::DiskReplaced { peer: peer.into(), copied_ms: None })
+    }
+
+    /// Restarts the peer with the program of the latest release, and waits until it has reconnected.
+    pub(super) fn start_release(self, peer: &str) -> Self {
+        self.then(Event::PeerStarted { peer: peer.into(), firm: "acme".into(), released: true }).wait(100)
+    }
+
+    /// The peer shows a problem.
+    pub(super) fn show(self, peer: &str, code: &str) -> Self {
+        let problem = Problem { code: code.into(), subject: peer.into(), text: String::new() };
+        let began_ms = self.now_ms;
+        self.then(Event::Problems { peer: peer.into(), began_ms, problems: vec![problem] })
     }
 
     /// The peer `a` acknowledges the order at once.

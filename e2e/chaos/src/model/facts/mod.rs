@@ -13,7 +13,6 @@ pub(super) use peer::PeerFacts;
 pub(super) use period::Period;
 use period::Timeline;
 
-use super::verdict::Excuse;
 use crate::journal::{Entry, Event, Role};
 
 /// "A peer that has to reconnect can take a minute" (docs/operating/status.md).
@@ -143,14 +142,11 @@ impl<'a> Facts<'a> {
                 }
             }
             Event::Problems { peer, problems, .. } => {
-                for problem in problems {
-                    if problem.code == "TransactionsMissed" {
-                        self.peer_mut(peer).misses_ms.push(at_ms);
-                    }
-                }
+                let codes = problems.iter().map(|problem| (at_ms, problem.code.as_str()));
+                self.peer_mut(peer).problems.extend(codes);
             }
-            Event::AdviceFollowed { peer, problem, .. } if problem.code == "TransactionsMissed" => {
-                self.peer_mut(peer).misses_ms.push(at_ms);
+            Event::AdviceFollowed { peer, problem, .. } => {
+                self.peer_mut(peer).problems.push((at_ms, &problem.code));
             }
             Event::Role { register, peer, role, change } => {
                 self.private_registers.insert(register.as_str());
@@ -329,26 +325,19 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// Why a removal of this origin, up to the end of `life`, may have an earlier date than the order.
-    pub(super) fn excuse_by_removal_date(
-        &self,
-        order: &Order,
-        origin: &PeerFacts,
-        life: Period,
-    ) -> Option<Excuse> {
-        let dated_ms = order.call.to_ms + origin.clock_ahead_ms(order.call) + REMOVAL_PRECISION_MS;
-        if !origin.was_in_network(order.life_until(dated_ms)) {
-            return Some("dated after its origin's removal");
-        }
-        // An issuer cannot always tell that its clock is behind (docs/internals/clocks.md).
-        let is_backdated = |at_ms: u64| {
+    /// Whether the origin was removed from its network by the order's date.
+    pub(super) fn is_dated_after_removal(order: &Order, origin: &PeerFacts) -> bool {
+        !origin.was_in_network(order.life_until(latest_date_ms(order, origin)))
+    }
+
+    /// Whether a removal of this origin during `life` may have an earlier date than the order. An issuer
+    /// cannot always tell that its clock is behind (docs/internals/clocks.md).
+    pub(super) fn may_be_backdated(&self, order: &Order, origin: &PeerFacts, life: Period) -> bool {
+        origin.removals_ms.iter().filter(|at_ms| life.contains(**at_ms)).any(|&at_ms| {
             let command = Period::new(at_ms, at_ms + NOTICE_MS);
             let mut issuers = self.network(order.firm).filter(|peer| peer.name != origin.name);
-            issuers.any(|peer| at_ms <= dated_ms + peer.clock_behind_ms(command))
-        };
-        let may_be_backdated =
-            origin.removals_ms.iter().any(|at_ms| life.contains(*at_ms) && is_backdated(*at_ms));
-        may_be_backdated.then_some("a slow clock may have backdated its origin's removal")
+            issuers.any(|peer| at_ms <= latest_date_ms(order, origin) + peer.clock_behind_ms(command))
+        })
     }
 
     /// Whether all clocks jumped forward in the period. The jump follows its event within a second.
@@ -366,4 +355,9 @@ impl<'a> Facts<'a> {
         let with_recovery = period.with_lead(RECONNECT_MS);
         !self.stalled(period) && self.network(firm).all(|peer| peer.was_healthy(with_recovery))
     }
+}
+
+/// The latest time that the order's date can stand for, when it is compared with the date of a removal.
+fn latest_date_ms(order: &Order, origin: &PeerFacts) -> u64 {
+    order.call.to_ms + origin.clock_ahead_ms(order.call) + REMOVAL_PRECISION_MS
 }

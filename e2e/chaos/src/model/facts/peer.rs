@@ -26,8 +26,8 @@ pub(crate) struct PeerFacts<'a> {
     pub(crate) restores_ms: Vec<u64>,
     /// The periods whose writes were lost when the disk was replaced.
     pub(super) lost_writes: Vec<Period>,
-    /// When the peer reported that transactions had expired before it could fetch them.
-    pub(super) misses_ms: Vec<u64>,
+    /// When the peer showed a problem, and the problem's code.
+    pub(super) problems: Vec<(u64, &'a str)>,
     released: Timeline<bool>,
     roles: Timeline<(&'a str, Role)>,
     /// When each private register was first offered to the peer.
@@ -139,8 +139,7 @@ impl<'a> PeerFacts<'a> {
         self.released.during(period).any(|released| released)
     }
 
-    /// Whether the peer's disk was replaced or damaged in the period. Read errors damage only the store of an
-    /// earlier release.
+    /// Whether the peer's disk was replaced in the period.
     pub(crate) fn lost_data(&self, period: Period) -> bool {
         self.lost_write(period.to_ms, period)
     }
@@ -149,7 +148,6 @@ impl<'a> PeerFacts<'a> {
     /// disk has that data.
     pub(crate) fn lost_write(&self, written_ms: u64, period: Period) -> bool {
         self.lost_writes.iter().any(|lost| period.contains(lost.to_ms) && lost.from_ms <= written_ms)
-            || (self.had(Impairment::ReadErrors, period) && self.ran_release(period))
     }
 
     /// The periods from each loss of the peer's whole store to its next start.
@@ -165,9 +163,9 @@ impl<'a> PeerFacts<'a> {
         self.periods_without_store().any(|empty| period.contains(empty.to_ms))
     }
 
-    /// Whether the peer reported in the period that it had missed transactions.
-    pub(crate) fn reported_miss(&self, period: Period) -> bool {
-        self.misses_ms.iter().any(|at_ms| period.contains(*at_ms))
+    /// Whether the peer showed one of these problems in the period.
+    pub(crate) fn reported(&self, codes: &[&str], period: Period) -> bool {
+        self.problems.iter().any(|(at_ms, code)| period.contains(*at_ms) && codes.contains(code))
     }
 
     /// The most that the peer's clock was ahead in the period.

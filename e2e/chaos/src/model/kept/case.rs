@@ -71,8 +71,7 @@ impl<'a> OrderCase<'a> {
     /// (docs/runbooks.md#a-member-never-returns).
     pub(super) fn is_void_at(&self, peer: &PeerFacts) -> bool {
         let Self { facts, calm, order, life, .. } = *self;
-        facts.was_passed_over(peer, order, life.to_ms)
-            && (calm.listed(peer.name, order) == Some(Listed::Void) || peer.ran_release(calm.period))
+        facts.was_passed_over(peer, order, life.to_ms) && calm.listed(peer.name, order) == Some(Listed::Void)
     }
 
     /// A removed writer cannot pass on its own transactions, so its copy does not count

@@ -42,7 +42,7 @@ pub(super) fn is_owed_after_cut(case: &OrderCase) -> bool {
     !facts.is_private(order)
         && !facts.week_passed(life)
         && facts.restricted.during(life).next().is_none()
-        && facts.network(order.firm).all(|peer| !peer.lost_data(life) && !peer.ran_release(life))
+        && facts.network(order.firm).all(|peer| !peer.lost_data(life))
         && facts.origins(order).all(|origin| {
             could_wait(origin, life)
                 && (has_outlasted(origin, Impairment::Isolated)
@@ -52,7 +52,7 @@ pub(super) fn is_owed_after_cut(case: &OrderCase) -> bool {
 
 /// Whether an origin was able to wait for the other peers. It forgets them when it loses its disk.
 fn could_wait(origin: &PeerFacts, life: Period) -> bool {
-    origin.was_in_network(life) && !origin.ran_release(life) && !origin.lost_data(Period::new(0, life.to_ms))
+    origin.was_in_network(life) && !origin.lost_data(Period::new(0, life.to_ms))
 }
 
 #[cfg(test)]

@@ -10,19 +10,14 @@ use case::OrderCase;
 use excuses::{excuse_copy, excuse_delivery, follows_expiry};
 
 use super::facts::{ConsumerFacts, Facts, Gap, Order, Period};
-use super::verdict::{RELEASED, Verdict};
+use super::verdict::Verdict;
 use crate::journal::Role;
 
 pub(super) fn check(facts: &Facts) -> Verdict {
     let mut verdict = Verdict::new("kept", "copies and deliveries");
     for calm in &facts.calm_checks {
         for peer in facts.peers.values() {
-            if !peer.was_in_network(calm.period) || calm.holdings.contains_key(peer.name) {
-                continue;
-            }
-            if peer.ran_release(calm.period) {
-                verdict.excuse(RELEASED);
-            } else {
+            if peer.was_in_network(calm.period) && !calm.holdings.contains_key(peer.name) {
                 let message =
                     format!("{} does not list its transactions, although all mishaps have ended.", peer.name);
                 verdict.fail(calm.period.to_ms, &message);
@@ -113,7 +108,7 @@ fn is_owed(facts: &Facts, consumer: &ConsumerFacts, order: &Order, period: Perio
 mod tests {
     use super::*;
     use crate::journal::{Ack, Event, Impairment, Outcome};
-    use crate::model::script::{REGISTER, Script, set};
+    use crate::model::script::{OPEN_REGISTER, REGISTER, Script, set};
 
     fn gap(length: u64) -> Event {
         Event::Gap { consumer: "billing".into(), length: Some(length) }
@@ -275,21 +270,64 @@ mod tests {
         let deleted = with_bank().then(retention).submit(Ack::Local).wait(1).impair("b", fast);
         assert_eq!(deleted.calm(&["a", "c"]).broken(check), 1);
         let misdated = with_bank().impair("a", fast).wait(20).submit(Ack::Local);
-        assert_eq!(misdated.calm(&["a"]).broken(check), 2);
+        assert_eq!(misdated.show("b", "ClockWrong").calm(&["a"]).broken(check), 2);
     }
 
     #[test]
     fn an_origin_that_knows_of_its_fast_clock_dates_no_order_in_the_future() {
         let fast = || Script::new().impair("a", Impairment::Clock { ahead_ms: 600_000 }).wait(20);
-        assert_eq!(fast().submit(Ack::Local).calm(&["a"]).broken(check), 2);
-        assert_eq!(fast().impair("a", Impairment::Isolated).submit(Ack::Local).calm(&["a"]).broken(check), 0);
+        let broken =
+            |script: Script| script.submit(Ack::Local).show("b", "ClockWrong").calm(&["a"]).broken(check);
+        assert_eq!(broken(fast()), 2);
+        assert_eq!(broken(fast().impair("a", Impairment::Isolated)), 0);
+        assert_eq!(broken(fast().start_release("a")), 0);
     }
 
     #[test]
-    fn an_order_is_not_from_the_future_if_a_peer_with_a_correct_clock_lists_it() {
+    fn a_future_date_must_be_reported_and_no_peer_with_a_correct_clock_may_list_the_order() {
         let submitted =
             || Script::new().impair("a", Impairment::Clock { ahead_ms: 600_000 }).submit(Ack::Local);
-        assert_eq!(submitted().calm(&["a"]).broken(check), 0);
-        assert_eq!(submitted().calm(&["a", "b"]).broken(check), 1);
+        assert_eq!(submitted().show("b", "ClockWrong").calm(&["a"]).broken(check), 0);
+        assert_eq!(submitted().calm(&["a"]).broken(check), 2);
+        assert_eq!(submitted().show("b", "ClockWrong").calm(&["a", "b"]).broken(check), 1);
+    }
+
+    #[test]
+    fn a_removed_peer_must_say_that_its_orders_go_nowhere() {
+        let submitted =
+            || Script::new().using(OPEN_REGISTER).impair("a", Impairment::Removed).submit(Ack::Local);
+        assert_eq!(submitted().show("a", "PeerRemoved").calm(&["a", "b"]).broken(check), 0);
+        assert_eq!(submitted().calm(&["a", "b"]).broken(check), 2);
+    }
+
+    #[test]
+    fn a_backdated_removal_excuses_only_an_order_in_quarantine() {
+        let removed = || {
+            let script = Script::new().using(OPEN_REGISTER).submit(Ack::Local).wait(20);
+            script.impair("b", Impairment::Clock { ahead_ms: -600_000 }).impair("a", Impairment::Removed)
+        };
+        assert_eq!(removed().show("c", "TransactionsQuarantined").calm(&["a", "b"]).broken(check), 0);
+        assert_eq!(removed().calm(&["a", "b"]).broken(check), 2);
+    }
+
+    #[test]
+    fn a_peer_of_the_latest_release_must_hold_and_deliver_every_order() {
+        let submitted = || Script::new().start_release("b").start_consumer().submit(Ack::Local);
+        assert_eq!(submitted().process("id").calm(&["a", "c"]).broken(check), 1);
+        assert_eq!(submitted().calm(&["a", "b", "c"]).broken(check), 1);
+    }
+
+    #[test]
+    fn a_cursor_that_has_survived_at_another_peer_must_report_an_expired_order() {
+        let expired = || {
+            let retention = Event::Retention { register: REGISTER.into(), age_ms: Some(60_000) };
+            let registers = set(&[REGISTER]);
+            let started =
+                Event::ConsumerStarted { consumer: "billing".into(), registers, peers: set(&["b", "c"]) };
+            Script::new().then(retention).then(started).submit(Ack::Local).wait(60).lose_disk("b")
+        };
+        assert_eq!(expired().calm(&[]).broken(check), 1);
+        assert_eq!(expired().show("b", "TransactionsMissed").calm(&[]).broken(check), 0);
+        assert_eq!(expired().lose_disk("c").calm(&[]).broken(check), 0);
     }
 }

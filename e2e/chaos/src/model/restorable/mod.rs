@@ -28,7 +28,7 @@ pub(super) fn check(facts: &Facts) -> Verdict {
     let mut verdict = Verdict::new("restorable", "restores and their orders");
     for Entry { at_ms, event } in facts.entries {
         let Event::Restored(restore) = event else { continue };
-        match excuse_restore(restore) {
+        match excuse_restore(facts, restore, *at_ms) {
             Some(excuse) => verdict.excuse(excuse),
             None => check_restore(facts, restore, *at_ms, &mut verdict),
         }
@@ -146,17 +146,21 @@ fn list_writer_runs<'a>(facts: &'a Facts<'a>, restore: &Restore) -> Vec<WriterRu
 }
 
 /// Why the promise says nothing about this restore.
-fn excuse_restore(restore: &Restore) -> Option<Excuse> {
-    if restore.whole {
-        restore.had_mishap.then_some("restored into a peer that had a mishap")
-    } else {
+fn excuse_restore(facts: &Facts, restore: &Restore, ended_ms: u64) -> Option<Excuse> {
+    let period = Period::new(restore.began_ms, ended_ms);
+    let has_lost_disk = facts.peers.get(restore.peer.as_str()).is_some_and(|peer| peer.lost_data(period));
+    if !restore.whole {
         Some("reported as not whole")
+    } else if restore.had_mishap && restore.failure.is_some() {
+        Some("reported as failed, at a peer that had a mishap")
+    } else {
+        (restore.had_mishap && has_lost_disk).then_some("the restored peer has lost its disk")
     }
 }
 
 /// Why a restore may lack an order that the writer has copied.
 fn excuse_order(facts: &Facts, restore: &Restore, order: &Order, ended_ms: u64) -> Option<Excuse> {
-    if facts.may_have_expired(order, ended_ms) {
+    if facts.may_be_deleted(order, ended_ms) {
         Some("expired")
     } else if facts.may_be_erased(order, ended_ms) {
         Some("erased")
@@ -255,6 +259,30 @@ mod tests {
     }
 
     #[test]
+    fn a_mishap_excuses_only_a_restore_that_reports_its_failure() {
+        let lacks_order = |result: &mut Restore| {
+            result.had_mishap = true;
+            result.ids = Some(set(&[]));
+        };
+        assert_eq!(restore(back_up(Script::new()), lacks_order), 1);
+        let fails = |result: &mut Restore| {
+            result.had_mishap = true;
+            result.failure = Some("the disk is full".into());
+        };
+        assert_eq!(restore(back_up(Script::new()), fails), 0);
+    }
+
+    #[test]
+    fn one_fast_clock_deletes_nothing_from_a_backup() {
+        let fast = Impairment::Clock { ahead_ms: 86_400_000 };
+        let retention = || Event::Retention { register: REGISTER.into(), age_ms: Some(60_000) };
+        let backed_up = || back_up(Script::new().then(retention())).impair("b", fast);
+        let lacks_order = |result: &mut Restore| result.ids = Some(set(&[]));
+        assert_eq!(restore(backed_up(), lacks_order), 1);
+        assert_eq!(restore(backed_up().impair("c", fast), lacks_order), 0);
+    }
+
+    #[test]
     fn a_drill_must_report_what_the_recovery_reports() {
         assert_eq!(restore(Script::new(), |result| result.recovery = Some(Recovery::default())), 0);
         let differ = |result: &mut Restore| {
@@ -330,7 +358,7 @@ mod tests {
         assert_eq!(count(accepted(), |result| result.ids = Some(set(&["id"]))), 0);
         assert_eq!(count(accepted(), |result| result.ids = Some(set(&[]))), 1);
         assert_eq!(count(back_up(Script::new()), |result| result.summary.transactions = 1), 1);
-        assert_eq!(count(back_up(Script::new()), |result| result.had_mishap = true), 1);
+        assert_eq!(count(back_up(Script::new()), |result| result.whole = false), 1);
     }
 
     #[test]

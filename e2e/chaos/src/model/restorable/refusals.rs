@@ -44,10 +44,14 @@ pub(super) fn excuse_refusal(
     let mut former_writers =
         facts.origins(order).filter(|origin| !facts.had_role(origin, order, Role::Writer, life));
     former_writers.find_map(|origin| {
-        facts.excuse_by_removal_date(order, origin, life).or_else(|| {
+        if Facts::is_dated_after_removal(order, origin) {
+            Some("dated after its origin's removal")
+        } else if facts.may_be_backdated(order, origin, life) {
+            Some("a slow clock may have backdated its origin's removal")
+        } else {
             let excuse = "its origin has lost a role, and no calm check has confirmed it since";
             (!is_confirmed(facts, order, ended_ms)).then_some(excuse)
-        })
+        }
     })
 }
 
