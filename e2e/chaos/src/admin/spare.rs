@@ -10,6 +10,7 @@ use sorcha_e2e::process::Process;
 use sorcha_e2e::programs::ProgramOutput;
 
 use super::terminal::Terminal;
+use crate::world::TOKEN_FILE;
 
 const API: &str = "127.0.0.1:7451";
 
@@ -44,12 +45,18 @@ impl<'a> SpareMachine<'a> {
             self.get("/v1/status").is_object().then_some(())
         })?;
         self.peer = Some(peer);
-        self.run(&["backup", "restore", location, "--api", API, "-o", "json"])
+        let token = format!("--token-file={}", self.token_file().display());
+        self.run(&["backup", "restore", location, "--api", API, &token, "-o", "json"])
     }
 
     /// The answer of the peer's API, or null if there is none.
     pub(super) fn get(&self, path: &str) -> Value {
-        self.terminal.world.get_on_spare(API, path).unwrap_or_default()
+        let Ok(token) = std::fs::read_to_string(self.token_file()) else { return Value::Null };
+        self.terminal.world.get_on_spare(API, &token, path).unwrap_or_default()
+    }
+
+    fn token_file(&self) -> PathBuf {
+        self.state_directory().join(TOKEN_FILE)
     }
 
     pub(super) fn state_directory(&self) -> PathBuf {

@@ -64,6 +64,9 @@ impl AcmeNetwork {
         }
         let output = machine.manage(&arguments)?;
         if output.code == Some(0) {
+            if machine.is_released() {
+                machine.create_token()?;
+            }
             let mut service = commands::on_host(&machine.line.host, "sh");
             service.args(["-c", SERVICE, peer.name()]);
             service.args([
@@ -73,6 +76,7 @@ impl AcmeNetwork {
                 self.layout.events(),
             ]);
             self.services().insert(peer, Worker::start(&service)?);
+            machine.share_token()?;
             machine.await_links(0)?;
         }
         Ok(output)

@@ -14,8 +14,10 @@ use tempfile::TempDir;
 
 /// A guess: enough for the transactions of some hours, and quick to fill.
 const MEGABYTES: u32 = 128;
-/// The folders in which `init` and `join` keep a peer's keys and certificates.
-pub(super) const IDENTITY: [&str; 2] = ["members", "tls"];
+/// The file in which a peer keeps the administrator's token by default.
+pub(crate) const TOKEN_FILE: &str = "admin.token";
+/// The folders in which `init` and `join` keep a peer's keys and certificates, and the peer's token.
+pub(super) const IDENTITY: [&str; 3] = ["members", "tls", TOKEN_FILE];
 
 pub(super) struct Disk {
     pub(super) directory: PathBuf,

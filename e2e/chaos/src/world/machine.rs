@@ -13,12 +13,12 @@ use serde_json::Value;
 use sorcha_e2e::client::SOON;
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::Host;
-use sorcha_e2e::plain::{self, Answer};
+use sorcha_e2e::plain::{Answer, Connection};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::wait;
 
 use super::commands::{self, peer_program};
-use super::disk::Disk;
+use super::disk::{Disk, TOKEN_FILE};
 use super::events::read_log_tail;
 use super::layout::Layout;
 use super::line::Line;
@@ -33,6 +33,8 @@ const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 /// file if they name none.
 const SUDO: &str = r#"PATH="$PWD:$PATH"; sudo() { case "$*" in *" --config "*) "$@";; *) "$@" --config "$PWD/peer.yaml";; esac; }"#;
 const READ_ERRORS_FILE: &str = "read-errors";
+/// The copy of the peer's token that applications and commands use (docs/operating/upgrade.md).
+const TOKEN_COPY: &str = "client.token";
 
 /// A peer's machine, whether or not the peer has joined.
 pub(crate) struct Machine {
@@ -88,7 +90,6 @@ impl Machine {
                 ("SORCHA_ZONE", site.to_owned()),
                 ("SORCHA_REGISTERS_OPEN", Register::Prices.full_name()),
                 ("SORCHA_NAT_PORT_MAPPING", "false".to_owned()),
-                ("SORCHA_LISTEN_TOKEN_FILE", "none".to_owned()),
                 ("SORCHA_RETENTION_IDEMPOTENCY_KEYS", format!("{}s", IDEMPOTENCY_KEYS.as_secs())),
             ]);
             if is_archive {
@@ -124,6 +125,26 @@ impl Machine {
         let link = self.file("new-program");
         std::os::unix::fs::symlink(program, &link)?;
         Ok(fs::rename(link, self.layout.program(self.peer))?)
+    }
+
+    /// Creates the token by hand, as the upgrade from a release needs it.
+    pub(super) fn create_token(&self) -> Result<()> {
+        Ok(fs::write(self.state_directory().join(TOKEN_FILE), format!("token-of-{}\n", self.peer))?)
+    }
+
+    /// Waits until the peer has created its token, and gives the machine's programs a copy.
+    pub(super) fn share_token(&self) -> Result<()> {
+        let read = || fs::read(self.state_directory().join(TOKEN_FILE)).ok();
+        let token = wait::until(&format!("{} has a token", self.peer), SOON, read)
+            .with_context(|| read_log_tail(&self.layout, self.peer))?;
+        let draft = self.file("new-token");
+        fs::write(&draft, token)?;
+        Ok(fs::rename(draft, self.file(TOKEN_COPY))?)
+    }
+
+    /// The peers of the bank have no token, because they run in local mode.
+    fn find_token_file(&self) -> Option<PathBuf> {
+        Some(self.file(TOKEN_COPY)).filter(|file| file.exists())
     }
 
     /// Ends the peer, and keeps it down until the matching call of [`Self::start`].
@@ -201,6 +222,7 @@ impl Machine {
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = commands::on_host(&self.line.host, program);
         command.env("SORCHA_API", self.api()).env("XDG_STATE_HOME", self.layout.machine(self.peer));
+        command.envs(self.find_token_file().map(|file| ("SORCHA_TOKEN_FILE", file)));
         command
     }
 
@@ -228,13 +250,32 @@ impl Machine {
         command.current_dir(self.layout.machine(self.peer));
         command.envs(self.clock.variables()).env("SORCHA_API", self.api());
         command.env("XDG_STATE_HOME", self.layout.machine(self.peer));
+        command.envs(self.find_token_file().map(|file| ("SORCHA_TOKEN_FILE", file)));
         command
     }
 
-    /// Sends a request to the local API. Fails if the peer does not answer in time.
+    /// Sends a request to the local API, with the machine's token. Fails if the peer does not answer in time.
     pub(crate) fn request(&self, method: &str, path: &str, body: &[u8]) -> Result<Answer> {
+        let token = self.find_token_file().map(fs::read_to_string).transpose()?;
+        self.request_with(token.as_deref(), method, path, body)
+    }
+
+    /// As [`Self::request`], with another token or with none.
+    pub(crate) fn request_with(
+        &self,
+        token: Option<&str>,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Result<Answer> {
         let api = self.api();
-        self.line.host.enter(|| plain::request(&api, method, path, None, body, ANSWER_DEADLINE))?
+        self.line.host.enter(|| {
+            let mut connection = Connection::open(&api, ANSWER_DEADLINE)?;
+            if let Some(token) = token {
+                connection = connection.with_token(token);
+            }
+            connection.send(method, path, "connection: close\r\n", body)
+        })?
     }
 
     /// The JSON that the local API answers. Fails for any status but 200.

@@ -28,7 +28,7 @@ use serde_json::Value;
 use sorcha_e2e::client::SOON;
 use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::{Gateway, Host, Lab};
-use sorcha_e2e::plain;
+use sorcha_e2e::plain::Connection;
 use sorcha_e2e::process::{Log, Process};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::released::Release;
@@ -38,6 +38,7 @@ use self::acme::AcmeNetwork;
 use self::backup::Backup;
 use self::bank::BankNetwork;
 use self::commands::peer_program;
+pub(crate) use self::disk::TOKEN_FILE;
 use self::events::EventWatcher;
 use self::layout::Layout;
 pub(crate) use self::machine::Machine;
@@ -226,13 +227,14 @@ impl World {
     pub(crate) fn start_on_spare(&self, arguments: &[&str]) -> Result<Process> {
         let mut command = commands::on_host(&self.spare, peer_program());
         command.envs(self.clock.variables()).env("SORCHA_NAT_PORT_MAPPING", "false");
-        command.env("SORCHA_LISTEN_TOKEN_FILE", "none");
         Process::spawn(command.args(arguments), &Log::Combined(self.folder().join("spare.log")))
     }
 
     /// The JSON that an API on the spare machine answers.
-    pub(crate) fn get_on_spare(&self, api: &str, path: &str) -> Result<Value> {
-        let answer = self.spare.enter(|| plain::request(api, "GET", path, None, &[], SOON))??;
+    pub(crate) fn get_on_spare(&self, api: &str, token: &str, path: &str) -> Result<Value> {
+        let get =
+            || Connection::open(api, SOON)?.with_token(token).send("GET", path, "connection: close\r\n", &[]);
+        let answer = self.spare.enter(get)??;
         Ok(serde_json::from_str(&answer.body)?)
     }
 
