@@ -86,9 +86,19 @@ pub(crate) enum Event {
     /// The administrator has done what the next step of a problem says. `failure` is the output of an advised
     /// command that failed.
     AdviceFollowed { peer: String, problem: Problem, failure: Option<String> },
-    /// The administrator has made a slip or a dry run at a peer since `began_ms`. `harm` is what the product
-    /// should have prevented.
-    Slipped { peer: String, began_ms: u64, command: String, harm: Option<String> },
+
+    /// The administrator has given a command that the product should refuse. The slip began at `began_ms`.
+    Slipped { peer: String, began_ms: u64, command: String, mistake: Mistake, answer: Answer },
+    /// The administrator is about to submit an order for this private register under a wrong name.
+    Misaddressed { order: u64, register: String },
+    /// Since `began_ms`, a peer's file `denied` has had a misspelt ban and a new one. `missing_bans` are those
+    /// of the two that the peer does not list.
+    BanMisspelt { peer: String, began_ms: u64, missing_bans: BTreeSet<String>, is_reported: bool },
+    /// The only two members of a register that was created at `began_ms` have run `register leave` at once.
+    /// `copies` says for each whether it still serves the register's transaction.
+    LeftTogether { register: String, began_ms: u64, have_both_left: bool, copies: BTreeMap<String, bool> },
+    /// A dry run that began at `began_ms` has succeeded. `change` is a new line of the peer's admin log.
+    DryRun { peer: String, began_ms: u64, command: String, change: Option<String> },
 
     /// A submission has ended.
     Submitted(Submission),
@@ -211,6 +221,29 @@ pub(crate) enum Outcome {
     Refused { message: String },
     /// The transaction may be stored.
     Unavailable { message: String },
+}
+
+/// Why the product should refuse a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Mistake {
+    /// The command is wrong in any state of the network.
+    Invalid,
+    /// The command takes a cursor or a name away from a running program.
+    InUse,
+    /// The submission has the key of an earlier one. `is_stored` says that it has got an id of its own.
+    ReusedKey { is_stored: bool },
+}
+
+/// How the product has answered a slip.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Refused,
+    /// With or without a warning.
+    Accepted,
+    /// The command has ended in another way, such as a timeout.
+    Failed {
+        output: String,
+    },
 }
 
 /// A problem as `status` lists it.

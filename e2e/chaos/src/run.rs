@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 
 use crate::admin::Admin;
-use crate::applications::{Applications, Programs};
+use crate::applications::{Applications, Programs, Typo};
 use crate::history::step::{Action, Step};
 use crate::history::timeline::{History, Round, TimedStep};
 use crate::journal::{Event, Journal};
@@ -42,8 +42,9 @@ pub(crate) fn play(folder: &Path) -> Result<()> {
     let programs = Programs::load()?;
     let journal = &Journal::create(&folder.join(JOURNAL_FILE))?;
     let world = &World::start(folder, &history, journal).context("cannot start the firms")?;
-    let mut admin = Admin::set_up(world, journal).context("cannot set up the registers")?;
-    let applications = Applications::start(world, journal, &programs, history.seed)?;
+    let typo = history.has_typo().then(Typo::default);
+    let mut admin = Admin::set_up(world, journal, typo.clone()).context("cannot set up the registers")?;
+    let applications = Applications::start(world, journal, &programs, typo.as_ref(), history.seed)?;
     thread::scope(|scope| {
         let _samples = repeat(scope, SAMPLE_INTERVAL, move || survey::sample(world, journal));
         let _heartbeats = repeat(scope, HEARTBEAT, watch_for_stalls(journal));

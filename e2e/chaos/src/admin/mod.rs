@@ -5,6 +5,7 @@
 mod advice;
 mod backup;
 mod bans;
+mod dry_runs;
 mod erasures;
 mod manifest;
 mod members;
@@ -26,8 +27,9 @@ use self::members::{HEAD_OFFICE, Members};
 use self::repair::Repair;
 use self::rights::Rights;
 use self::terminal::Terminal;
+use crate::applications::Typo;
 use crate::cast::{Firm, Peer, Register, WEEK, WEEKS_MAX};
-use crate::history::step::{Action, Role};
+use crate::history::step::{Action, Role, Slip};
 use crate::journal::{Event, Journal};
 use crate::world::World;
 
@@ -42,11 +44,12 @@ pub(crate) struct Admin<'a> {
     members: Members<'a>,
     bans: Bans<'a>,
     rights: Rights<'a>,
+    typo: Option<Typo>,
 }
 
 impl<'a> Admin<'a> {
     /// Creates the registers in a world that has just started.
-    pub(crate) fn set_up(world: &'a World, journal: &'a Journal) -> Result<Self> {
+    pub(crate) fn set_up(world: &'a World, journal: &'a Journal, typo: Option<Typo>) -> Result<Self> {
         let terminal = Terminal { world, journal, is_doubled: false };
         registers::set_up(terminal)?;
         Ok(Self {
@@ -54,6 +57,7 @@ impl<'a> Admin<'a> {
             members: Members::new(terminal),
             bans: Bans::new(terminal),
             rights: Rights::new(terminal),
+            typo,
         })
     }
 
@@ -111,9 +115,12 @@ impl<'a> Admin<'a> {
             Action::FollowAdvice { peer } => {
                 Repair::new(self.terminal, &mut self.members).follow_advice(peer)
             }
-            Action::MistypeRetention { at, register } => slips::mistype_retention(terminal, at, register),
-            Action::ReuseKey { at, register } => slips::reuse_key(terminal, at, register),
-            Action::DryRun { at, register, pick } => slips::try_dry_runs(terminal, at, register, pick),
+            Action::Slip { at, register, slip } => slips::make(terminal, at, register, slip),
+            Action::CorrectTypo => {
+                self.correct_typo();
+                Ok(())
+            }
+            Action::DryRun { at, register, pick } => dry_runs::try_dry_runs(terminal, at, register, pick),
         }
     }
 
@@ -125,6 +132,8 @@ impl<'a> Admin<'a> {
         let terminal = self.terminal;
         self.bans.lift_all()?;
         self.rights.restore_all()?;
+        self.correct_typo();
+        slips::drop_spare_registers(terminal)?;
         self.members.repeat_lost_removals()?;
         // The following writer would notice a lost file only after ten minutes.
         if backup::verify(terminal)?.code != Some(0) {
@@ -152,6 +161,12 @@ impl<'a> Admin<'a> {
     /// Backs up now, so that the next drill owes all that a survey has just found.
     pub(crate) fn back_up(&self) -> Result<()> {
         backup::write_once(self.terminal).map(drop)
+    }
+
+    fn correct_typo(&self) {
+        if let Some(typo) = &self.typo {
+            typo.correct();
+        }
     }
 
     fn await_return(&mut self, peer: Peer) -> Result<()> {
@@ -222,16 +237,31 @@ impl<'a> Admin<'a> {
             Action::Remove { at, peer } | Action::Ban { at, peer, .. } | Action::Grant { at, peer, .. } => {
                 unusable(at).or_else(|| absent(peer))
             }
+            Action::Slip { at, register, slip } => {
+                unusable(at).or_else(|| find_obstacle_to_slip(terminal, at, register, slip))
+            }
             Action::Invite { at, .. }
             | Action::Readmit { at, .. }
             | Action::Revoke { at, .. }
             | Action::Erase { at, .. }
-            | Action::MistypeRetention { at, .. }
-            | Action::ReuseKey { at, .. }
             | Action::DryRun { at, .. }
             | Action::Restore { peer: at }
             | Action::FollowAdvice { peer: at } => unusable(at),
             _ => None,
         }
+    }
+}
+
+/// Why a slip does not apply at a peer that runs.
+fn find_obstacle_to_slip(terminal: Terminal<'_>, at: Peer, register: Register, slip: Slip) -> Option<String> {
+    if terminal.world.machine(at).is_released() {
+        Some(format!("{at} runs a release, which accepts slips"))
+    } else if !slip.is_possible_in(at.firm()) {
+        Some(format!("{} cannot make this slip", at.firm()))
+    } else if slip == Slip::MisnameRegister && !roles::was_always_member(terminal, register, at) {
+        // A peer outside all private registers may begin any open register.
+        Some(format!("{at} was not always a member of {register}"))
+    } else {
+        None
     }
 }

@@ -82,6 +82,22 @@ pub(super) fn find_last_change(
     })
 }
 
+/// Whether the peer has been a member since the start of the run.
+pub(super) fn was_always_member(terminal: Terminal<'_>, register: Register, peer: Peer) -> bool {
+    let ends_membership = |event: &Event| match event {
+        Event::Role {
+            register: name,
+            peer: member,
+            role: journal::Role::Member,
+            change: RoleChange::Withdrawn,
+        } => *name == register.full_name() && member == peer.name(),
+        Event::Impaired { peer: removed, impairment: Impairment::Removed } => removed == peer.name(),
+        _ => false,
+    };
+    register.initial_members().contains(&peer)
+        && !terminal.journal.inspect(|entries| entries.iter().any(|entry| ends_membership(&entry.event)))
+}
+
 /// Records the roles of these peers as their newest member list has them. This settles the changes that got
 /// no answer, that crossed the change of another owner, or that were lost with a disk.
 pub(super) fn record_outcome(terminal: Terminal<'_>, register: Register, peers: &[Peer]) {

@@ -108,6 +108,7 @@ pub(super) fn read_peers(list: &Value) -> BTreeSet<Peer> {
     items(list).iter().map(text).filter_map(Peer::named).collect()
 }
 
-fn excerpt(output: &ProgramOutput) -> String {
+/// The beginning of all that a command has printed.
+pub(super) fn excerpt(output: &ProgramOutput) -> String {
     output.err.chars().chain(output.text().chars()).take(OUTPUT_MAX).collect()
 }

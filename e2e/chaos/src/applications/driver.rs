@@ -16,6 +16,7 @@ use super::profile::{Access, Cursors, Library, Profile};
 use super::programs::Programs;
 use super::protocol::{Report, Settings};
 use super::recorder::Recorder;
+use super::typo::Typo;
 use crate::cast::{LEASE, Register, SUBMISSION_DEADLINE};
 use crate::journal::Journal;
 use crate::marker;
@@ -44,10 +45,18 @@ pub(super) struct Control {
     pub(super) is_paused: AtomicBool,
 }
 
+/// A cursor whose list of registers has a [`Typo`] at first.
+struct MistypedCursor {
+    name: String,
+    register: Register,
+    typo: Typo,
+}
+
 /// One application, with all that its next process needs.
 pub(super) struct Driver {
     command: Command,
     settings: Settings,
+    mistyped: Option<MistypedCursor>,
     log_file: PathBuf,
     orders: Orders,
     recorder: Recorder,
@@ -60,6 +69,7 @@ impl Driver {
         journal: &Journal,
         programs: &Programs,
         profile: Profile,
+        typo: Option<&Typo>,
         seed: u64,
     ) -> Result<Self> {
         let folder = world.folder().join("applications").join(profile.name);
@@ -73,9 +83,15 @@ impl Driver {
         for (cursor, registers) in &settings.cursors {
             recorder.record_consumer(cursor, registers);
         }
+        let mistyped = typo.zip(profile.mistyped_register()).map(|(typo, register)| {
+            let name = format!("{}-ledger", profile.name);
+            recorder.record_consumer(&name, &[Register::Prices, register].map(Register::full_name));
+            MistypedCursor { name, register, typo: typo.clone() }
+        });
         Ok(Self {
             command,
             settings,
+            mistyped,
             log_file,
             orders: Orders::new(world, &profile)?,
             recorder,
@@ -98,7 +114,11 @@ impl Driver {
             let should_pause = control.should_pause.load(SeqCst);
             let running = self.recorder.running_submissions();
             control.is_paused.store(should_pause && running == 0, SeqCst);
-            if !should_pause && running < RUNNING_SUBMISSIONS_MAX && Instant::now() >= next_order_at {
+            if self.are_settings_outdated() {
+                if running == 0 {
+                    break;
+                }
+            } else if !should_pause && running < RUNNING_SUBMISSIONS_MAX && Instant::now() >= next_order_at {
                 // A kill during a submission would leave that submission without an outcome.
                 if self.random.below(KILL_ODDS) == 0 && running == 0 {
                     break;
@@ -115,9 +135,19 @@ impl Driver {
         process.kill()?.into_iter().try_for_each(|report| self.recorder.record_report(report))
     }
 
+    /// Whether the typo was corrected after the process had started.
+    fn are_settings_outdated(&self) -> bool {
+        self.mistyped.as_ref().is_some_and(|MistypedCursor { name, register, typo }| {
+            self.settings.cursors.get(name) != Some(&typo.list_registers(*register))
+        })
+    }
+
     /// Waits until the process is ready, so that its start does not count towards the time of a submission.
     fn start_process(&mut self) -> Result<Process> {
         self.settings.reported_rows = self.recorder.reported_rows();
+        if let Some(MistypedCursor { name, register, typo }) = &self.mistyped {
+            self.settings.cursors.insert(name.clone(), typo.list_registers(*register));
+        }
         let mut process = Process::start(&mut self.command, &self.settings)?;
         loop {
             let report = process.receive(START_TIMEOUT)?.context("the program does not become ready")?;

@@ -8,6 +8,7 @@ mod profile;
 mod programs;
 mod protocol;
 mod recorder;
+mod typo;
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, OnceLock};
@@ -21,6 +22,7 @@ use sorcha_e2e::wait;
 use self::driver::{Control, Driver};
 use self::profile::Profile;
 pub(crate) use self::programs::Programs;
+pub(crate) use self::typo::Typo;
 use crate::journal::Journal;
 use crate::world::World;
 
@@ -39,11 +41,17 @@ pub(crate) struct Applications {
 
 impl Applications {
     /// Starts publishing and consuming. The registers must exist, and all peers must answer.
-    pub(crate) fn start(world: &World, journal: &Journal, programs: &Programs, seed: u64) -> Result<Self> {
+    pub(crate) fn start(
+        world: &World,
+        journal: &Journal,
+        programs: &Programs,
+        typo: Option<&Typo>,
+        seed: u64,
+    ) -> Result<Self> {
         let mut applications = Self::default();
         let mut seeds = Random(seed);
         for profile in Profile::ALL {
-            let driver = Driver::new(world, journal, programs, profile, seeds.below(u64::MAX))?;
+            let driver = Driver::new(world, journal, programs, profile, typo, seeds.below(u64::MAX))?;
             let control = Arc::new(Control::default());
             let failure = Arc::clone(&applications.failure);
             applications.controls.push(Arc::clone(&control));

@@ -68,6 +68,16 @@ impl Profile {
         Register::ALL.into_iter().filter(is_held)
     }
 
+    /// The private register that a further cursor of the application mistypes, if the history has a typo. The
+    /// shops are left out, because they may run a release, which skips the orders that have waited.
+    pub(super) fn mistyped_register(&self) -> Option<Register> {
+        match self.access {
+            Access::Failover(Firm::Acme) => Some(Register::Orders),
+            Access::Local(Peer::Bank1) => Some(Register::Quotes),
+            _ => None,
+        }
+    }
+
     /// The name by which the administrator grants rights. The applications with failover share their firm's
     /// token.
     pub(super) fn account(&self) -> &'static str {

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use sorcha_e2e::random::Random;
 
 use super::forecast;
-use super::step::{Action, Mishap, Role, Step};
+use super::step::{Action, Mishap, Role, Slip, Step};
 use super::timeline::{History, ROUND_SECONDS, TimedStep};
 use crate::cast::{Firm, Peer, RETENTION, Register};
 
@@ -68,7 +68,6 @@ impl Kind {
 pub(crate) fn episodes(seed: u64, seconds: u64, only: &[Kind]) -> History {
     let mut chooser = Chooser::new(seed, seconds);
     let kinds = if only.is_empty() { chooser.pick_kinds() } else { only.to_vec() };
-    chooser.moves_clocks = kinds.contains(&Kind::WrongClock) || kinds.contains(&Kind::Weeks);
     let (mishaps, actions): (Vec<Kind>, Vec<Kind>) = kinds.into_iter().partition(|kind| kind.is_mishap());
     while chooser.second < seconds {
         let firm = chooser.pick([Firm::Acme, Firm::Acme, Firm::Bank]);
@@ -139,8 +138,6 @@ struct Chooser {
     peer: Peer,
     /// The private register that the episode is about. It belongs to the firm of `peer`.
     register: Register,
-    /// Whether a clock may jump, and so end the hour for which a doubtful retention waits.
-    moves_clocks: bool,
 }
 
 impl Chooser {
@@ -152,7 +149,6 @@ impl Chooser {
             joined: Peer::INITIAL.to_vec(),
             peer: Peer::Office,
             register: Register::Orders,
-            moves_clocks: false,
         }
     }
 
@@ -258,21 +254,26 @@ impl Chooser {
                 self.add_action(Action::Restore { peer });
             }
             Kind::FollowAdvice => self.add_action(Action::FollowAdvice { peer }),
-            Kind::Slip => self.add_slip(owner, pick),
+            Kind::Slip => self.add_slips(owner, pick),
             Kind::Twice => self.add_double_command(role, pick),
         }
     }
 
-    fn add_slip(&mut self, at: Peer, pick: u64) {
+    /// Adds two slips, because there are many kinds of them, and now and then dry runs or the correction of a
+    /// typo.
+    fn add_slips(&mut self, owner: Peer, pick: u64) {
         let register = self.register;
-        match self.random.below(3) {
-            // The bank's register already has the shortest retention.
-            0 if register.retention().is_none() && !self.moves_clocks => {
-                self.add_action(Action::MistypeRetention { at, register });
-                self.usually_undo(Action::FollowAdvice { peer: at });
-            }
-            1 => self.add_action(Action::ReuseKey { at, register }),
-            _ => self.add_action(Action::DryRun { at, register, pick }),
+        for _ in 0..2 {
+            let at = self.pick_peer(register.initial_members());
+            let slip = self.pick(Slip::ALL.into_iter().filter(|slip| slip.is_possible_in(at.firm())));
+            self.add_action(Action::Slip { at, register, slip });
+        }
+        if self.one_in(3) {
+            self.add_action(Action::DryRun { at: owner, register, pick });
+        }
+        if self.one_in(3) && !self.history.has_typo() {
+            let delay = self.pick_duration();
+            self.push(delay, Step::Action(Action::CorrectTypo));
         }
     }
 

@@ -46,8 +46,7 @@ pub(super) fn applies(TimedStep { second, step }: TimedStep, others: &[TimedStep
             Action::Invite { at, .. }
             | Action::Revoke { at, .. }
             | Action::Erase { at, .. }
-            | Action::MistypeRetention { at, .. }
-            | Action::ReuseKey { at, .. }
+            | Action::Slip { at, .. }
             | Action::DryRun { at, .. }
             | Action::Restore { peer: at }
             | Action::FollowAdvice { peer: at } => runs(at) && is_present(at),

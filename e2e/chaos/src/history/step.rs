@@ -169,24 +169,57 @@ pub(crate) enum Action {
     FollowAdvice {
         peer: Peer,
     },
-    /// Sets the retention of a register to `60`, and means days. The administrator corrects that only if the
-    /// status advises it.
-    MistypeRetention {
+    /// Makes a slip at a member of a private register.
+    Slip {
         at: Peer,
         register: Register,
+        slip: Slip,
     },
-    /// Submits to a private register, and uses the same idempotency key for another body and for the open
-    /// register.
-    ReuseKey {
-        at: Peer,
-        register: Register,
-    },
+    /// Corrects the register name of the consumers that have a typo. Only a history with this step has such
+    /// consumers.
+    CorrectTypo,
     /// Tries some destructive commands with `--dry-run`. `pick` seeds the choice.
     DryRun {
         at: Peer,
         register: Register,
         pick: u64,
     },
+}
+
+/// A mistake that the product must refuse, or make harmless.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Slip {
+    OmitToken,
+    MisnameRegister,
+    ReuseKey,
+    OmitUnit,
+    MisspellBan,
+    PipeCursor,
+    LeaveTogether,
+    SkipConfirmation,
+    MisnameExport,
+}
+
+impl Slip {
+    /// All slips.
+    pub(crate) const ALL: [Self; 9] = [
+        Self::OmitToken,
+        Self::MisnameRegister,
+        Self::ReuseKey,
+        Self::OmitUnit,
+        Self::MisspellBan,
+        Self::PipeCursor,
+        Self::LeaveTogether,
+        Self::SkipConfirmation,
+        Self::MisnameExport,
+    ];
+
+    /// Whether the firm's administrator can make this slip. The bank's peers need no token, and the operator
+    /// writes their files and creates their registers.
+    pub(crate) fn is_possible_in(self, firm: Firm) -> bool {
+        firm == Firm::Acme || !matches!(self, Self::OmitToken | Self::MisspellBan | Self::LeaveTogether)
+    }
 }
 
 /// A peer's role in a private register.
@@ -258,12 +291,26 @@ impl fmt::Display for Action {
             Self::Drill => write!(f, "the administrator rehearses a restore"),
             Self::Restore { peer } => write!(f, "the backup is restored into {peer}"),
             Self::FollowAdvice { peer } => write!(f, "the administrator follows the advice of {peer}"),
-            Self::MistypeRetention { at, register } => {
-                write!(f, "{at} gives {register} a retention without a unit")
-            }
-            Self::ReuseKey { at, register } => write!(f, "{at} reuses an idempotency key of {register}"),
+            Self::Slip { at, register, slip } => write!(f, "a slip at {at}, a member of {register}: {slip}"),
+            Self::CorrectTypo => write!(f, "the consumers' mistyped register name is corrected"),
             Self::DryRun { at, .. } => write!(f, "{at} tries destructive commands with --dry-run"),
         }
+    }
+}
+
+impl fmt::Display for Slip {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::OmitToken => "calls without the token",
+            Self::MisnameRegister => "submissions with short, mistyped and missing register names",
+            Self::ReuseKey => "a reused idempotency key",
+            Self::OmitUnit => "durations without a unit",
+            Self::MisspellBan => "a misspelt line in the file `denied`",
+            Self::PipeCursor => "`tail --cursor` into a pipe",
+            Self::LeaveTogether => "shop1 and shop2 leave a new register of their own at once",
+            Self::SkipConfirmation => "doubtful commands without a terminal",
+            Self::MisnameExport => "exports of short and mistyped register names",
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::step::Step;
+use super::step::{Action, Step};
 use crate::cast::Peer;
 
 /// The longest history: six hours (guess: its journal still fits into memory).
@@ -74,6 +74,11 @@ impl History {
     pub(crate) fn write(&self, path: &Path) -> Result<()> {
         std::fs::write(path, serde_json::to_string_pretty(self)? + "\n")
             .with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Whether some consumers start with a mistyped register name.
+    pub(crate) fn has_typo(&self) -> bool {
+        self.steps.iter().any(|timed| timed.step == Step::Action(Action::CorrectTypo))
     }
 
     /// Divides the history at its calm checks.

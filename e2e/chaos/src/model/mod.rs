@@ -7,6 +7,7 @@
 
 mod available;
 mod bounded;
+mod careful;
 mod facts;
 mod kept;
 mod once;
@@ -32,6 +33,7 @@ pub(crate) fn judge(entries: &[Entry]) -> Vec<Verdict> {
         private::check(&facts),
         restorable::check(&facts),
         truthful::check(&facts),
+        careful::check(&facts),
         available::check(&facts),
         bounded::check_peaks(&facts),
         bounded::check_trends(&facts),

@@ -1,6 +1,6 @@
 //! The promise "private": nothing of a private order is at a peer that never was a member, or that was known
 //! to be removed before the order was submitted. No body is at a peer that has confirmed its erasure, or in
-//! that peer's backup.
+//! that peer's backup. An order counts as private even if its register's name was mistyped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,6 +69,7 @@ fn check_search(
 ) {
     let Search { peer: name, place, period, found } = search;
     let Some(peer) = facts.peers.get(*name) else { return };
+    check_misaddressed(facts, peer, search, verdict);
     for order in
         facts.orders.values().filter(|order| facts.is_private(order) && order.call.from_ms < period.to_ms)
     {
@@ -100,6 +101,23 @@ fn check_search(
             }
         } else {
             verdict.fail(period.to_ms, &format!("{name} is not a member, but has {order} in {place}."));
+        }
+    }
+}
+
+fn check_misaddressed(facts: &Facts, peer: &PeerFacts, search: &Search, verdict: &mut Verdict) {
+    let Search { peer: name, place, period, found } = search;
+    for (order, register) in &facts.misaddressed {
+        if peer.was_admitted(register, period.to_ms) {
+            continue;
+        }
+        if found.contains(order) {
+            let message = format!(
+                "{name} is not a member of {register}, but has the misaddressed order {order} in {place}."
+            );
+            verdict.fail(period.to_ms, &message);
+        } else {
+            verdict.pass();
         }
     }
 }
@@ -179,6 +197,13 @@ mod tests {
         assert_eq!(find_marker(Script::new().submit(Ack::Local), "outsider"), 1);
         assert_eq!(find_marker(Script::new().submit(Ack::Local).impair("b", Impairment::Removed), "b"), 0);
         assert_eq!(Script::new().submit(Ack::Local).calm(&["a", "outsider"]).broken(check), 1);
+    }
+
+    #[test]
+    fn a_mistyped_register_name_gives_an_order_to_no_outsider() {
+        let misaddressed = || Script::new().then(Event::Misaddressed { order: 1, register: REGISTER.into() });
+        assert_eq!(find_marker(misaddressed(), "outsider"), 1);
+        assert_eq!(find_marker(misaddressed(), "b"), 0);
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub(super) fn check(facts: &Facts) -> Verdict {
                     check_remaining(facts, peer, *at_ms, problems, &mut verdict);
                 }
             }
-            Event::AdviceFollowed { failure: None, .. } | Event::Slipped { harm: None, .. } => verdict.pass(),
+            Event::AdviceFollowed { failure: None, .. } => verdict.pass(),
             Event::AdviceFollowed { peer, problem, failure: Some(failure) } => {
                 let command = Period::at(*at_ms).with_lead(NOTICE_MS);
                 if facts
@@ -45,20 +45,6 @@ pub(super) fn check(facts: &Facts) -> Verdict {
                         .fail(*at_ms, &format!("The advice of {peer} for {} fails: {failure}", problem.code));
                 } else {
                     verdict.excuse("advice followed during a mishap");
-                }
-            }
-            Event::Slipped { peer, began_ms, command, harm: Some(harm) } => {
-                let period = Period::new(*began_ms, *at_ms);
-                // A peer that thaws also serves the requests of earlier commands.
-                let was_failing = |peer: &PeerFacts| {
-                    peer.had(Impairment::Down, period)
-                        || peer.had(Impairment::ReadErrors, period)
-                        || peer.had(Impairment::Frozen, period.with_lead(NOTICE_MS))
-                };
-                if facts.peers.get(peer.as_str()).is_some_and(was_failing) {
-                    verdict.excuse("a slip at a peer that was failing");
-                } else {
-                    verdict.fail(*at_ms, &format!("`{command}` at {peer} {harm}."));
                 }
             }
             Event::BackupWritten { peer, as_of_ms, .. } => {
@@ -360,20 +346,6 @@ mod tests {
         };
         assert_eq!(Script::new().then(failed()).broken(check), 1);
         assert_eq!(Script::new().impair("b", Impairment::Down).then(failed()).broken(check), 0);
-    }
-
-    #[test]
-    fn a_slip_must_do_no_harm() {
-        let slip = |script: Script, harm: Option<&str>| {
-            let began_ms = script.now_ms;
-            let harm = harm.map(String::from);
-            script
-                .then(Event::Slipped { peer: "a".into(), began_ms, command: "drain".into(), harm })
-                .broken(check)
-        };
-        assert_eq!(slip(Script::new(), None), 0);
-        assert_eq!(slip(Script::new().impair("a", Impairment::Isolated), Some("drains")), 1);
-        assert_eq!(slip(Script::new().impair("a", Impairment::Frozen), Some("drains")), 0);
     }
 
     #[test]

@@ -158,6 +158,12 @@ impl Machine {
         Ok(())
     }
 
+    /// Does `work` while mishaps wait to stop the peer. Does nothing if the peer is stopped already.
+    pub(crate) fn while_not_restarted(&self, work: impl FnOnce() -> Result<()>) -> Result<()> {
+        let stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        if *stops == 0 { work() } else { Ok(()) }
+    }
+
     /// Undoes one call of [`Self::stop`].
     pub(super) fn start(&self) -> Result<()> {
         let mut stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);

@@ -77,6 +77,8 @@ pub(super) struct Facts<'a> {
     pub(super) entries: &'a [Entry],
     pub(super) peers: BTreeMap<&'a str, PeerFacts<'a>>,
     pub(super) orders: BTreeMap<u64, Order<'a>>,
+    /// The private register for which each order with a wrong register name was meant.
+    pub(super) misaddressed: BTreeMap<u64, &'a str>,
     pub(super) consumers: BTreeMap<&'a str, ConsumerFacts<'a>>,
     pub(super) calm_checks: Vec<CalmCheck<'a>>,
     /// The applications that lack a right.
@@ -182,6 +184,7 @@ impl<'a> Facts<'a> {
                     Order { submission, register: &submission.register, firm, call },
                 );
             }
+            Event::Misaddressed { order, register } => _ = self.misaddressed.insert(*order, register),
             Event::ConsumerStarted { consumer, registers, peers } => {
                 let consumer = self.consumer_mut(consumer);
                 consumer.registers.extend(registers.iter().map(String::as_str));

@@ -100,7 +100,8 @@ impl<'a> PeerFacts<'a> {
         self.roles.throughout(period).any(|(name, had)| name == register && had == role)
     }
 
-    pub(super) fn was_admitted(&self, register: &str, by_ms: u64) -> bool {
+    /// Whether the peer was offered a role in the private register by this time.
+    pub(crate) fn was_admitted(&self, register: &str, by_ms: u64) -> bool {
         self.admissions_ms.get(register).is_some_and(|at_ms| *at_ms <= by_ms)
     }
 

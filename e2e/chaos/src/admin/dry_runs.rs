@@ -1,5 +1,5 @@
-//! The slips of an administrator in a hurry, and dry runs. The journal announces no effect of them, so all
-//! promises must hold as before.
+//! Dry runs of destructive commands. The journal announces no effect of them, so all promises must hold as
+//! before.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,65 +10,10 @@ use sorcha_e2e::client::{items, text};
 
 use super::terminal::Terminal;
 use crate::cast::{Firm, Peer, Register};
-use crate::journal::{Ack, Event, Outcome, Submission};
-use crate::marker;
+use crate::journal::Event;
 
 /// The commands of one step with dry runs (guess: they take a few seconds).
 const DRY_RUNS_PER_STEP: usize = 5;
-
-/// Sets a retention of `60` from a script. The command must refuse it.
-pub(super) fn mistype_retention(terminal: Terminal<'_>, at: Peer, register: Register) -> Result<()> {
-    if terminal.world.machine(at).is_released() {
-        terminal.journal.record(Event::Note(format!("{at} runs a release, which accepts that retention")));
-        return Ok(());
-    }
-    let began_ms = terminal.journal.now_ms();
-    let line = format!("sorcha-peer register set {register} --retention-age 60");
-    let harm = (terminal.run(at, &line)?.code == Some(0)).then(|| "is accepted".to_owned());
-    record_slip(terminal, at, began_ms, line, harm);
-    Ok(())
-}
-
-/// Submits three bodies with one key. A command that stores nothing must fail.
-pub(super) fn reuse_key(terminal: Terminal<'_>, at: Peer, register: Register) -> Result<()> {
-    let key = format!("slip-{}", terminal.journal.now_ms());
-    let mut first_id = None;
-    for target in [register, register, Register::Prices] {
-        let began_ms = terminal.journal.now_ms();
-        let order = marker::next_order();
-        // The consumers read the marker, how often to fail, and padding.
-        let body = format!("{} 0 x", marker::format(order));
-        let name = target.full_name();
-        let line = format!(
-            "sorcha-peer submit --register {name} --idempotency-key {key} --ack local --text '{body}'"
-        );
-        let output = terminal.run(at, &line)?;
-        let id = (output.code == Some(0)).then(|| output.text().trim().to_owned());
-        match id {
-            None if first_id.is_none() => break,
-            None => record_slip(terminal, at, began_ms, line, None),
-            Some(_) if id == first_id => {
-                let harm = "reports success, but stores nothing".to_owned();
-                record_slip(terminal, at, began_ms, line, Some(harm));
-            }
-            // The first submission, or one after the peer has lost the key.
-            Some(id) => {
-                first_id = Some(id.clone());
-                terminal.journal.record(Event::Submitted(Submission {
-                    order,
-                    application: "administrator".to_owned(),
-                    register: name,
-                    ack: Ack::Local,
-                    peers: BTreeSet::from([at.to_string()]),
-                    began_ms,
-                    body_bytes: body.len() as u64,
-                    outcome: Outcome::Acknowledged { id },
-                }));
-            }
-        }
-    }
-    Ok(())
-}
 
 /// Runs some destructive commands with `--dry-run`, which must also win against `--yes`. The peer's log must
 /// show no action.
@@ -83,9 +28,8 @@ pub(super) fn try_dry_runs(terminal: Terminal<'_>, at: Peer, register: Register,
         let line = format!("{command} --dry-run --yes");
         if terminal.run(at, &line)?.code == Some(0) {
             let after = list_logged_actions(terminal, at);
-            let harm =
-                after.difference(&before).next().map(|entry| format!("has changed something: {entry}"));
-            record_slip(terminal, at, began_ms, line, harm);
+            let change = after.difference(&before).next().cloned();
+            terminal.journal.record(Event::DryRun { peer: at.to_string(), began_ms, command: line, change });
         }
     }
     Ok(())
@@ -132,8 +76,4 @@ fn list_logged_actions(terminal: Terminal<'_>, at: Peer) -> BTreeSet<String> {
         serde_json::from_str::<Value>(line).is_ok_and(|entry| entry["actor"]["source"] == "administrator")
     };
     fs::read_to_string(file).unwrap_or_default().lines().filter(is_by_command).map(str::to_owned).collect()
-}
-
-fn record_slip(terminal: Terminal<'_>, at: Peer, began_ms: u64, command: String, harm: Option<String>) {
-    terminal.journal.record(Event::Slipped { peer: at.to_string(), began_ms, command, harm });
 }
