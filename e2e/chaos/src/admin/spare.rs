@@ -33,7 +33,7 @@ impl<'a> SpareMachine<'a> {
         let state = format!("--state={}", self.state_directory().display());
         let code = format!("--code-file={}", self.terminal.world.recovery_code_file().display());
         let mut arguments = vec!["recover", location, &config, &state, &code];
-        arguments.extend(["--advertise=127.0.0.1", "--no-start", "--yes"]);
+        arguments.extend(["--advertise=127.0.0.1", "--no-start", "--force", "--yes"]);
         let roots = drill_warnings.split("--trust-root ").skip(1).filter_map(|rest| rest.lines().next());
         arguments.extend(roots.flat_map(|root| ["--trust-root", root]));
         let output = self.run(&arguments)?;
