@@ -1,6 +1,6 @@
 //! Finds the values of a manifest that are valid, but probably do not mean what their writer thinks.
 
-use sorcha_text::{excerpt, permitted_register_warning};
+use sorcha_text::permitted_register_warning;
 
 use crate::problem::Problem;
 use crate::spec::SorchaPeerNetworkSpec;
@@ -18,11 +18,6 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
             }
         }
     }
-    for (index, register) in spec.registers.iter().enumerate() {
-        for (at, member) in register.members.iter().enumerate() {
-            add(&format!("registers[{index}].members[{at}]"), impossible_name_warning(member));
-        }
-    }
     let own_domain = &spec.tls.trust_domain;
     if spec.partners.iter().any(|partner| partner.trust_domain != *own_domain && !partner.is_retired()) {
         let warning = "is not set although there are partners, so peers cannot tell near peers from distant ones. This increases \
@@ -30,17 +25,6 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
         add("site", spec.site.is_none().then(|| warning.to_owned()));
     }
     warnings
-}
-
-/// The warning for a member's name, pattern or URI that no peer can have.
-fn impossible_name_warning(member: &str) -> Option<String> {
-    let name = member.trim().rsplit('/').next()?;
-    (name.trim_matches(['-', '.']) != name).then(|| {
-        format!(
-            "no peer can have the name '{}': a name begins and ends with a letter or digit",
-            excerpt(name)
-        )
-    })
 }
 
 #[cfg(test)]
@@ -61,12 +45,5 @@ mod tests {
     fn a_text_lists_several_permitted_registers_and_an_item_of_a_list_does_not() {
         let spec = "applications: [{name: shop, tokenSecret: shop, write: 'orders, news-*', read: ['orders, news-*']}]";
         assert_eq!(paths(spec), ["spec.applications[0].read"]);
-    }
-
-    #[test]
-    fn a_member_that_no_peer_can_be_is_named() {
-        let spec =
-            "registers: [{name: orders, members: ['berlin-*', 'berlin.', 'spiffe://b.test/doubted/-paris']}]";
-        assert_eq!(paths(spec), ["spec.registers[0].members[1]", "spec.registers[0].members[2]"]);
     }
 }

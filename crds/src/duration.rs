@@ -5,7 +5,7 @@ use std::fmt;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sorcha_text::{bare_number_warning, format_duration, parse_duration, retention_warning};
+use sorcha_text::{bare_number_refusal, format_duration, parse_duration, retention_refusal};
 
 use crate::quantity::TextOrNumber;
 
@@ -32,7 +32,7 @@ impl DurationText {
     /// Converts a text to that form.
     pub fn new(text: impl Into<String>) -> Self {
         let text = text.into();
-        let ambiguous = retention_warning(&text).map(|_| text.clone());
+        let ambiguous = retention_refusal(&text).map(|_| text.clone());
         let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
         let is_kept = unit.len() < text.len() && ["ms", "s", "m", "h"].contains(&unit);
         let text = if is_kept { text } else { parse_duration(&text).map_or(text, format_duration) };
@@ -51,18 +51,18 @@ impl DurationText {
 
     /// The text for a peer's retention. Peers refuse `6m` there, so minutes become seconds.
     pub fn to_retention_text(&self) -> String {
-        let ambiguous_ms = self.milliseconds().filter(|_| retention_warning(&self.text).is_some());
+        let ambiguous_ms = self.milliseconds().filter(|_| retention_refusal(&self.text).is_some());
         ambiguous_ms.map_or_else(|| self.text.clone(), |ms| format!("{}s", ms / 1000))
     }
 
     /// What to write instead, if it was written as a number alone.
     pub(crate) fn missing_unit_refusal(&self) -> Option<String> {
-        bare_number_warning(self.ambiguous.as_ref()?)
+        bare_number_refusal(self.ambiguous.as_ref()?)
     }
 
     /// As [`Self::missing_unit_refusal`], for how long data is kept: also refuses `6m`.
     pub(crate) fn retention_refusal(&self) -> Option<String> {
-        retention_warning(self.ambiguous.as_ref()?)
+        retention_refusal(self.ambiguous.as_ref()?)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Finds the values of a manifest that could lose or expose data. The schema accepts them, because an API
 //! server may have stored them, and the operator must still be able to run such a network.
 
-use sorcha_text::{banned_name_warning, held_labels_warning, revoked_name_warning};
+use sorcha_text::{banned_name_refusal, held_labels_refusal, revoked_name_refusal};
 
 use crate::backup::Backup;
 use crate::duration::DurationText;
@@ -36,17 +36,17 @@ pub fn refused_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
         let age = register.retention.as_ref().and_then(|retention| retention.age.as_ref());
         add(&format!("registers[{index}].retention.age"), age.and_then(DurationText::retention_refusal));
     }
-    add("hold", spec.hold.as_deref().and_then(held_labels_warning));
+    add("hold", spec.hold.as_deref().and_then(held_labels_refusal));
     for (index, pool) in spec.pools.iter().enumerate() {
-        add(&format!("pools[{index}].hold"), pool.hold.as_deref().and_then(held_labels_warning));
+        add(&format!("pools[{index}].hold"), pool.hold.as_deref().and_then(held_labels_refusal));
         let refusal = pool.private_age().and_then(DurationText::retention_refusal);
         add(&format!("pools[{index}].retention.privateAge"), refusal);
     }
     for (index, target) in spec.bans.iter().enumerate() {
-        add(&format!("bans[{index}]"), banned_name_warning(target));
+        add(&format!("bans[{index}]"), banned_name_refusal(target));
     }
     for (index, revoked) in spec.revoked.iter().enumerate() {
-        add(&format!("revoked[{index}].peer"), revoked_name_warning(&revoked.peer));
+        add(&format!("revoked[{index}].peer"), revoked_name_refusal(&revoked.peer));
     }
     add("backup.keySecret", spec.backup.as_ref().and_then(missing_key));
     for (index, partner) in spec.partners.iter().enumerate() {

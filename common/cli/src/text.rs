@@ -73,12 +73,12 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 
 /// As [`duration`], for an option where people mean hours or days: refuses a number without a unit.
 pub fn long_duration(text: &str) -> Result<Duration, String> {
-    sorcha_text::bare_number_warning(text).map_or_else(|| duration(text), Err)
+    sorcha_text::bare_number_refusal(text).map_or_else(|| duration(text), Err)
 }
 
 /// As [`long_duration`], for how long data is kept: also refuses `6m`, which may be meant as months.
 pub fn retention(text: &str) -> Result<Duration, String> {
-    sorcha_text::retention_warning(text).map_or_else(|| duration(text), Err)
+    sorcha_text::retention_refusal(text).map_or_else(|| duration(text), Err)
 }
 
 /// Parses whole seconds within a range, as a number or a duration: `15`, `15s`, `10m`.

@@ -1,7 +1,7 @@
 //! Finds the settings whose values are valid, but probably do not mean what their writer thinks.
 
 use sorcha_settings::{Program, SettingDefinition, ValueKind};
-use sorcha_text::{YamlValue, bare_number_warning, excerpt, held_labels_warning, retention_warning};
+use sorcha_text::{YamlValue, bare_number_refusal, excerpt, held_labels_refusal, retention_refusal};
 
 use crate::problem::Problem;
 use crate::raw_values::RawValues;
@@ -20,16 +20,16 @@ fn find_doubt(setting: &SettingDefinition, value: &YamlValue) -> Option<String> 
         // Where the default is in seconds, people mean seconds.
         (ValueKind::Duration(_), _) if setting.default.ends_with('s') => None,
         (ValueKind::Duration(_), YamlValue::Text(text)) if setting.key.starts_with("retention.") => {
-            retention_warning(text)
+            retention_refusal(text)
         }
-        (ValueKind::Duration(_), YamlValue::Text(text)) => bare_number_warning(text),
-        (ValueKind::Duration(_), number) => bare_number_warning(&number.to_string()),
+        (ValueKind::Duration(_), YamlValue::Text(text)) => bare_number_refusal(text),
+        (ValueKind::Duration(_), number) => bare_number_refusal(&number.to_string()),
         (ValueKind::RegisterLabels { allows_all: true }, YamlValue::List(items)) => {
             let labels = items.iter().filter_map(|item| match &item.value {
                 YamlValue::Text(label) => Some(label.clone()),
                 _ => None,
             });
-            held_labels_warning(&labels.collect::<Vec<_>>())
+            held_labels_refusal(&labels.collect::<Vec<_>>())
         }
         (
             ValueKind::Path | ValueKind::BackupLocation | ValueKind::Text | ValueKind::LocalSocket,

@@ -15,7 +15,7 @@ use std::fmt::{self, Write as _};
 use jiff::Timestamp;
 use sorcha_text::file::decode_text_leniently;
 use sorcha_text::{
-    IpNetwork, banned_name_warning, excerpt, looks_like_address, parse_network, parse_time, plain_letters,
+    IpNetwork, banned_name_refusal, excerpt, looks_like_address, parse_network, parse_time, plain_letters,
 };
 
 use crate::spiffe::{SpiffeError, SpiffeId};
@@ -161,7 +161,7 @@ impl Denied {
         match (verb.to_ascii_lowercase().as_str(), target, before.trim_start_matches(is_separator)) {
             ("ban" | "revoke", "", _) => return Err(USAGE.to_owned()),
             ("ban", target, "") => {
-                banned_name_warning(target).map_or(Ok(()), Err)?;
+                banned_name_refusal(target).map_or(Ok(()), Err)?;
                 self.ban(parse_ban_target(target, own)?)?;
             }
             ("ban", ..) => return Err(USAGE.to_owned()),
@@ -189,7 +189,7 @@ impl Denied {
 /// `own`. A mistyped address that is valid as a name is that name, so that a saved ban of it can be
 /// lifted.
 pub fn parse_ban_target(text: &str, own: &SpiffeId) -> Result<BanTarget, String> {
-    if looks_like_address(text) && banned_name_warning(text).is_none() {
+    if looks_like_address(text) && banned_name_refusal(text).is_none() {
         let plain = parse_network(text).map_or_else(|_| text.to_owned(), |(ip, bits)| format!("{ip}/{bits}"));
         return plain.parse::<IpNetwork>().map(BanTarget::Network).map_err(|error| error.to_string());
     }

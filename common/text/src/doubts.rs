@@ -1,6 +1,6 @@
-//! Recognises values that parse, but probably do not mean what their writer thinks. Each function returns a
-//! message with the value and what to write instead. Callers refuse the value, except for the permissions of
-//! applications, where a mistake only grants less.
+//! Recognises values that parse, but probably do not mean what their writer thinks. A `*_refusal` is the
+//! message with which callers refuse such a value: it names the value and what to write instead. A
+//! `*_warning` is about a permission of an application that matches no register, and so grants nothing.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ const USUAL_RETENTION_MIN: Duration = Duration::from_secs(3600);
 /// What people write where `*` is needed.
 const WORDS_FOR_ALL: [&str; 6] = ["all", "any", "every", "everything", "true", "yes"];
 
-/// The warning for a duration without a unit, where people mean hours or days. `None` for zero and for any
+/// The refusal of a duration without a unit, where people mean hours or days. `None` for zero and for any
 /// other text.
-pub fn bare_number_warning(text: &str) -> Option<String> {
+pub fn bare_number_refusal(text: &str) -> Option<String> {
     let plain = plain_letters(text);
     let written = plain.trim();
     let is_number = written.bytes().all(|byte| byte.is_ascii_digit());
@@ -25,9 +25,9 @@ pub fn bare_number_warning(text: &str) -> Option<String> {
     ))
 }
 
-/// The message for a retention without a unit, or with only the unit `m`, which may be meant as months.
-pub fn retention_warning(text: &str) -> Option<String> {
-    bare_number_warning(text).or_else(|| {
+/// The refusal of a retention without a unit, or with only the unit `m`, which may be meant as months.
+pub fn retention_refusal(text: &str) -> Option<String> {
+    bare_number_refusal(text).or_else(|| {
         let plain = plain_letters(text);
         let number = plain.trim().strip_suffix('m')?.trim_end();
         let age = parse_duration(text).ok().filter(|_| number.parse::<f64>().is_ok())?;
@@ -76,8 +76,8 @@ pub fn private_name_warning(name: &str) -> Option<String> {
     })
 }
 
-/// The warning for a list of open registers whose only label is a word for all or none of them.
-pub fn held_labels_warning(labels: &[String]) -> Option<String> {
+/// The refusal of a list of open registers whose only label is a word for all or none of them.
+pub fn held_labels_refusal(labels: &[String]) -> Option<String> {
     let [label] = labels else { return None };
     let advice = match label.to_ascii_lowercase().as_str() {
         word if WORDS_FOR_ALL.contains(&word) => "write '*' to hold all open registers",
@@ -93,8 +93,8 @@ fn is_address_like_name(text: &str) -> bool {
     looks_like_address(text) && is_lower_case_name(&plain_letters(text).trim().to_ascii_lowercase(), "-.")
 }
 
-/// The message for the subject of a ban that looks like a mistyped address.
-pub fn banned_name_warning(text: &str) -> Option<String> {
+/// The refusal of the subject of a ban that looks like a mistyped address.
+pub fn banned_name_refusal(text: &str) -> Option<String> {
     (is_address_like_name(text) && parse_network(text).is_err()).then(|| {
         format!(
             "'{}' is no address or network: write one as 192.0.2.7 or 10.0.0.0/8, or give a peer of that name by its \
@@ -104,8 +104,8 @@ pub fn banned_name_warning(text: &str) -> Option<String> {
     })
 }
 
-/// The warning for a revoked peer whose name looks like an address.
-pub fn revoked_name_warning(text: &str) -> Option<String> {
+/// The refusal of a revoked peer whose name looks like an address.
+pub fn revoked_name_refusal(text: &str) -> Option<String> {
     is_address_like_name(text).then(|| {
         format!(
             "'{}' looks like an address, and certificates belong to peers: name the peer, or ban the address",
@@ -114,9 +114,9 @@ pub fn revoked_name_warning(text: &str) -> Option<String> {
     })
 }
 
-/// The warning for the origin in a filter that is neither the name of a peer nor its URI, or that looks like
+/// The refusal of the origin in a filter that is neither the name of a peer nor its URI, or that looks like
 /// an address.
-pub fn origin_warning(text: &str) -> Option<String> {
+pub fn origin_refusal(text: &str) -> Option<String> {
     let plain = plain_letters(text).trim().to_ascii_lowercase();
     let is_name = |name: &str| name.len() <= 253 && is_lower_case_name(name, "-.");
     let is_peer = match plain.strip_prefix("spiffe://").map(|rest| rest.split('/').collect::<Vec<_>>()) {
@@ -138,20 +138,20 @@ mod tests {
 
     #[test]
     fn only_a_number_without_a_unit_is_doubted() {
-        let warning = bare_number_warning(" 90\n").expect("no unit");
-        assert!(warning.starts_with("'90' has no unit: write 90d"), "{warning}");
+        let refusal = bare_number_refusal(" 90\n").expect("no unit");
+        assert!(refusal.starts_with("'90' has no unit: write 90d"), "{refusal}");
         for clear in ["90s", "90d", "0", "", "none", "+90", "00:01:30"] {
-            assert_eq!(bare_number_warning(clear), None, "{clear}");
+            assert_eq!(bare_number_refusal(clear), None, "{clear}");
         }
     }
 
     #[test]
     fn a_retention_in_m_alone_is_doubted_with_both_readings() {
         for (text, advice) in [("6m", "6mo for months, or 360s"), (" 84 m", "84mo for months, or 1h24m")] {
-            assert!(retention_warning(text).is_some_and(|message| message.contains(advice)), "{text}");
+            assert!(retention_refusal(text).is_some_and(|message| message.contains(advice)), "{text}");
         }
         for clear in ["60s", "6min", "6mo", "1h30m", "500ms", "none"] {
-            assert_eq!(retention_warning(clear), None, "{clear}");
+            assert_eq!(retention_refusal(clear), None, "{clear}");
         }
     }
 
@@ -180,37 +180,37 @@ mod tests {
 
     #[test]
     fn a_word_for_all_or_none_is_doubted_only_as_the_single_label() {
-        let warning = |labels: &[&str]| {
-            held_labels_warning(&labels.iter().map(|label| (*label).to_owned()).collect::<Vec<_>>())
+        let refusal = |labels: &[&str]| {
+            held_labels_refusal(&labels.iter().map(|label| (*label).to_owned()).collect::<Vec<_>>())
         };
-        assert!(warning(&["All"]).is_some_and(|warning| warning.contains("write '*'")));
-        assert!(warning(&["none"]).is_some_and(|warning| warning.contains("write []")));
+        assert!(refusal(&["All"]).is_some_and(|refusal| refusal.contains("write '*'")));
+        assert!(refusal(&["none"]).is_some_and(|refusal| refusal.contains("write []")));
         for clear in [&["*"][..], &[], &["orders"], &["all", "orders"]] {
-            assert_eq!(warning(clear), None, "{clear:?}");
+            assert_eq!(refusal(clear), None, "{clear:?}");
         }
     }
 
     #[test]
     fn an_origin_that_no_peer_can_have_is_doubted() {
         for clear in ["peer-1", "Peer-1", "spiffe://example.org/net/peer-1", &"ab".repeat(32)] {
-            assert_eq!(origin_warning(clear), None, "{clear}");
+            assert_eq!(origin_refusal(clear), None, "{clear}");
         }
         for doubtful in
             ["my_peer", "10.0.0.1", "spiffe://example.org/net", "spiffe://example.org/net/my_peer"]
         {
-            assert!(origin_warning(doubtful).is_some(), "{doubtful}");
+            assert!(origin_refusal(doubtful).is_some(), "{doubtful}");
         }
     }
 
     #[test]
     fn names_that_look_like_addresses_are_doubted() {
         for mistyped in ["198.51.100", "192.0.2.300", "10.0.0.x", "10.0.0.1-9"] {
-            assert!(banned_name_warning(mistyped).is_some(), "{mistyped}");
-            assert!(revoked_name_warning(mistyped).is_some(), "{mistyped}");
+            assert!(banned_name_refusal(mistyped).is_some(), "{mistyped}");
+            assert!(revoked_name_refusal(mistyped).is_some(), "{mistyped}");
         }
-        assert!(banned_name_warning("192.0.2.7").is_none() && revoked_name_warning("192.0.2.7").is_some());
+        assert!(banned_name_refusal("192.0.2.7").is_none() && revoked_name_refusal("192.0.2.7").is_some());
         for other in ["laptop", "10.0.0.0/40", "2001:db8:::1", "spiffe://example.org/net/10.0.0"] {
-            assert_eq!((banned_name_warning(other), revoked_name_warning(other)), (None, None), "{other}");
+            assert_eq!((banned_name_refusal(other), revoked_name_refusal(other)), (None, None), "{other}");
         }
     }
 }

@@ -34,8 +34,8 @@ pub use address::{
 };
 pub use boolean::parse_boolean;
 pub use doubts::{
-    banned_name_warning, bare_number_warning, held_labels_warning, is_doubtful_shortening, origin_warning,
-    permitted_register_warning, private_name_warning, retention_warning, revoked_name_warning,
+    banned_name_refusal, bare_number_refusal, held_labels_refusal, is_doubtful_shortening, origin_refusal,
+    permitted_register_warning, private_name_warning, retention_refusal, revoked_name_refusal,
 };
 pub use duration::{format_duration, parse_duration};
 pub use error_chain::error_chain;

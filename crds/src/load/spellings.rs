@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use sorcha_text::environment::{clean_value, split_list};
 use sorcha_text::size::parse_thousandths;
 use sorcha_text::{
-    YamlNode, YamlValue, format_size, parse_boolean, parse_log_filter, plain_letters, retention_warning,
+    YamlNode, YamlValue, format_size, parse_boolean, parse_log_filter, plain_letters, retention_refusal,
 };
 
 use super::shape::type_of;
@@ -67,12 +67,12 @@ fn accepted_form(text: &str, schema: &Json) -> Option<YamlValue> {
         "boolean" => parse_boolean(text).ok().map(YamlValue::Bool),
         "integer" => text.trim().parse().ok().map(YamlValue::Integer),
         // The field must see whether the unit is missing or ambiguous.
-        "duration" if retention_warning(text).is_some() => {
+        "duration" if retention_refusal(text).is_some() => {
             Some(YamlValue::Text(plain_letters(text).trim().to_owned()))
         }
         "duration" => {
             let usual = DurationText::new(text).to_string();
-            let is_ambiguous = usual.ends_with('m') && retention_warning(&usual).is_some();
+            let is_ambiguous = usual.ends_with('m') && retention_refusal(&usual).is_some();
             Some(YamlValue::Text(if is_ambiguous { usual.replace('m', "min") } else { usual }))
         }
         "size" if !matches_pattern(quantity::PATTERN, text) => {

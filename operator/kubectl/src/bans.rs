@@ -15,6 +15,8 @@ use sorcha_cli::text::long_duration;
 use sorcha_cli::{Console, Failure, escape, text};
 use sorcha_client::PeerConnector as _;
 use sorcha_client::bans::{describe_ban, describe_unban, doubt_ban, is_connected_peer, is_network};
+use sorcha_operator_kube::StoredManifest;
+use sorcha_operator_plan::denied::describe_mistaken_name;
 use sorcha_proto::v1::{BanRequest, UnbanRequest};
 
 use super::cluster::{Cluster, Network};
@@ -62,6 +64,13 @@ async fn resolve_target(cluster: &Cluster, network: &str, who: &str) -> Result<S
 pub(super) async fn ban(cluster: &Cluster, args: &BanArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let network = cluster.network().await?;
     let who = resolve_target(cluster, &network.name_any(), &args.who).await?;
+    // The operator would hold the network because of this entry.
+    if args.duration.is_none()
+        && let Ok(manifest) = StoredManifest::read(network.clone()).validate()
+        && let Some(mistake) = describe_mistaken_name(&manifest, &who)
+    {
+        return Err(Failure::Refused(mistake));
+    }
     if args.print {
         return console.print(&format!("spec:\n  bans:\n  - {}\n", json!(who)));
     }

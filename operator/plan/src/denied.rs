@@ -9,11 +9,15 @@ use std::fmt::Write as _;
 
 use sorcha_crds::{Problem, RevokedPeer, SorchaPeerNetworkSpec};
 use sorcha_text::address::{is_dns_label, is_lower_case_name};
-use sorcha_text::{IpNetwork, banned_name_warning, format_time, looks_like_address, parse_time};
+use sorcha_text::{IpNetwork, banned_name_refusal, format_time, looks_like_address, nearest, parse_time};
 
 use crate::model::network::Validated;
+use crate::names;
 
 pub use sorcha_config::DENIED_FILE as FILE;
+
+/// The names in the certificates of the operator and of the backup's writer.
+const OPERATOR_NAMES: [&str; 2] = ["operator", "backup.operator"];
 
 /// Content of the file; empty if no peer or address is refused.
 pub fn text(network: &Validated) -> String {
@@ -35,7 +39,7 @@ pub fn text(network: &Validated) -> String {
 /// Whether an entry of `spec.bans` is read as an address or network. A mistyped one that is valid as the name
 /// of a peer is that name.
 fn is_network(target: &str) -> bool {
-    looks_like_address(target) && banned_name_warning(target).is_none()
+    looks_like_address(target) && banned_name_refusal(target).is_none()
 }
 
 fn uri_of(network: &Validated, peer: &str) -> String {
@@ -56,6 +60,62 @@ pub(crate) fn revoked_before(network: &Validated, peer: &str) -> Option<i64> {
     let uri = uri_of(network, peer);
     let entries = network.spec.revoked.iter().filter(|revoked| uri_of(network, &revoked.peer) == uri);
     entries.filter_map(|revoked| parse_time(revoked.issued_before.as_deref()?).ok()).max()
+}
+
+/// A [refusal](crate::hold) for each entry of `spec.bans` and `spec.revoked` that would probably miss its
+/// peer.
+pub(crate) fn find_mistaken_names(network: &Validated) -> Vec<Problem> {
+    let spec = &network.spec;
+    let bans = spec.bans.iter().enumerate().map(|(index, name)| (format!("spec.bans[{index}]"), name));
+    let revoked = spec.revoked.iter().enumerate();
+    let revoked = revoked.map(|(index, entry)| (format!("spec.revoked[{index}].peer"), &entry.peer));
+    bans.chain(revoked)
+        .filter_map(|(path, name)| Some(Problem::new(path, describe_mistaken_name(network, name)?)))
+        .collect()
+}
+
+/// Why a plain name in a ban or revocation is probably not that of the peer that was meant. A manifest lists
+/// neither joined peers nor removed pools, so an unknown name alone is no mistake.
+pub fn describe_mistaken_name(network: &Validated, name: &str) -> Option<String> {
+    if name.starts_with("spiffe://") || looks_like_address(name) || OPERATOR_NAMES.contains(&name) {
+        return None;
+    }
+    let uri = network.peer_uri(name);
+    let likely = find_likely_pool_peer(network, name);
+    if let Some(likely) = likely.as_ref().filter(|likely| *likely != name) {
+        let partners = if network.active_partners().next().is_some() {
+            " A partner's peer needs its own URI."
+        } else {
+            ""
+        };
+        return Some(format!(
+            "no pool has a peer '{name}': did you mean {likely}? For a peer that has joined under that name, write {uri}.{partners}"
+        ));
+    }
+    // Partners share the network id, which by default is also the name of their manifests and so of their
+    // pools.
+    let may_be_namesake = network.name == network.network_id && network.is_scaled_away(name);
+    let partner = network.active_partners().next().filter(|_| likely.is_none() || may_be_namesake)?;
+    Some(format!(
+        "no pool runs a peer '{name}': write {} for a partner's peer, or {uri} for your own.",
+        names::peer_uri(&partner.trust_domain, &network.network_id, name)
+    ))
+}
+
+/// The peer of a pool, at any ordinal, whose name is `name`, or is shortened or mistyped in it.
+fn find_likely_pool_peer(network: &Validated, name: &str) -> Option<String> {
+    let (stem, ordinal) = name.rsplit_once('-').unwrap_or(("", name));
+    let ordinal = ordinal.parse().ok()?;
+    let pools = || network.pools.iter().map(|pool| (pool.name.as_str(), pool.name.as_str()));
+    let pool = if stem.is_empty() || stem == network.name {
+        names::POOL
+    } else if let Some(written) = stem.strip_prefix(&names::pool(&network.name, "")) {
+        network.pool(written).map(|pool| pool.name.as_str()).or_else(|| nearest(written, pools()))?
+    } else {
+        let ends_with_pool = |pool: &&str| stem == *pool || stem.ends_with(&format!("-{pool}"));
+        pools().map(|(pool, _)| pool).find(ends_with_pool).or_else(|| nearest(stem, pools()))?
+    };
+    Some(names::peer(&network.name, pool, ordinal))
 }
 
 /// Reports entries of `spec.bans` and `spec.revoked` that peers could not parse. One such entry would make

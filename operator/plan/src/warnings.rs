@@ -9,7 +9,6 @@ use sorcha_text::{IpNetwork, private_name_warning};
 
 use crate::applications::pool_of;
 use crate::kubernetes::network_policy::{describe_ports, list_undecided_ports};
-use crate::model::backup::WantedBackup;
 use crate::model::exposure::gateway_networks;
 use crate::model::network::{Validated, pool_path};
 use crate::model::wanted_register::{self, WantedRegister};
@@ -20,9 +19,7 @@ const VARIABLE_PREFIX: &str = "SORCHA_";
 
 /// The warnings that apply both in a cluster and in local mode.
 pub fn find_common(network: &Validated) -> Vec<Problem> {
-    let mut warnings = sorcha_crds::doubtful_values(&network.spec);
-    warnings.extend(wanted_register::partial_names(network));
-    warnings
+    sorcha_crds::doubtful_values(&network.spec)
 }
 
 /// All warnings about a manifest for a cluster.
@@ -39,8 +36,6 @@ pub fn find(network: &Validated) -> Vec<Problem> {
         warnings.extend(earlier.filter_map(|other| shared_node_port(&path, pool, other)));
     }
     warnings.extend(closed_container_ports(network));
-    warnings.extend(retired_but_federated(network));
-    warnings.extend(backup_to_restored_location(network));
     let private = wanted_register::wanted(network);
     for (index, application) in network.spec.applications.iter().enumerate() {
         let Some(pool) = network.pool(pool_of(application)) else { continue };
@@ -65,15 +60,6 @@ fn closed_container_ports(network: &Validated) -> Option<Problem> {
          to true to admit every address."
     );
     Some(Problem::new("spec.networkPolicy.openContainerPorts", message))
-}
-
-/// `restore.from` suggests that a location is only read, which is wrong if `to` names the same one.
-fn backup_to_restored_location(network: &Validated) -> Option<Problem> {
-    let backup = WantedBackup::of(network)?;
-    let message = "is also spec.backup.to, so this network writes to the backup that it restores: in a test network, remove or change \
-                   spec.backup.to.";
-    (backup.restore_from?.address == backup.location.address)
-        .then(|| Problem::new("spec.backup.restore.from", message))
 }
 
 /// The AWS Load Balancer Controller and EKS Auto Mode create an internal balancer unless an annotation says
@@ -107,22 +93,6 @@ fn bans_behind_gateway(network: &Validated, pool: &Pool) -> Option<Problem> {
     Some(Problem::new(format!("spec.bans[{index}]"), message))
 }
 
-/// Retired roots of partners that `spec.tls.federated` still trusts for links.
-fn retired_but_federated(network: &Validated) -> Vec<Problem> {
-    let is_same = |one: &str, other: &str| one.split_whitespace().eq(other.split_whitespace());
-    let federated = network.spec.tls.federated.iter().enumerate();
-    let warnings = federated.filter_map(|(index, root)| {
-        let partner =
-            network.partners().find(|it| it.retired_roots.iter().any(|retired| is_same(retired, root)))?;
-        let message = format!(
-            "is a retired root of partner {}, and still lets its peers link: remove it here.",
-            partner.trust_domain
-        );
-        Some(Problem::new(format!("spec.tls.federated[{index}]"), message))
-    });
-    warnings.collect()
-}
-
 /// Why an application's right for this register will not do what it seems to at the peers of its pool.
 fn doubtful_right(
     network: &Validated,
@@ -131,7 +101,8 @@ fn doubtful_right(
     name: &str,
 ) -> Option<String> {
     let full_name = format!("{}/{name}", network.spec.tls.trust_domain);
-    if private.iter().any(|register| register.name == full_name) {
+    let is_listed = network.spec.open_registers.iter().any(|open| open == name);
+    if !is_listed && private.iter().any(|register| register.name == full_name) {
         return Some(format!(
             "'{name}' is an open register, which every peer may read: write {full_name} for the private one."
         ));
@@ -177,8 +148,7 @@ fn of_pod(path: &str, spec: &Value) -> Vec<Problem> {
             let prefix = source["prefix"].as_str().unwrap_or_default();
             let may_override = VARIABLE_PREFIX.starts_with(prefix) || prefix.starts_with(VARIABLE_PREFIX);
             if container["name"] == CONTAINER && may_override {
-                let message = "can set SORCHA_* variables, which override the manifest; SORCHA_LISTEN_API can open the peer's API to \
-                               other pods without a token. Name each variable in env instead.";
+                let message = "can set SORCHA_* variables, which override the manifest: name each variable in env instead.";
                 warnings.push(Problem::new(path, message));
             }
         }

@@ -13,6 +13,9 @@ use crate::names;
 /// The kubelet kills a pod this long after the peer's own deadline, in seconds (a guess: time to exit).
 const GRACE_SECONDS: u64 = 5;
 
+/// The last line of a certificate in PEM.
+const PEM_END: &str = "-----END CERTIFICATE-----";
+
 /// Grace period of the pods, in seconds.
 pub(crate) fn grace_seconds(spec: &SorchaPeerNetworkSpec) -> u64 {
     spec.shutdown.deadline.milliseconds().unwrap_or_default().div_ceil(1000) + GRACE_SECONDS
@@ -74,6 +77,12 @@ fn join_pem<'a>(roots: impl Iterator<Item = &'a String>) -> String {
     roots.flat_map(|pem| [pem.trim(), "\n"]).collect()
 }
 
+/// The Base64 of a PEM text that ends with one certificate, without white space.
+fn read_pem_body(pem: &str) -> Option<String> {
+    let (_, body) = pem.split_once(PEM_END)?.0.rsplit_once("-----")?;
+    Some(body.split_whitespace().collect())
+}
+
 impl Validated {
     /// Whether the manifest has a [refusal](crate::hold).
     pub fn is_held(&self) -> bool {
@@ -126,9 +135,16 @@ impl Validated {
     }
 
     /// The roots of `spec.tls.federated` and of the partners, as one PEM text. Those of a partner that shares
-    /// no open registers have the [`RESTRICTED_ROOT_LABEL`].
+    /// no open registers have the [`RESTRICTED_ROOT_LABEL`]. A root that a partner's entry retires is left
+    /// out of `spec.tls.federated`.
     pub fn federated_roots(&self) -> String {
-        let mut pem = join_pem(self.spec.tls.federated.iter());
+        let retired = self.partners().flat_map(|partner| &partner.retired_roots);
+        let retired: Vec<String> = retired.filter_map(|root| read_pem_body(root)).collect();
+        let is_active = |root: &&str| read_pem_body(root).is_none_or(|body| !retired.contains(&body));
+        let federated = self.spec.tls.federated.iter();
+        let active: Vec<String> =
+            federated.map(|roots| roots.split_inclusive(PEM_END).filter(is_active).collect()).collect();
+        let mut pem = join_pem(active.iter().filter(|roots| !roots.trim().is_empty()));
         for partner in self.partners() {
             let label = if partner.is_private_only() { RESTRICTED_ROOT_LABEL } else { "CERTIFICATE" };
             pem += &join_pem(partner.roots.iter()).replace("CERTIFICATE-", &format!("{label}-"));

@@ -68,30 +68,37 @@ fn read(network: &Validated, given: &Register, wrong: &mut impl FnMut(&str, Stri
     WantedRegister { name: name.unwrap_or_default(), members, writers, retention_age_ms }
 }
 
-/// A warning for each member or writer that is only the end of a planned peer's name. `--peer` accepts such a
-/// name, and a register does not.
-pub(crate) fn partial_names(network: &Validated) -> Vec<Problem> {
+/// A refusal for each member or writer that no peer can be, or that is only the end of a planned peer's name.
+/// `--peer` accepts such an end, and a register does not.
+pub(crate) fn find_mistaken_names(network: &Validated) -> Vec<Problem> {
     let planned: Vec<String> =
         network.wanted_peers().map(|(pool, ordinal)| names::peer(&network.name, pool, ordinal)).collect();
-    let mut warnings = Vec::new();
+    let describe_mistake = |entry: &str| {
+        let given = entry.trim().to_ascii_lowercase();
+        let name = given.rsplit('/').next()?;
+        if name.trim_matches(['-', '.']) != name {
+            return Some(format!(
+                "no peer can have the name '{name}': begin and end it with a letter or digit."
+            ));
+        }
+        let end = format!("-{given}");
+        let whole = planned.iter().find(|name| name.ends_with(&end)).filter(|_| !planned.contains(&given))?;
+        Some(format!(
+            "no peer of this manifest is named '{given}': write the whole name, such as {whole}, or {} for a peer that has joined.",
+            network.peer_uri(&given)
+        ))
+    };
+    let mut refusals = Vec::new();
     for (index, register) in network.spec.registers.iter().enumerate() {
         let writers = register.writers.as_deref().unwrap_or_default();
         for (field, entries) in [("members", register.members.as_slice()), ("writers", writers)] {
             for (at, entry) in entries.iter().enumerate() {
-                let given = entry.trim().to_ascii_lowercase();
-                let end = format!("-{given}");
-                if let Some(full) = planned.iter().find(|name| name.ends_with(&end))
-                    && !planned.contains(&given)
-                {
-                    let message = format!(
-                        "no peer of this manifest is named '{given}': write the whole name, such as {full}."
-                    );
-                    warnings.push(Problem::new(format!("spec.registers[{index}].{field}[{at}]"), message));
-                }
+                let path = format!("spec.registers[{index}].{field}[{at}]");
+                refusals.extend(describe_mistake(entry).map(|message| Problem::new(path, message)));
             }
         }
     }
-    warnings
+    refusals
 }
 
 /// Everything that is wrong with `spec.registers`.

@@ -9,6 +9,7 @@ mod common_metadata;
 mod expose;
 mod partners;
 mod pod_template;
+mod refusals;
 mod rules;
 
 use sorcha_crds::bounds::violations;
@@ -70,6 +71,8 @@ pub fn validate_stored(manifest: &SorchaPeerNetwork) -> Result<Validated, Invali
     if !problems.is_empty() {
         return Err(Invalid { problems });
     }
+    let refusals = refusals::find(&network);
+    network.refusals.extend(refusals);
     partners::withhold_trust(&mut network.spec, manifest.status.as_ref());
     Ok(network)
 }

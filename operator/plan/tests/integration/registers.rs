@@ -433,9 +433,8 @@ fn a_clock_that_is_ahead_expires_nothing_early_when_a_retention_is_lengthened() 
 }
 
 #[test]
-fn a_member_that_is_only_the_end_of_a_name_gets_a_warning() {
-    let network =
-        network("registers: [{name: a, members: [net-peers-0, peers-1, laptop]}]").expect("it is valid");
-    let warnings = sorcha_operator_plan::warnings::find_common(&network);
-    assert!(matches!(&warnings[..], [only] if only.message.contains("net-peers-1")), "{warnings:?}");
+fn a_member_that_is_only_the_end_of_a_name_is_refused() {
+    let invalid =
+        network("registers: [{name: a, members: [net-peers-0, peers-1, laptop]}]").expect_err("peers-1");
+    assert!(matches!(&invalid.problems[..], [only] if only.message.contains("net-peers-1")), "{invalid}");
 }

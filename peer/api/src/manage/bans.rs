@@ -10,7 +10,7 @@ use sorcha_peer_node::bans::parse_subject;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
-use sorcha_text::{banned_name_warning, excerpt, peer_name};
+use sorcha_text::{banned_name_refusal, excerpt, peer_name};
 
 use crate::context::{RequestContext, own_identity};
 use crate::error::{ApiError, ErrorKind};
@@ -47,7 +47,7 @@ pub(crate) async fn ban(
     duration_ms: u64,
 ) -> Result<v1::Bans, ApiError> {
     let node = &context.node;
-    if let Some(doubt) = banned_name_warning(who) {
+    if let Some(doubt) = banned_name_refusal(who) {
         return Err(ApiError::invalid("who", doubt));
     }
     let (subject, name) = parse_target(node, who)?;

@@ -17,7 +17,7 @@ use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{CursorFilter, Store};
 use sorcha_pki::SpiffeId;
 use sorcha_proto::v1::{SubscribeOpen, subscribe_open};
-use sorcha_text::{excerpt, origin_warning};
+use sorcha_text::{excerpt, origin_refusal};
 
 use crate::context::{RequestContext, own_identity};
 use crate::error::ApiError;
@@ -163,7 +163,7 @@ fn check_open(open: &SubscribeOpen) -> Result<(), ApiError> {
 fn parse_origin(own: &SpiffeId, text: &str) -> Result<PeerId, ApiError> {
     match parse_subject(text, own) {
         Ok((Subject::Peer(id), _)) => {
-            origin_warning(text).map_or(Ok(id), |doubt| Err(ApiError::invalid("origin", doubt)))
+            origin_refusal(text).map_or(Ok(id), |doubt| Err(ApiError::invalid("origin", doubt)))
         }
         Ok((Subject::Network(network), _)) => {
             let message = format!(

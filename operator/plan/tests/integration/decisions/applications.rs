@@ -247,12 +247,12 @@ fn a_lost_root_is_reported_and_rights_still_change() {
 fn rights_that_miss_their_register_get_a_warning() {
     let spec = "pools: [{name: edge, hold: [prices]}]\n\
                 registers: [{name: orders, members: [net-edge-0, net-edge-1]}]\n\
-                applications: [{name: a, tokenSecret: a, pool: edge, write: [orders], read: [sorcha.local/orders, news, prices, 'x-*']}]";
+                applications: [{name: a, tokenSecret: a, pool: edge, read: [orders, sorcha.local/orders, news, prices, 'x-*']}]";
     let found = warnings::find(&validate(&manifest(spec)).expect("valid"));
     assert_eq!(
         found.iter().map(ToString::to_string).collect::<Vec<_>>(),
         [
-            "spec.applications[0].write: 'orders' is an open register, which every peer may read: write sorcha.local/orders for the private one.",
+            "spec.applications[0].read: 'orders' is an open register, which every peer may read: write sorcha.local/orders for the private one.",
             "spec.applications[0].read: net-edge-2 serves the application, but is not a member of 'sorcha.local/orders': add all peers of its pool.",
             "spec.applications[0].read: the peers of pool edge do not store 'news': add it to the pool's hold list.",
         ]

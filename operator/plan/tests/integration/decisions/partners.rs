@@ -220,3 +220,14 @@ fn own_peers_of_a_release_leave_the_partners_unknown_and_a_missing_site_is_a_war
     let reasons = ["PartnersLinked", "Warnings", "Ready"].map(|it| reason(&cluster, it));
     assert_eq!(reasons, ["PeersOutdated", "DoubtfulValues", "AllPeersReady"]);
 }
+
+#[test]
+fn a_retired_root_is_not_trusted_for_links_although_it_is_also_federated() {
+    let mut manifest = manifest("replicas: 3");
+    manifest.spec.partners =
+        vec![Partner { roots: Vec::new(), retired_roots: vec![root("AA")], ..entry(UK) }];
+    manifest.spec.tls.federated = vec![root("AA").replace('\n', "\r\n"), root("AA") + &root("BB")];
+    let network = validate(&manifest).expect("it is valid");
+    assert_eq!(network.federated_roots(), root("BB"));
+    assert_eq!(network.retired_partner_roots(), root("AA"));
+}

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use sorcha_peer_store::OPEN_REGISTERS_MAX;
 use sorcha_proto::v1;
-use sorcha_text::{parse_duration, retention_warning};
+use sorcha_text::{parse_duration, retention_refusal};
 
 use crate::auth::access::Permission;
 use crate::context::RequestContext;
@@ -376,7 +376,7 @@ fn parse_age(field: &'static str, text: &str) -> Result<u64, ApiError> {
     if text.trim().eq_ignore_ascii_case("none") {
         return Ok(0);
     }
-    if let Some(doubt) = retention_warning(text) {
+    if let Some(doubt) = retention_refusal(text) {
         return Err(ApiError::invalid(field, format!("{field}: {doubt}")));
     }
     let age = parse_duration(text).map_err(|error| ApiError::invalid(field, format!("{field}: {error}")))?;

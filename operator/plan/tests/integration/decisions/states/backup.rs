@@ -120,7 +120,6 @@ fn a_network_that_only_restores_is_not_expected_to_back_up() {
     assert!(done.status().condition("BackedUp").is_none());
     assert_eq!((state.requeue_seconds(), done.requeue_seconds()), (3, 30));
     backed_up("restore: {from: s3://old}").shows("Restored", "The backup in s3://old is being read");
-    backed_up("restore: {from: s3://bucket/}").shows("Warnings", "writes to the backup that it restores");
 }
 
 #[test]

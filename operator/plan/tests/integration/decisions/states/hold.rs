@@ -41,6 +41,18 @@ fn a_refused_value_creates_no_network_and_holds_one_that_runs() {
         ("retention: {age: 6m}", "6mo"),
         ("hold: [all]\npools: [{name: full}]", "'*'"),
         ("revoked: [{peer: 192.0.2.7}]", "spec.revoked[0].peer"),
+        ("revoked: [{peer: peers-4}]", "did you mean net-peers-4?"),
+        ("bans: [net-peres-0]", "did you mean net-peers-0?"),
+        ("registers: [{name: a, members: [net-peers-0, berlin.]}]", "no peer can have the name 'berlin.'"),
+        ("registers: [{name: b, members: ['net-*', peers-0]}]", "such as net-peers-0"),
+        (
+            "registers: [{name: wages, members: ['*']}]\napplications: [{name: a, tokenSecret: a, write: [wages]}]",
+            "write sorcha.local/wages",
+        ),
+        (
+            "backup: {to: s3://a, credentialsSecret: b, keySecret: c, restore: {from: s3://a/}}",
+            "remove spec.backup.to",
+        ),
         ("backup: {claimName: copies}", "spec.backup.unencrypted"),
     ] {
         let spec = format!("replicas: 1\nimage: sorcha-peer:2\n{value}");
@@ -56,6 +68,34 @@ fn a_refused_value_creates_no_network_and_holds_one_that_runs() {
         held.shows("Stalled", "True InvalidManifest");
         held.shows("Degraded", cure);
     }
+}
+
+#[test]
+fn a_ban_or_revocation_is_refused_only_if_its_name_is_probably_mistaken() {
+    const PARTNER: &str =
+        "partners: [{trustDomain: b.test, roots: ['-----BEGIN CERTIFICATE-----'], shareOpenRegisters: true}]";
+    let refusal = |name: &str, more: &str| {
+        let spec = format!("replicas: 3\npools: [{{name: edge}}]\nrevoked: [{{peer: '{name}'}}]\n{more}");
+        validate(&manifest(&spec)).err().map_or_default(|invalid| invalid.to_string())
+    };
+    for name in ["net-peers-1", "net-edge-0", "backup.operator", "spiffe://sorcha.local/net/peers-4"] {
+        assert_eq!(refusal(name, "") + &refusal(name, PARTNER), "", "{name}");
+    }
+    for scaled_away_removed_or_joined in ["net-peers-9", "net-archive-0", "laptop", "shop-7"] {
+        let name = scaled_away_removed_or_joined;
+        assert_eq!(refusal(name, ""), "", "{name}");
+        assert!(refusal(name, PARTNER).contains(&format!("spiffe://b.test/net/{name}")), "{name}");
+    }
+    for name in ["4", "peer-4", "net-4", "nte-peers-4", "net-peers-04"] {
+        assert!(refusal(name, "").contains("did you mean net-peers-4?"), "{name}");
+    }
+}
+
+#[test]
+fn a_right_may_name_the_short_name_of_a_private_register_that_is_listed_as_open() {
+    let spec = "registers: [{name: wages, members: ['*']}]\nopenRegisters: [wages]\n\
+                applications: [{name: a, tokenSecret: a, write: [wages]}]";
+    assert_eq!(validate(&manifest(spec)).err(), None);
 }
 
 #[test]

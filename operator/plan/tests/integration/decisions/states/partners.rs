@@ -1,7 +1,6 @@
 //! What the status says about a partner, and about another installation with the same trust domain.
 
 use sorcha_operator_plan::observed::{FailedDial, ObservedPartner, OwnPeers, RootChange};
-use sorcha_operator_plan::warnings;
 
 use super::{State, three_peers};
 
@@ -77,13 +76,4 @@ fn quarantined_transactions_of_a_partner_count_only_at_a_peer_that_has_its_roots
         let origin = "spiffe://uk.example/net/a".to_owned();
         state.peer(ordinal, |it| it.quarantined_origins.push(origin)).shows("Degraded", reason);
     }
-}
-
-#[test]
-fn a_retired_root_that_is_still_federated_gets_a_warning() {
-    let mut network = three_peers().with_partner().network;
-    network.spec.partners[0].retired_roots.push("old\n".into());
-    network.spec.tls.federated = vec!["other".into(), "old".into()];
-    let found = warnings::find(&network).into_iter().filter(|it| it.message.contains("is a retired root"));
-    assert_eq!(found.map(|it| it.path).collect::<Vec<_>>(), ["spec.tls.federated[1]"]);
 }
