@@ -119,6 +119,10 @@ fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
         let step = format!("`sorcha-peer register create-open '{label}'`");
         ensure_refused(&try_submit(owner, label, b"secret")?, 409, &step)?;
     }
+    for (label, code) in [("orders", 4), ("oders", 4), ("news", 0), (ORDERS, 0)] {
+        let preview = owner.cli(&["submit", "--register", label, "--text", "secret", "--dry-run"])?;
+        ensure!(preview.code == Some(code), "{label}: {preview:?}");
+    }
     submit(owner, ORDERS, b"secret")?;
     let export = owner.cli(&["export", "--register", ORDERS])?.ok()?.out;
     ensure_refused(&try_submit(owner, "news", &export)?, 409, "--import")?;
@@ -140,8 +144,7 @@ fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_short_name_of_a_private_register_is_open_if_the_settings_or_the_rights_list_it() -> anyhow::Result<()>
-{
+fn the_short_name_of_a_private_register_is_open_only_if_the_settings_list_it() -> anyhow::Result<()> {
     let peer = &Solo::prepare("till")?;
     let running = peer.start()?;
     for name in [ORDERS, "solo.test/wages"] {
@@ -154,10 +157,12 @@ fn the_short_name_of_a_private_register_is_open_if_the_settings_or_the_rights_li
         std::fs::read_to_string(peer.config_file())? + "registers: {open: [wages]}\n",
     )?;
     let applications =
-        "applications:\n- {name: shop, tokenFile: shop.token, write: [orders, a.example/b, '*']}\n";
+        "applications:\n- {name: shop, tokenFile: shop.token, write: [orders, prices, a.example/b, '*']}\n";
     std::fs::write(peer.path().join("applications.yaml"), applications)?;
     let _running = start_with_tokens(peer)?;
-    for (label, code) in [("wages", 201), ("orders", 201), ("news", 409), ("a.example/b", 409), ("*", 409)] {
+    for (label, code) in
+        [("wages", 201), ("prices", 201), ("orders", 409), ("news", 409), ("a.example/b", 409), ("*", 409)]
+    {
         let answer = send(peer, SHOP, &format!("POST /v1/transactions?register={label}"), "text")?;
         ensure!(answer.code == code, "{label}: {answer:?}");
     }

@@ -53,11 +53,12 @@ pub(super) async fn find_objection(
         // Rights name private registers too, and any peer can publish an open transaction under such a name.
         return Ok((!settings.own_labels.contains(label)).then_some(Objection::Unknown));
     }
-    if !is_member || is_named_by_rights(context, label) || is_built_in(label) {
-        return Ok(None);
-    }
+    // Before the rights, because a right may have the same slip as the submission.
     if !list_full_names(context, label).is_empty() {
         return Ok(Some(Objection::ShortName));
+    }
+    if !is_member || is_named_by_rights(context, label) || is_built_in(label) {
+        return Ok(None);
     }
     let is_held = registers.is_partial() && settings.configured.hold.iter().any(|held| held == label);
     let exists = is_held || settings.own_labels.matches(label) || find_in_store(context, label).await?;

@@ -148,6 +148,7 @@ pub(crate) async fn accept(
         submission;
     let RequestContext { node, access, .. } = context;
     access.check_write(&register)?;
+    check_can_return(context)?;
     let privacy = if access.may_write_only_privately(&register) { Privacy::Required } else { privacy };
     let _in_progress = access.reserve(Resource::Submissions, 1)?;
     let mut share = context.submissions.start(access.share_owner());
@@ -236,6 +237,19 @@ pub(crate) async fn accept(
         _wait_slot: wait_slot,
         _wait_share: wait_share,
     })
+}
+
+/// Fails if this machine is out of the network for good. Any other removal or revocation can be undone, and
+/// the transactions that the peer has accepted meanwhile then reach the other peers.
+fn check_can_return(context: &RequestContext) -> Result<(), ApiError> {
+    let Some(exclusion) = context.readiness.exclusion().filter(|exclusion| exclusion.needs_invitation) else {
+        return Ok(());
+    };
+    let message = format!(
+        "the transaction would reach no other peer, because {}: submit it at another peer, or join again with a new invitation",
+        exclusion.cause
+    );
+    Err(ApiError::new(ErrorKind::Unavailable, message))
 }
 
 /// The error for a private submission whose first attempt was published before the name became private.
