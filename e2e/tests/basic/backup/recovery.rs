@@ -6,7 +6,8 @@ use std::fs;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sorcha_e2e::client::{
-    await_count, await_register, create_open, items, run_register_command, submit, text,
+    await_answer, await_count, await_register, create_open, items, run_register_command, submit, text,
+    try_submit,
 };
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
@@ -129,7 +130,7 @@ fn a_network_comes_back_from_the_backup_its_key_and_the_recovery_code() -> anyho
     ensure!(unconfirmed.code == Some(4) && unconfirmed.text().contains("laptop"), "{}", unconfirmed.err);
     let mistyped = recover(&["--yes", "--remove", "labtop"])?;
     ensure!(mistyped.code == Some(2) && !office.state().exists(), "{}", mistyped.err);
-    recover(&["--yes", "--remove", "laptop"])?.ok()?;
+    recover(&["--yes", "--force", "--remove", "laptop"])?.ok()?;
 
     let running = office.start()?;
     // A partial restore must not make the removal final, which would void the laptop's private transaction.
@@ -192,7 +193,7 @@ fn a_drill_refuses_what_the_recovery_refuses() -> anyhow::Result<()> {
     wipe(&office)?;
 
     let drill = programs::peer(&["backup", "drill", &backup, "-o", "json"])?;
-    set_up(&office, &["recover", &backup, "--code-file", &code_file, "--yes"])?.ok()?;
+    set_up(&office, &["recover", &backup, "--code-file", &code_file, "--yes", "--force"])?.ok()?;
     let _running = office.start()?;
     let restore = office.cli(&["backup", "restore", &backup, "-o", "json"])?;
     for output in [drill, restore] {
@@ -224,7 +225,7 @@ fn recover_reports_a_lost_journal_before_the_confirmation() -> anyhow::Result<()
 }
 
 #[test]
-fn a_recovery_beside_a_living_issuer_is_warned_of_and_previews_change_nothing() -> anyhow::Result<()> {
+fn a_recovery_beside_a_living_issuer_is_refused_and_previews_change_nothing() -> anyhow::Result<()> {
     let (office, code_file) = init_office()?;
     let _running = office.start()?;
     let (laptop, _laptop_process) = join(&office, "laptop")?;
@@ -239,6 +240,8 @@ fn a_recovery_beside_a_living_issuer_is_warned_of_and_previews_change_nothing() 
     let recover = [&recover[..], &["--no-start", "--config", &config, "--state", &state]].concat();
     let listed = programs::peer(&recover)?;
     ensure!(listed.code == Some(4) && listed.err.contains("office still answers"), "{listed:?}");
+    let confirmed = programs::peer(&[&recover[..], &["--yes"]].concat())?;
+    ensure!(confirmed.code == Some(4) && confirmed.err.contains("add --force"), "{confirmed:?}");
     let previewed = programs::peer(&[&recover[..], &["--yes", "--dry-run"]].concat())?.ok()?;
     ensure!(
         previewed.text().contains("instead of office") && previewed.err.contains("wrote to the backup"),
@@ -255,6 +258,25 @@ fn a_recovery_beside_a_living_issuer_is_warned_of_and_previews_change_nothing() 
     manage(&office, &["remove", "laptop", "--yes"])?.ok()?;
     manage(&office, &["readmit", "laptop", "--dry-run"])?.ok()?;
     ensure!(manage(&office, &["remove", "laptop"])?.err.contains("removed earlier"));
+    Ok(())
+}
+
+#[test]
+fn a_machine_that_knows_of_its_replacement_refuses_submissions() -> anyhow::Result<()> {
+    let (office, _) = init_office()?;
+    let _running = office.start()?;
+    let (till, till_process) = join(&office, "till")?;
+    await_member(&office, "till", "connected")?;
+    till_process.stop()?;
+    let successor = prepare_machine("till")?;
+    let invitation = manage(&office, &["invite", "till", "--yes"])?.ok()?.text();
+    set_up(&successor, &["join", invitation.trim()])?.ok()?;
+
+    let _till_process = till.start()?;
+    await_answer(&till, "/v1/status", |status| status["removed"] == true)?;
+    let refused = try_submit(&till, "sales", b"a sale")?;
+    ensure!(refused.code == 503, "{refused:?}");
+    assert_eq!(till.status()?["transactions"], 0);
     Ok(())
 }
 
@@ -282,7 +304,11 @@ fn a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed() -> anyhow::Result<(
     let refused = set_up(&office, &["recover", &backup, "--code-file", &code_file, "--yes"])?;
     ensure!(refused.code == Some(4) && refused.err.contains("no list of members"), "{}", refused.err);
     ensure!(refused.text().contains(root), "{}", refused.text());
-    set_up(&office, &["recover", &backup, "--code-file", &code_file, "--yes", "--trust-root", root])?.ok()?;
+    set_up(
+        &office,
+        &["recover", &backup, "--code-file", &code_file, "--yes", "--force", "--trust-root", root],
+    )?
+    .ok()?;
 
     let _running = office.start()?;
     let notes = office.cli(&["backup", "restore", &backup])?.ok()?.err;

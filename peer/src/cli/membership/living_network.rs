@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use sorcha_cli::confirm::{ConfirmArgs, Decision, Effect, can_ask};
+use sorcha_cli::confirm::{ConfirmArgs, Decision, Effect};
 use sorcha_cli::{Console, Failure, text};
 use sorcha_peer_node::members::read_remote_key;
 
@@ -15,10 +15,8 @@ use crate::cli::config_file::{is_undialable, proxy_of_environment};
 const RECENT_MS: u64 = 15 * 60_000;
 /// How long an address may take to answer (guess).
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a user has to call off a doubtful recovery (guess).
-const CALL_OFF_DELAY: Duration = Duration::from_secs(30);
 
-/// Warnings for each sign that the network still runs. A backup has no addresses, so only those in
+/// Describes each sign that the network still runs. A backup has no addresses, so only those in
 /// `--advertise` can be tried.
 pub(super) async fn find_signs_of_life(lost: &LostNetwork, advertise: &[String]) -> Vec<String> {
     let proxy = proxy_of_environment(&lost.uri).ok().flatten();
@@ -38,20 +36,29 @@ pub(super) async fn find_signs_of_life(lost: &LostNetwork, advertise: &[String])
             text::span(age_ms)
         ));
     }
-    let advice = "To practise, use `sorcha-peer backup drill`. To replace one machine, use `sorcha-peer invite` on an issuer";
-    signs.into_iter().map(|sign| format!("{sign}. {advice}")).collect()
+    signs
 }
 
-/// Shows the effect of recovering as `name`. The user has given `--yes` or `--dry-run`, so a doubt delays the
-/// recovery instead of asking.
-pub(super) async fn confirm_recovery(
+/// The refusal of a recovery without `--force`, if there are signs of life.
+pub(super) fn check_lost(signs_of_life: &[String]) -> Result<(), Failure> {
+    if signs_of_life.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Refused(format!(
+        "nothing was changed, because {}. To practise, use `sorcha-peer backup drill`. To replace one machine, use `sorcha-peer invite` \
+         on an issuer. If no issuer of yours is left, add --force",
+        signs_of_life.join("; ")
+    )))
+}
+
+/// Shows the effect of recovering as `name`. The user has given `--yes` or `--dry-run`.
+pub(super) fn confirm_recovery(
     lost: &LostNetwork,
     name: &str,
     signs_of_life: Vec<String>,
     dry_run: bool,
     console: &mut Console<'_>,
 ) -> Result<Decision, Failure> {
-    let is_doubtful = !signs_of_life.is_empty();
     let issuers: Vec<&str> = lost.roster.active_issuers().map(|issuer| issuer.peer.as_str()).collect();
     let retired =
         if issuers.is_empty() { String::new() } else { format!(" instead of {}", issuers.join(" and ")) };
@@ -59,10 +66,5 @@ pub(super) async fn confirm_recovery(
         "make this machine the only issuer of {}{retired}, and shut out any other machine named {name}",
         lost.uri.network()
     ));
-    let decision = ConfirmArgs { dry_run, yes: true }.confirm(console, &effect.with_doubts(signs_of_life))?;
-    if is_doubtful && !dry_run && can_ask(console) {
-        writeln!(console.err, "The recovery starts in {CALL_OFF_DELAY:?}. Press Ctrl-C to call it off.")?;
-        tokio::time::sleep(CALL_OFF_DELAY).await;
-    }
-    Ok(decision)
+    ConfirmArgs { dry_run, yes: true }.confirm(console, &effect.with_doubts(signs_of_life))
 }

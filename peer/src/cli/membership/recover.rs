@@ -17,7 +17,7 @@ use sorcha_text::parse_fingerprint;
 
 use super::create::{NewPeer, NewPeerArgs};
 use super::issuers::{CodeArgs, check_clock};
-use super::living_network::{confirm_recovery, find_signs_of_life};
+use super::living_network::{check_lost, confirm_recovery, find_signs_of_life};
 use super::lost_network::LostNetwork;
 use super::replacement::NewIdentity;
 
@@ -46,6 +46,10 @@ pub(in crate::cli) struct RecoverArgs {
     /// Confirm the members, and set up this machine. Without this option, the command only lists the members
     #[arg(long)]
     yes: bool,
+    /// Recover even if a member still answers, or the backup has changed in the last 15 minutes. Issuers that
+    /// still run lose their role
+    #[arg(long)]
+    force: bool,
     /// Check the backup and the recovery code, show the effect, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -98,8 +102,11 @@ pub(in crate::cli) async fn recover(
         }
         return Err(refusal);
     }
+    if !args.force && !args.dry_run {
+        check_lost(&signs_of_life)?;
+    }
     check_clock(&plan.lost.roster, Timestamp::now())?;
-    if confirm_recovery(&plan.lost, &name, signs_of_life, args.dry_run, console).await?.is_dry_run() {
+    if confirm_recovery(&plan.lost, &name, signs_of_life, args.dry_run, console)?.is_dry_run() {
         return Ok(None);
     }
 
