@@ -118,3 +118,23 @@ async fn a_peer_that_is_revoked_while_it_runs_says_so_in_its_status_and_to_submi
     let answer = http(Method::POST, &peer.api, "/v1/transactions?register=news", &[], "x").await.text();
     assert!(answer.contains("reaches no other peer"), "{answer}");
 }
+
+#[tokio::test]
+async fn a_plain_name_in_denied_that_misses_its_peer_is_reported_with_the_likely_name() {
+    let peer = TestPeer::start().await;
+    let _till = peer.add_linked_peer("berlin-till-4").await;
+    let api = LocalApi::new(peer.node.clone(), peer.readiness.clone(), peer.shutdown.clone());
+    let tls = &peer.running.parts.tls;
+    let whole_uri = format!("revoke {}", peer.node.identity().uri.replace("test-peers-0", "till-4"));
+    for (line, is_reported) in [
+        ("revoke till-4", true),
+        ("ban berlni-till-4", true),
+        ("revoke berlin-till-5", false),
+        (whole_uri.as_str(), false),
+    ] {
+        tls.push_denied(line.into()).expect("taken");
+        peer.node.problems().refresh(TEST_TIMEOUT).await;
+        let listed = format!("{:?}", problems::list(&api, false).await.expect("listed"));
+        assert_eq!(listed.contains("did you mean berlin-till-4?"), is_reported, "{line}: {listed}");
+    }
+}

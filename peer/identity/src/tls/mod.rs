@@ -26,7 +26,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use sorcha_pki::files::{FileError, read_identity, read_optional};
-use sorcha_pki::{Denied, SpiffeId, TrustBundle};
+use sorcha_pki::{BanTarget, Denied, SpiffeId, TrustBundle};
 use tokio::sync::watch;
 
 pub use certificate_status::CertificateStatus;
@@ -169,6 +169,20 @@ impl TlsState {
             *pushed = None;
         }
         Ok(pushed.as_ref().map_or(text, |pushed| pushed.text.clone()))
+    }
+
+    /// The peers that the file `denied` bans or revokes by a plain name, and not by a URI.
+    pub fn list_plain_denied_names(&self) -> Vec<String> {
+        // A plain name gets the trust domain of the reader, and no URI has this one (RFC 6761).
+        let reader = SpiffeId::new("plain.invalid", "network", "peer").expect("these names are valid");
+        let (denied, _) = Denied::parse_valid_lines(&self.denied_text().unwrap_or_default(), &reader);
+        let banned = denied.bans.iter().filter_map(|target| match target {
+            BanTarget::Peer(peer) => Some(peer),
+            BanTarget::Network(_) => None,
+        });
+        let plain =
+            denied.revoked.keys().chain(banned).filter(|peer| peer.trust_domain() == reader.trust_domain());
+        plain.map(|peer| peer.peer().to_owned()).collect()
     }
 
     /// Notified of each load from now on.

@@ -2,6 +2,7 @@
 //! peers, and whatever is costly on a large peer is read less often or in parts.
 
 mod cursors;
+mod denied_names;
 mod load;
 mod lost_peers;
 mod network;
@@ -66,6 +67,7 @@ pub(super) async fn gather_facts(api: &LocalApi, memory: &mut Memory) -> Result<
         reload_error.is_some().then(|| memory.reload_fails_since.unwrap_or_else(Instant::now));
     let keeps_failing = memory.reload_fails_since.is_some_and(|since| since.elapsed() >= RELOAD_GRACE);
     let mut config_warnings = api.readiness.config_warnings();
+    config_warnings.extend(denied_names::find_mistaken(node).await?);
     config_warnings.extend(node.serving().port.borrow().warnings());
     Ok(Facts {
         now_unix_ms: wall_now().as_unix_ms(),
