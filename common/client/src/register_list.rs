@@ -145,13 +145,18 @@ fn print_private(console: &mut Console<'_>, registers: &[RegisterInfo]) -> Resul
             Cell::new(register.members.len().to_string()),
             Cell::new(register.writers.len().to_string()),
             Cell::new(register.linked.len().to_string()),
-            Cell::new(register.transactions.to_string()),
+            Cell::new(describe_count(register)),
             Cell::new(retention(register)),
             state,
         ]
     };
     let head = ["NAME", "MEMBERS", "WRITERS", "LINKED", "TRANSACTIONS", "RETENTION", "STATE"];
     console.table(&head, registers.iter().map(row))
+}
+
+/// The number of a private register's transactions, as far as the caller may know it.
+pub(crate) fn describe_count(register: &RegisterInfo) -> String {
+    if register.count_hidden { "unknown".to_owned() } else { register.transactions.to_string() }
 }
 
 fn print_open(console: &mut Console<'_>, registers: &[OpenRegister]) -> Result<(), Failure> {

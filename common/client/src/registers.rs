@@ -25,7 +25,7 @@ use crate::open_registers::{self, CreateOpenArgs};
 use crate::participation::{self, ParticipationVerb};
 use crate::register_effects::confirm_change;
 pub use crate::register_list::{LIST_BYTES_MAX, ListArgs};
-use crate::register_list::{list, retention};
+use crate::register_list::{describe_count, list, retention};
 use crate::register_removals::print_removals;
 
 /// The subcommands of `register`.
@@ -427,7 +427,7 @@ fn print_register(console: &mut Console<'_>, register: &RegisterInfo) -> Result<
         ("created by", escape::text(&register.founder)),
         ("declaration", register.number.to_string()),
         ("retention", retention(register)),
-        ("transactions", format!("{}{behind}", register.transactions)),
+        ("transactions", format!("{}{behind}", describe_count(register))),
     ];
     lines.extend(
         register.warnings.iter().map(|it| ("warning", console.tone(Tone::Warning, &escape::text(it)))),

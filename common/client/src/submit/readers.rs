@@ -4,7 +4,7 @@
 use sorcha_cli::confirm::{Decision, Effect};
 use sorcha_cli::text::count;
 use sorcha_cli::{Console, Failure, escape};
-use sorcha_proto::v1::{ListRegistersRequest, RegisterInfo};
+use sorcha_proto::v1::{CheckLabelsRequest, ListRegistersRequest, RegisterInfo};
 
 use super::args::SubmitArgs;
 use crate::client::Client;
@@ -44,10 +44,15 @@ pub(super) async fn confirm_readers(
             let label = escape::text(label);
             return Err(Failure::Refused(format!("this peer knows no private register '{label}': {advice}")));
         }
-        None => format!(
-            "publish {transactions} to all peers, in the open register {}, which cannot be undone",
-            quote_name(label)
-        ),
+        None => {
+            let request =
+                CheckLabelsRequest { submit_to: Some(label.to_owned()), ..CheckLabelsRequest::default() };
+            client.answer(client.node().check_labels(request)).await?;
+            format!(
+                "publish {transactions} to all peers, in the open register {}, which cannot be undone",
+                quote_name(label)
+            )
+        }
     };
     args.confirm.confirm(console, &Effect::new(action).with_doubts(doubts))
 }

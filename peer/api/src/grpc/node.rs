@@ -23,6 +23,7 @@ use crate::grpc::submit_stream;
 use crate::manage::{admin_events, bans, drain, members, outbox, ping, status};
 use crate::problems;
 use crate::publish::ack_level::AckLevel;
+use crate::publish::preview;
 use crate::publish::submit::{self, CompleteSubmission};
 use crate::registers::{self, label_warnings};
 use crate::state::LocalApi;
@@ -157,7 +158,10 @@ impl Node for NodeService {
         request: Request<v1::CheckLabelsRequest>,
     ) -> GrpcResult<v1::CheckLabelsResponse> {
         let context = self.context(&request);
-        let v1::CheckLabelsRequest { registers, register_patterns } = request.into_inner();
+        let v1::CheckLabelsRequest { registers, register_patterns, submit_to } = request.into_inner();
+        if let Some(register) = submit_to.filter(|register| register.len() <= REGISTER_BYTES_MAX) {
+            preview::check_register(&context, &register).await?;
+        }
         // Each label may be compared with thousands of names.
         let check = move || {
             let [labels, patterns] = [registers, register_patterns].map(|texts| {

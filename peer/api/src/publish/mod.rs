@@ -6,5 +6,6 @@ pub(crate) mod bulk;
 pub(crate) mod holders;
 mod open_rule;
 pub(crate) mod pipeline;
+pub(crate) mod preview;
 mod retry;
 pub(crate) mod submit;

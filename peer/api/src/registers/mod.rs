@@ -325,8 +325,9 @@ async fn describe_all(
     let counts = read_store(context.node.store(), move |store| store.count_private(&ids)).await?;
     let shut_out = ShutOut::at(&context.node);
     let described = views.iter().zip(counts).map(|(view, count)| {
-        let count = if context.access.may_read(&view.declaration.name) { count } else { 0 };
-        describe(view, count, &context.node, &shut_out)
+        let count_hidden = !context.access.may_read(&view.declaration.name);
+        let count = if count_hidden { 0 } else { count };
+        v1::RegisterInfo { count_hidden, ..describe(view, count, &context.node, &shut_out) }
     });
     Ok(described.collect())
 }
