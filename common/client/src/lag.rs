@@ -2,10 +2,14 @@
 //! `export` both ask this, and the answer follows the peer's own `SyncState`.
 
 use std::fmt;
+use std::time::Duration;
 
 use sorcha_cli::escape;
 use sorcha_proto::v1::status::State;
 use sorcha_proto::v1::{RegisterInfo, Status};
+
+/// How often a command asks whether the peer has caught up.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a peer may lack transactions.
 #[derive(Debug, PartialEq, Eq)]

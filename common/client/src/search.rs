@@ -16,7 +16,7 @@ use crate::client::{Client, PeerConnector};
 use crate::headers;
 use crate::period::{check_period, parse_time};
 use crate::tail_warnings::{ScriptWarning, warn_of_empty_registers, warn_of_unknown_registers};
-use crate::term_hints::{explain_no_match, warn_of_register_names};
+use crate::term_hints::{explain_no_match, find_register_name};
 use crate::terms::TermArgs;
 
 /// The most matches that a peer returns for one request.
@@ -117,7 +117,9 @@ pub async fn search(
         warn_of_empty_registers(&client, &args.registers, ScriptWarning::Always, console).await;
     }
     if totals.matches == 0 {
-        Box::pin(warn_of_register_names(&client, &args.terms, console)).await;
+        if let Some(mistake) = Box::pin(find_register_name(&client, &args.terms)).await {
+            console.warn(&mistake);
+        }
         Box::pin(explain_no_match(connector, &client, &args.terms, console)).await;
     }
     let stopped = if request.start == 0 { "" } else { "; stopped at --count" };

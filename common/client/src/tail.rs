@@ -26,7 +26,7 @@ use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer, refuse_
 use crate::tail_start::check_start;
 use crate::tail_subscription::{PrintedTransactions, Subscription};
 use crate::tail_warnings::{
-    ScriptWarning, warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers,
+    ScriptWarning, is_cut, warn_of_cut, warn_of_empty_registers, warn_of_origins, warn_of_unknown_registers,
 };
 use crate::{cursor_effects, headers, wait_until};
 
@@ -307,6 +307,11 @@ async fn show_next(
                     unread = false;
                 } else {
                     let body = transaction.body.clone();
+                    let is_saved = tail.named && console.out_kind == OutputKind::File;
+                    if is_saved && !args.confirm.yes && is_cut(&body, PREVIEW_CHARS) {
+                        tail.settle().await?;
+                        return Err(refuse_cut(&args.cursor));
+                    }
                     print(console, format, own_uri, position, transaction)?;
                     printed.has_warned = printed.has_warned || warn_of_cut(&body, PREVIEW_CHARS, console);
                 }
@@ -337,6 +342,13 @@ async fn show_next(
         Event::BodyPart(_) => {}
     }
     Ok(Progress::Delivering)
+}
+
+fn refuse_cut(cursor: &str) -> Failure {
+    Failure::Refused(format!(
+        "cursor {} would acknowledge a body of which the file gets only {PREVIEW_CHARS} characters: add --raw, or --yes to accept that",
+        escape::text(cursor)
+    ))
 }
 
 /// Reports transactions that will never be printed. Fails if a cursor would pass them without

@@ -165,11 +165,15 @@ pub(crate) async fn warn_of_origins(
     Ok(())
 }
 
+/// Whether a preview of `chars_max` characters lacks a part of the body.
+pub(crate) fn is_cut(body: &[u8], chars_max: usize) -> bool {
+    escape::preview(body, chars_max + 1) != escape::preview(body, chars_max)
+}
+
 /// Names `export` if a body is cut after `chars_max` characters. Scripts are not told, because some take any
 /// text on standard error for a gap. Returns whether there was a warning.
 pub(crate) fn warn_of_cut(body: &[u8], chars_max: usize, console: &mut Console<'_>) -> bool {
-    let is_due = console.err_width.is_some()
-        && escape::preview(body, chars_max + 1) != escape::preview(body, chars_max);
+    let is_due = console.err_width.is_some() && is_cut(body, chars_max);
     if is_due {
         console.warn(&format!("bodies are cut after {chars_max} characters: `export` writes them whole"));
     }

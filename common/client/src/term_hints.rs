@@ -28,17 +28,18 @@ pub(crate) async fn explain_no_match(
     }
 }
 
-/// Warns of texts that are the names of registers, as in `export orders`.
-pub(crate) async fn warn_of_register_names(client: &Client, terms: &TermArgs, console: &mut Console<'_>) {
+/// Describes the mistake if a text is the name of a register, as in `export orders`.
+pub(crate) async fn find_register_name(client: &Client, terms: &TermArgs) -> Option<String> {
     for text in &terms.texts {
         let open = list_open_briefly(client, text).await.unwrap_or_default().open_registers;
         if open.iter().any(|register| &register.name == text) || is_private(client, text).await {
             let name = shell_word(text);
-            console.warn(&format!(
+            return Some(format!(
                 "{name} is taken as a text to search for: to select the register, write --register {name}"
             ));
         }
     }
+    None
 }
 
 /// A decimal number is more likely that of an order, unless the peer has a transaction with such an id.

@@ -1,8 +1,6 @@
 //! The command `wait --synced`, which lets a script wait until the peer has exchanged everything with its
 //! network, for example before a till is switched off.
 
-use std::time::Duration;
-
 use clap::Args;
 use sorcha_cli::text::count;
 use sorcha_cli::{Console, Failure, escape, progress};
@@ -10,11 +8,10 @@ use sorcha_proto::v1::{DeliveryWait, GetStatusRequest, ListRegistersRequest, Reg
 use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, PeerConnector, TIMEOUT_DEFAULT};
-use crate::lag::find_lag;
+use crate::lag::{POLL_INTERVAL, find_lag};
 use crate::register_effects::join_names;
 use crate::wait_until;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Most waits that one line names.
 const WAITS_SHOWN_MAX: usize = 3;
 

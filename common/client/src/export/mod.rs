@@ -25,7 +25,7 @@ use crate::patterns::check_patterns;
 use crate::period::{check_period, parse_time};
 use crate::reconnect::{Retries, StreamError, reword};
 use crate::tail_warnings::warn_of_unknown_registers;
-use crate::term_hints::{explain_no_match, warn_of_register_names};
+use crate::term_hints::{explain_no_match, find_register_name};
 use crate::terms::{TermArgs, TermFilter};
 
 /// Bytes that are written at a time: the size of a pipe's buffer on Linux.
@@ -96,12 +96,17 @@ async fn export_transactions(
     warn_of_unknown_registers(&client, &args.registers, console).await?;
     args.terms.check_at_peer(&client).await?;
     check_names(&client, &args.registers, &args.register_patterns).await?;
-    if args.registers.is_empty() && args.register_patterns.is_empty() {
-        warn_of_register_names(&client, &args.terms, console).await;
+    if args.registers.is_empty()
+        && args.register_patterns.is_empty()
+        && let Some(mistake) = find_register_name(&client, &args.terms).await
+    {
+        return Err(Failure::Refused(format!(
+            "{mistake}. To search all registers, add --register-pattern '*'"
+        )));
     }
     let request = args.to_request();
     let status = client.status().await?;
-    let mut doubts = list_doubts(&client, &status, &request).await;
+    let mut doubts = list_doubts(&client, &request, !args.allow_incomplete).await?;
 
     // On a terminal, the lines themselves show the progress.
     let meter = Meter::start(console.progress && console.out_width.is_none(), "transactions exported", None);

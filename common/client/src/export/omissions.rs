@@ -1,28 +1,52 @@
 //! Describes the transactions that an export lacks, or may lack, because its peer does not hold them.
 
+use std::time::Duration;
+
+use sorcha_cli::Failure;
 use sorcha_cli::text::count;
 use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, SubscribeOpen};
 use sorcha_registers::wildcard::matches_pattern;
+use tokio::time::{Instant, sleep};
 
 use crate::client::{Client, is_before_0_3_0};
-use crate::lag::find_lag;
+use crate::lag::{Lag, POLL_INTERVAL, find_lag};
 use crate::register_list::LIST_BYTES_MAX;
 
-/// Reasons to think that other peers hold more of the requested registers than this one.
-pub(super) async fn list_doubts(client: &Client, status: &Status, request: &SubscribeOpen) -> Vec<String> {
-    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
-    // Peers before 0.2.0 lack the method, and have no private registers.
-    let listed = client.answer(node.list_registers(ListRegistersRequest::default())).await;
-    describe_doubts(status, &listed.unwrap_or_default().registers, request)
+/// How long an export waits for a peer that is catching up. A peer that has just started, or joined a
+/// register, needs one round of reconciliation, which begins within 10 s.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Reasons to think that other peers hold more of the requested registers than this one. If `may_wait`, it
+/// first gives the peer time to catch up.
+pub(super) async fn list_doubts(
+    client: &Client,
+    request: &SubscribeOpen,
+    may_wait: bool,
+) -> Result<Vec<String>, Failure> {
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    loop {
+        let status = client.status().await?;
+        let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+        // Peers before 0.2.0 lack the method, and have no private registers.
+        let listed = client.answer(node.list_registers(ListRegistersRequest::default())).await;
+        let private = listed.unwrap_or_default().registers;
+        let lag = find_lag(&status, private.iter().filter(|register| is_requested(&register.name, request)));
+        let is_catching_up = matches!(lag, Some(Lag::OpenRegisters | Lag::PrivateRegister(_)));
+        if !may_wait || !is_catching_up || Instant::now() >= deadline {
+            return Ok(describe_doubts(&status, &private, request));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn is_requested(name: &String, request: &SubscribeOpen) -> bool {
+    request.registers.is_empty() && request.register_patterns.is_empty()
+        || request.registers.contains(name)
+        || request.register_patterns.iter().any(|pattern| matches_pattern(pattern, name))
 }
 
 fn describe_doubts(status: &Status, private: &[RegisterInfo], request: &SubscribeOpen) -> Vec<String> {
-    let is_requested = |name: &String| {
-        request.registers.is_empty() && request.register_patterns.is_empty()
-            || request.registers.contains(name)
-            || request.register_patterns.iter().any(|pattern| matches_pattern(pattern, name))
-    };
-    let mut requested = private.iter().filter(|register| is_requested(&register.name));
+    let mut requested = private.iter().filter(|register| is_requested(&register.name, request));
     let mut doubts = Vec::new();
     if let Some(lag) = find_lag(status, requested.clone()) {
         doubts.push(format!(

@@ -119,3 +119,28 @@ fn an_application_is_shown_no_count_of_what_it_may_not_read() -> anyhow::Result<
     }
     Ok(())
 }
+
+#[test]
+fn a_cursor_stops_before_a_body_that_the_file_would_get_in_part() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let long = "x".repeat(61);
+    submit(peer, "sales", b"tea")?;
+    submit(peer, "sales", long.as_bytes())?;
+    for format in ["table", "json"] {
+        let lines = format!("sorcha-peer tail --cursor report --no-follow -o {format} >> lines");
+        ensure_ends(peer, &lines, 4, "add --raw")?;
+    }
+    assert_eq!(run_script(peer, &format!("{TAIL} > sales && cat sales"))?.ok()?.text(), long);
+    Ok(())
+}
+
+#[test]
+fn an_export_refuses_the_name_of_a_register_as_a_text() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(peer, "sales", b"tea")?;
+    submit(peer, "notes", b"sales are up")?;
+    ensure_ends(peer, "sorcha-peer export sales", 4, "--register sales")?;
+    ensure_ends(peer, "sorcha-peer export sales --register-pattern '*'", 0, "exported 1 transaction")
+}
