@@ -16,6 +16,8 @@ use crate::model::verdict::Excuse;
 const LINKABLE_AHEAD_MS_MAX: u64 = 86_400_000;
 /// The problems that tell of a transaction with a date in the future (docs/runbooks.md).
 const FUTURE_DATE_PROBLEMS: [&str; 3] = ["ClockWrong", "TransactionsNotDelivered", "TransactionsQuarantined"];
+/// The problems by which a former writer tells that it cannot pass its transactions on.
+const STRANDED_PROBLEMS: [&str; 2] = ["PeerRemoved", "TransactionsNotDelivered"];
 
 /// Why the member may lack the order.
 pub(super) fn excuse_copy(case: &OrderCase, member: &PeerFacts) -> Option<Excuse> {
@@ -116,7 +118,7 @@ fn knew_the_time(case: &OrderCase, origin: &PeerFacts) -> bool {
 
 /// Why no member may have a copy left that it can pass on.
 fn excuse_loss(case: &OrderCase) -> Option<Excuse> {
-    let OrderCase { facts, order, .. } = *case;
+    let OrderCase { facts, order, life, .. } = *case;
     let is_witness = |peer| case.first_seen_ms(peer).is_some_and(|at_ms| !case.is_copy_gone(peer, at_ms));
     // The answer says how many peers held the order by then.
     let answered_ms = order.call.to_ms;
@@ -134,11 +136,17 @@ fn excuse_loss(case: &OrderCase) -> Option<Excuse> {
             Ack::OneOf(peers) => gone.iter().any(|peer| peers.contains(peer.name)),
             Ack::Local | Ack::Peers(_) => gone.len() > order.further_copies(),
         };
-    if facts.peers.values().any(is_witness) {
+    let gone_origins = || gone.iter().filter(|peer| order.submission.peers.contains(peer.name));
+    if facts.peers.values().any(is_witness) || !are_further_copies_gone || gone_origins().next().is_none() {
         None
-    } else if are_further_copies_gone && gone.iter().any(|peer| order.submission.peers.contains(peer.name)) {
-        let is_void = facts.peers.values().any(|peer| case.is_void_at(peer));
-        Some(if is_void { "void by force" } else { "lost with all its holders" })
+    } else if facts.peers.values().any(|peer| case.is_void_at(peer)) {
+        Some("void by force")
+    } else if gone_origins().any(|origin| origin.lost_write(answered_ms, life)) {
+        Some("lost with all its holders")
+    } else if !order.is_acknowledged()
+        || gone_origins().any(|origin| origin.reported(&STRANDED_PROBLEMS, life))
+    {
+        Some("stranded at a former writer, and reported")
     } else {
         None
     }

@@ -301,6 +301,13 @@ mod tests {
     }
 
     #[test]
+    fn a_former_writer_must_report_the_orders_that_it_cannot_pass_on() {
+        let stranded = || Script::new().submit(Ack::Local).impair("a", Impairment::Removed);
+        assert_eq!(stranded().show("a", "TransactionsNotDelivered").calm(&["a"]).broken(check), 0);
+        assert_eq!(stranded().calm(&["a"]).broken(check), 2);
+    }
+
+    #[test]
     fn a_backdated_removal_excuses_only_an_order_in_quarantine() {
         let removed = || {
             let script = Script::new().using(OPEN_REGISTER).submit(Ack::Local).wait(20);
