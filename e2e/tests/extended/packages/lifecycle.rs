@@ -23,7 +23,7 @@ chmod -R go+rX,go-w package
 dpkg-deb -Znone --build package released.deb"#;
 
 /// The package of a release, with the directory that holds it.
-fn released_package(programs: &Released) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
+pub(super) fn released_package(programs: &Released) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
     let sources = programs.release.sources(&["peer/packaging"])?;
     programs::run(
         Command::new("sh")
@@ -37,7 +37,8 @@ fn released_package(programs: &Released) -> anyhow::Result<(tempfile::TempDir, P
     Ok((sources, package))
 }
 
-fn find_programs(release: Release) -> Result<&'static Released, String> {
+/// The programs of a release, or why its package cannot be tested here.
+pub(super) fn find_programs(release: Release) -> Result<&'static Released, String> {
     lacks().map_or(Ok(()), Err)?;
     if !release.is_in_history() {
         return Err("this clone lacks the released commit".to_owned());
@@ -46,7 +47,7 @@ fn find_programs(release: Release) -> Result<&'static Released, String> {
 }
 
 /// Fails if dpkg or a script has complained.
-fn without_complaint(output: String) -> anyhow::Result<String> {
+pub(super) fn without_complaint(output: String) -> anyhow::Result<String> {
     let lower = output.to_lowercase();
     ensure!(!["warning", "error", "failed", "cannot"].iter().any(|word| lower.contains(word)), "{output}");
     Ok(output)

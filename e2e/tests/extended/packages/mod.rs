@@ -6,6 +6,7 @@ mod lifecycle;
 mod machine;
 mod sbom;
 mod service;
+mod upgrade;
 
 use std::process::Command;
 use std::time::Instant;
