@@ -47,20 +47,29 @@ pub struct TrafficReport {
 impl Traffic {
     /// Starts submitting at these peers and continues until stopped.
     pub fn start(network: &ClusterNetwork, pods: &[String]) -> anyhow::Result<Self> {
+        Self::start_in(network, pods, &[""])
+    }
+
+    /// As [`Self::start`], and each client submits to these registers in turn.
+    pub fn start_in(
+        network: &ClusterNetwork,
+        pods: &[String],
+        registers: &'static [&str],
+    ) -> anyhow::Result<Self> {
         let control = ClusterNetwork::start(network.cluster, &format!("{}-control", network.name), 1)?;
         let stop = Arc::new(AtomicBool::new(false));
         let kept = Kept::default();
         let kept_by_control = Kept::default();
-        let user = |network: &ClusterNetwork, pod: &String, kept: &Kept| {
+        let user = |network: &ClusterNetwork, pod: &String, registers: &'static [&str], kept: &Kept| {
             let stop = Arc::clone(&stop);
             let kept = Arc::clone(kept);
             let cluster = network.cluster;
             let namespace = network.namespace.clone();
             let pod = pod.clone();
-            std::thread::spawn(move || use_peer(cluster, &namespace, &pod, &stop, &kept))
+            std::thread::spawn(move || use_peer(cluster, &namespace, &pod, registers, &stop, &kept))
         };
-        let mut threads: Vec<_> = pods.iter().map(|pod| user(network, pod, &kept)).collect();
-        threads.extend(control.peers(1).iter().map(|pod| user(&control, pod, &kept_by_control)));
+        let mut threads: Vec<_> = pods.iter().map(|pod| user(network, pod, registers, &kept)).collect();
+        threads.extend(control.peers(1).iter().map(|pod| user(&control, pod, &[""], &kept_by_control)));
         Ok(Self { stop, kept, control, kept_by_control, threads, began: Instant::now() })
     }
 
@@ -128,14 +137,16 @@ fn use_peer(
     cluster: &Cluster,
     namespace: &str,
     pod: &str,
+    registers: &[&str],
     stop: &AtomicBool,
     kept: &Mutex<Vec<(Instant, String)>>,
 ) {
-    let mut number = 0_u64;
-    while !stop.load(Ordering::Relaxed) {
-        number += 1;
+    for (number, register) in registers.iter().cycle().enumerate() {
+        if stop.load(Ordering::Relaxed) {
+            break;
+        }
         let text = format!("{pod} {number}");
-        let args = ["submit", "--text", &text, "-o", "json", "--timeout", "2s"];
+        let args = ["submit", "--register", register, "--text", &text, "-o", "json", "--timeout", "2s"];
         let output = cluster.beside_peer(namespace, pod, &args).and_then(super::ProgramOutput::ok);
         let id = output
             .and_then(|output| output.json())

@@ -1,10 +1,12 @@
-//! An upgrade from the chart, the operator and the peers of the last release, under load.
+//! An upgrade from the chart, the operator and the peers of the last release, under load, as
+//! docs/operating/upgrade.md says.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use sorcha_e2e::cluster::{Cluster, ClusterNetwork, RELEASE, Traffic};
 use sorcha_e2e::programs::run;
@@ -14,9 +16,12 @@ use sorcha_e2e::{figure, skip};
 use crate::sidecar::template;
 use crate::{cluster_or_skip, node_or_skip};
 
+/// An open register and a private one.
+const REGISTERS: [&str; 2] = ["prices", "acme/orders"];
+
 #[test]
-fn an_upgrade_of_the_released_operator_loses_nothing_and_replaces_no_pod() -> anyhow::Result<()> {
-    let test = "an_upgrade_of_the_released_operator_loses_nothing_and_replaces_no_pod";
+fn a_network_of_the_latest_release_is_upgraded_under_load_and_loses_nothing() -> anyhow::Result<()> {
+    let test = "a_network_of_the_latest_release_is_upgraded_under_load_and_loses_nothing";
     let cluster = node_or_skip!(test);
     let [.., latest] = Release::ALL;
     let released = match latest.programs() {
@@ -43,24 +48,64 @@ fn upgrade(test: &str, cluster: &'static Cluster, released: &Released) -> anyhow
 
     let network = ClusterNetwork::new(cluster, "released")?;
     let shops = json!({"name": "shops", "replicas": 1, "podTemplate": template(&json!({}))});
-    network.apply(&json!({"replicas": 2, "pools": [shops]}))?;
+    let peers = ["released-peers-0", "released-peers-1", "released-shops-0"].map(str::to_owned);
+    let orders = json!({"name": "orders", "members": peers, "writers": peers});
+    network.apply(
+        &json!({"replicas": 2, "pools": [shops], "tls": {"trustDomain": "acme"}, "registers": [orders]}),
+    )?;
     network.await_ready()?;
     let before = network.pods()?;
     ensure!(before.iter().all(|pod| pod.images["peer"].ends_with(version)), "{before:?}");
-    let peers: Vec<String> = before.iter().map(|pod| pod.name.clone()).collect();
-    let traffic = Traffic::start(&network, &peers)?;
+    let traffic = Traffic::start_in(&network, &peers, &REGISTERS)?;
 
     cluster.upgrade_as_documented()?;
     // Only the new operator reports this, so it has reconciled the network then.
     network.change(&json!({"storage": {"size": "512Mi"}}))?;
     network.await_condition("Warnings", "VolumesDiffer")?;
     network.await_ready()?;
+    ensure!(network.pods()? == before, "the operator's upgrade has changed pods");
+    let mut submitted = submit_everywhere(&network, &peers)?;
+    let read_before = read_cursor(&network, &peers[0])?;
+
+    let image = concat!("sorcha-peer:", env!("CARGO_PKG_VERSION"));
+    network.change(&json!({"image": image}))?;
+    let after = network.await_pods(peers.len(), &before)?;
+    network.await_ready()?;
+    ensure!(after.iter().all(|pod| pod.images["peer"] == image), "{after:?}");
+    submitted.extend(submit_everywhere(&network, &peers)?);
 
     let report = traffic.stop();
-    ensure!(network.pods()? == before, "the upgrade has changed pods");
     ensure!(!report.ids.is_empty() && report.seconds_without == 0, "{report}");
-    network.await_held(&peers, &report.ids).with_context(|| network.story())?;
+    submitted.extend_from_slice(&report.ids);
+    network.await_held(&peers, &submitted).with_context(|| network.story())?;
+    let read_after = read_cursor(&network, &peers[0])?;
+    let skipped = submitted.iter().filter(|id| !read_before.contains(*id) && !read_after.contains(*id));
+    ensure!(skipped.count() == 0, "the cursor has skipped transactions");
+    ensure!(!read_before.is_empty() && read_before.is_disjoint(&read_after), "the cursor has started over");
     figure(test, &report.to_string())
+}
+
+/// Submits to both registers at each peer, because the load passes over refusals. Returns the ids.
+fn submit_everywhere(network: &ClusterNetwork, peers: &[String]) -> anyhow::Result<Vec<String>> {
+    let mut ids = Vec::new();
+    for peer in peers {
+        for register in REGISTERS {
+            let submit = ["submit", "--register", register, "--ack", "2", "--text", "sale"];
+            ids.push(network.cluster.exec(&network.namespace, peer, &submit)?.ok()?.text().trim().to_owned());
+        }
+    }
+    Ok(ids)
+}
+
+/// Acknowledges all that waits for a cursor, with the pod's own program. Returns the ids.
+fn read_cursor(network: &ClusterNetwork, peer: &str) -> anyhow::Result<BTreeSet<String>> {
+    let tail = ["tail", "--cursor", "billing", "--no-follow", "--yes", "-o", "json"];
+    let output = network.cluster.exec(&network.namespace, peer, &tail)?.ok()?.text();
+    let read_id = |line: &str| {
+        let transaction: Value = serde_json::from_str(line)?;
+        Ok(transaction["id"].as_str().context("tail prints ids")?.to_owned())
+    };
+    output.lines().map(read_id).collect()
 }
 
 /// Imports an image with a program of this machine, and the shared libraries that it needs.
@@ -70,14 +115,16 @@ fn import_program(cluster: &Cluster, name: &str, tag: &str, program: &Path) -> a
     let tar = |args: &[&str]| run(Command::new("tar").current_dir(folder.path()).args(args))?.ok();
     std::os::unix::fs::symlink(program, path(name))?;
     let libraries = run(Command::new("ldd").arg(program))?.text();
-    let mut args = vec!["--create", "--dereference", "--mode=755", "--file=layer.tar", name];
-    args.extend(libraries.split_whitespace().filter(|word| word.starts_with('/')));
-    tar(&args)?;
+    let libraries: Vec<&str> = libraries.split_whitespace().filter(|word| word.starts_with('/')).collect();
+    tar(&[&["--create", "--dereference", "--mode=755", "--file=layer.tar", name], &libraries[..]].concat())?;
+    // The image lacks this machine's list of library folders, /etc/ld.so.cache.
+    let folders: Vec<&str> = libraries.iter().filter_map(|file| Some(file.rsplit_once('/')?.0)).collect();
+    let variables = ["PATH=/".to_owned(), format!("LD_LIBRARY_PATH={}", folders.join(":"))];
     let digest = hex::encode(Sha256::digest(std::fs::read(path("layer.tar"))?));
     let config = json!({
         "architecture": "amd64",
         "os": "linux",
-        "config": {"Entrypoint": [format!("/{name}")], "Env": ["PATH=/"], "User": "65532:65532"},
+        "config": {"Entrypoint": [format!("/{name}")], "Env": variables, "User": "65532:65532"},
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{digest}")]},
     });
     let manifest =
