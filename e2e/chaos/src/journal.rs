@@ -91,8 +91,8 @@ pub(crate) enum Event {
     Slipped { peer: String, began_ms: u64, command: String, mistake: Mistake, answer: Answer },
     /// The administrator is about to submit an order for this private register under a wrong name.
     Misaddressed { order: u64, register: String },
-    /// Since `began_ms`, a peer's file `denied` has had a misspelt ban and a new one. `missing_bans` are those
-    /// of the two that the peer does not list.
+    /// Since `began_ms`, a peer's file `denied` has had a misspelt ban and a new one. `missing_bans` are
+    /// those of the two that the peer does not list.
     BanMisspelt { peer: String, began_ms: u64, missing_bans: BTreeSet<String>, is_reported: bool },
     /// The only two members of a register that was created at `began_ms` have run `register leave` at once.
     /// `copies` says for each whether it still serves the register's transaction.

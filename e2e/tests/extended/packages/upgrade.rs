@@ -1,4 +1,4 @@
-//! A network of the latest release is upgraded under load, as the changelog and docs/operating/upgrade.md say.
+//! A network of the latest release is upgraded under load, as docs/operating/upgrade.md says.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
