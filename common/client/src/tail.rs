@@ -346,7 +346,7 @@ async fn show_next(
 
 fn refuse_cut(cursor: &str) -> Failure {
     Failure::Refused(format!(
-        "cursor {} would acknowledge a body of which the file gets only {PREVIEW_CHARS} characters: add --raw, or --yes to accept that",
+        "cursor {} would acknowledge a body of which the file gets only {PREVIEW_CHARS} characters: add --raw for bodies alone, use `sorcha-peer consume --exec`, or add --yes to accept that",
         escape::text(cursor)
     ))
 }

@@ -26,6 +26,8 @@ pub(crate) struct RequestContext {
     pub(crate) cursors: Arc<CursorDriver>,
     /// The submissions that are not durable yet.
     pub(crate) submissions: Shares,
+    /// The peer has recovered its network, and the backup has not been restored yet.
+    pub(crate) is_unrestored: bool,
     pub(crate) metrics: Metrics,
     /// Cancelled when the peer stops, which ends all streams.
     pub(crate) shutdown: CancellationToken,

@@ -133,6 +133,8 @@ fn a_network_comes_back_from_the_backup_its_key_and_the_recovery_code() -> anyho
     recover(&["--yes", "--force", "--remove", "laptop"])?.ok()?;
 
     let running = office.start()?;
+    let early = office.cli(&["submit", "--register", "customers", "--text", "private"])?;
+    ensure!(early.code == Some(4) && early.err.contains("backup restore"), "{early:?}");
     // A partial restore must not make the removal final, which would void the laptop's private transaction.
     let partial =
         office.cli(&["backup", "restore", &backup, "--key-file", &key, "--until", "2020-01-01T00:00:00Z"])?;

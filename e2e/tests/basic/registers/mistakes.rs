@@ -106,7 +106,7 @@ fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
     let [owner, outsider] = &network(["owner", "outsider"])?;
     let [owner_runs, _outsider_runs] = start_linked([owner, outsider])?;
     create(owner, ORDERS, &[owner])?;
-    for label in ["news", "orders"] {
+    for label in ["news", "orders", ""] {
         submit(outsider, &format!("{label}&ack=1"), b"open")?;
     }
     for label in
@@ -126,7 +126,7 @@ fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
     submit(owner, ORDERS, b"secret")?;
     let export = owner.cli(&["export", "--register", ORDERS])?.ok()?.out;
     ensure_refused(&try_submit(owner, "news", &export)?, 409, "--import")?;
-    assert_eq!(get(owner, "/v1/status")?["transactions"], 3);
+    assert_eq!(get(owner, "/v1/status")?["transactions"], 4);
 
     for name in ["orders", "solo.test/news", "*"] {
         let refused = owner.cli(&["register", "create-open", name])?;

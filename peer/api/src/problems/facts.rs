@@ -109,6 +109,8 @@ pub(super) struct NetworkFacts {
     pub(super) intercepted_address: Option<String>,
     /// All links of this peer stay within its LAN, although it has no public address.
     pub(super) reaches_only_lan: bool,
+    /// Whether every linked peer lacks some or all of the open registers.
+    pub(super) reaches_only_partial_peers: bool,
     /// Groups of away peers that were last seen at one public IP address, from which no peer connects now.
     /// Each has at least two URIs.
     pub(super) silent_sites: Vec<Vec<String>>,

@@ -39,7 +39,8 @@ pub(super) async fn find_objection(
     if private_names.founded(label).is_some() {
         return Ok(Some(Objection::Unknown));
     }
-    let is_member = !private_names.is_empty();
+    // The backup may have private registers.
+    let is_member = !private_names.is_empty() || context.is_unrestored;
     if is_member && detect_export(body) == Some(ExportKind::Private) {
         return Ok(Some(Objection::PrivateExport));
     }
@@ -61,7 +62,10 @@ pub(super) async fn find_objection(
         return Ok(None);
     }
     let is_held = registers.is_partial() && settings.configured.hold.iter().any(|held| held == label);
-    let exists = is_held || settings.own_labels.matches(label) || find_in_store(context, label).await?;
+    // One caller anywhere that forgets the register must not make every later omission a publication.
+    let exists = is_held
+        || settings.own_labels.matches(label)
+        || !label.is_empty() && find_in_store(context, label).await?;
     Ok((!exists).then_some(Objection::Unknown))
 }
 
@@ -139,10 +143,11 @@ pub(super) fn word_refusal(context: &RequestContext, refused: SubmitRefused) -> 
 /// The core has checked the length and the characters of `label`.
 fn describe_unknown(context: &RequestContext, label: &str) -> String {
     if label.is_empty() {
-        return "this peer knows no register '': name a register in the submission".to_owned();
+        return "the register is missing: name a register in the submission".to_owned();
     }
     let advice = match suggest_private_name(context, label) {
         Some(name) => format!("did you mean {name}?"),
+        None if context.is_unrestored => "run `sorcha-peer backup restore` first.".to_owned(),
         None => "check the name.".to_owned(),
     };
     let quoted = label.replace('\'', r"'\''");

@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use sorcha_peer_identity::tls::TlsState;
@@ -11,7 +12,7 @@ use sorcha_pki::files::write;
 use sorcha_roster::Roster;
 use tokio::time::timeout;
 
-use super::files::MembersError;
+use super::files::{MembersError, UNRESTORED_FILE};
 use super::shared_roster::SharedRoster;
 use crate::handle::RESTORE_TIME_MAX;
 
@@ -36,11 +37,23 @@ pub enum RosterRestoreError {
 /// Backs up and restores the roster of this peer.
 #[derive(Debug, Clone)]
 pub struct RosterBackup {
-    pub(super) roster: SharedRoster,
-    pub(super) tls: Arc<TlsState>,
+    roster: SharedRoster,
+    tls: Arc<TlsState>,
+    /// Whether the [`UNRESTORED_FILE`] exists, which each submission asks.
+    is_unrestored: Arc<AtomicBool>,
 }
 
 impl RosterBackup {
+    pub(super) fn new(roster: SharedRoster, tls: Arc<TlsState>) -> Self {
+        let is_unrestored = roster.files().directory.join(UNRESTORED_FILE).exists();
+        Self { roster, tls, is_unrestored: Arc::new(is_unrestored.into()) }
+    }
+
+    /// Whether this peer has recovered the network, and may not know its private registers yet.
+    pub fn is_unrestored(&self) -> bool {
+        self.is_unrestored.load(Ordering::Relaxed)
+    }
+
     /// The encoded roster with its history.
     pub async fn export(&self) -> Vec<u8> {
         // A command such as `remove` may have changed the file a moment ago. The task that watches the file
@@ -88,6 +101,8 @@ impl RosterBackup {
         } else {
             let _ = fs::remove_file(partial);
             let _ = fs::remove_file(restoring);
+            let _ = fs::remove_file(self.marker_path(UNRESTORED_FILE));
+            self.is_unrestored.store(false, Ordering::Relaxed);
         }
     }
 

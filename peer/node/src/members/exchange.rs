@@ -86,7 +86,7 @@ impl RosterExchange {
 
     /// Gives backups and restores access to the roster.
     pub fn backup(&self) -> RosterBackup {
-        RosterBackup { roster: self.roster.clone(), tls: Arc::clone(&self.tls) }
+        RosterBackup::new(self.roster.clone(), Arc::clone(&self.tls))
     }
 
     /// The service for the peer port.

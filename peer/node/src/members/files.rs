@@ -27,6 +27,8 @@ use sorcha_roster::{
 use super::roster_changes::describe_changes;
 use crate::admin_log::AdminLog;
 
+/// Exists from the recovery of a network until its backup has been restored completely.
+pub(super) const UNRESTORED_FILE: &str = "unrestored";
 /// In the state directory.
 pub(crate) const MEMBERS_DIRECTORY: &str = "members";
 /// The member's key, which stays the same when its certificate is renewed.
@@ -153,6 +155,11 @@ impl MemberFiles {
     /// The roster.
     pub fn roster(&self) -> Result<Roster, MembersError> {
         Ok(Roster::from_bytes(&read(&self.directory.join(ROSTER_FILE))?)?)
+    }
+
+    /// Notes that the store is to be restored from a backup.
+    pub fn expect_restore(&self) -> Result<(), MembersError> {
+        Ok(write(&self.directory.join(UNRESTORED_FILE), &[], 0o600)?)
     }
 
     /// Writes the first roster of this member.

@@ -324,6 +324,7 @@ impl RecoveryPlan<'_> {
         for name in &self.removed {
             issuer.remove(&mut roster, name, now)?;
         }
+        files.expect_restore()?;
         files.create_roster(&roster)?;
         files.write_tls(&roster, now)
     }

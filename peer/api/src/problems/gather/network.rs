@@ -209,6 +209,7 @@ impl<'a> Survey<'a> {
             unlinked_partners: self.list_unlinked_partners(),
             banned_by: self.list_banning_peers(),
             automatic_bans: self.bans.iter().filter(|ban| ban.by == BannedBy::Evidence).cloned().collect(),
+            reaches_only_partial_peers: self.peers.iter().all(|peer| peer.link.is_none() || peer.is_partial),
             differing_clocks: self.peers.iter().filter(has_other_time).map(|peer| peer.uri.clone()).collect(),
             dialable: dialable
                 .filter(|peer| self.rules.may_reveal_link(peer))

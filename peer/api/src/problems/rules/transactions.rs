@@ -74,6 +74,8 @@ fn not_delivered(facts: &Facts, oldest: &OutboxView) -> Problem {
             "The line works, but the linked peers do not store them. Look in `sorcha-peer status --all` for a full disk, a quarantine or a wrong clock"
         } else if oldest.route == OutboxRoute::Unlinked {
             "Check that the peers that should store them are running"
+        } else if oldest.private.is_none() && facts.network.reaches_only_partial_peers {
+            "No linked peer stores all open registers. Add or start one, because a partner that shares only private registers keeps no copy"
         } else {
             "A linked peer should store them, and confirms none. Look in `sorcha-peer status --all` for a full disk. If there is none, the \
              line may drop large packets: lower the MTU of this machine"
