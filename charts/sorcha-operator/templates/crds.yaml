@@ -911,7 +911,8 @@ spec:
                       maxItems: 4
                       type: array
                     shareOpenRegisters:
-                      description: "Confirms that the partner's peers may read and write all open registers, including their history. Peers cannot keep an open register from a partner, so an entry with `roots` needs `true`. Default: false."
+                      description: "Whether the partner's peers may read and write all open registers, including their history. With `false`, they get only the private registers of which they are members, and your peers must be 0.5.0 or later. An entry with `roots` needs this field. Default: none."
+                      nullable: true
                       type: boolean
                     trustDomain:
                       description: "The trust domain of the partner, which is `spec.tls.trustDomain` in the partner's manifest. Limits: a DNS name of 1 to 253 characters."
@@ -1732,7 +1733,7 @@ spec:
                     nullable: true
                     type: string
                   federated:
-                    description: "The root certificates of other organisations, in PEM format. Their peers can join this network if they use the same `networkId`. Each root certificate is trusted only for its own trust domain. To also give an organisation's addresses and see its status, use `spec.partners` instead. Limits: at most 16 entries. Default: none."
+                    description: "The root certificates of other organisations, in PEM format. Their peers can join this network if they use the same `networkId`. Each root certificate is trusted only for its own trust domain. To also give an organisation's addresses and see its status, use `spec.partners` instead. Peers share all open registers with every root in this list. Limits: at most 16 entries. Default: none."
                     items:
                       maxLength: 4096
                       minLength: 64
@@ -1941,6 +1942,9 @@ spec:
                     linked:
                       default: false
                       description: True if transactions can pass between the partner's peers and yours.
+                      type: boolean
+                    privateOnly:
+                      description: "True if the partner's entry has `shareOpenRegisters: false`."
                       type: boolean
                     state:
                       default: ""
