@@ -369,8 +369,7 @@ fn root_params(
 
 /// One certificate as PEM (RFC 7468 § 5).
 pub fn certificate_to_pem(certificate: &[u8]) -> String {
-    let lines = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
-    pem::encode_config(&pem::Pem::new("CERTIFICATE", certificate), lines)
+    crate::pem::encode_section("CERTIFICATE", certificate)
 }
 
 pub(crate) fn name(common: &str) -> DistinguishedName {

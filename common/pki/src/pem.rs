@@ -94,6 +94,12 @@ fn read_labelled(pem: &[u8], labels: &[&str]) -> Result<Vec<Vec<u8>>, PemError> 
     if found.is_empty() { Err(PemError::None) } else { Ok(found) }
 }
 
+/// Writes one section of a PEM text.
+pub(crate) fn encode_section(label: &str, content: &[u8]) -> String {
+    let lines = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+    pem::encode_config(&pem::Pem::new(label, content), lines)
+}
+
 /// Describes the error in plain words, because the library's messages show bytes as numbers.
 fn explain(error: &rustls_pki_types::pem::Error) -> String {
     use rustls_pki_types::pem::Error;

@@ -11,14 +11,13 @@ use sha2::{Digest, Sha256};
 use sorcha_text::RESTRICTED_ROOT_LABEL;
 use x509_parser::certificate::X509Certificate;
 
-use crate::authority::certificate_to_pem;
 pub use crate::certificate::{CheckError, is_outside_validity, leaf_identity_of};
 use crate::certificate::{
     Validity, check_extensions, check_form, check_leaf_form, check_may_sign, check_path_length, check_time,
     leaf_identity, parse, public_key, signs, uris,
 };
 use crate::denied::Revoked;
-use crate::pem::restricted_roots_from_pem;
+use crate::pem::{encode_section, restricted_roots_from_pem};
 use crate::sign::PublicKey;
 use crate::spiffe::{SpiffeId, trust_domain_of_root};
 use crate::{PemError, certificates_from_pem};
@@ -54,12 +53,7 @@ impl Root {
 
     /// As a section of `ca.crt`, with its restriction.
     pub fn to_pem(&self) -> String {
-        let pem = certificate_to_pem(&self.der);
-        if self.is_restricted {
-            pem.replace("CERTIFICATE-", &format!("{RESTRICTED_ROOT_LABEL}-"))
-        } else {
-            pem
-        }
+        encode_section(if self.is_restricted { RESTRICTED_ROOT_LABEL } else { "CERTIFICATE" }, &self.der)
     }
 
     /// The trust domain that it is trusted for.
