@@ -18,6 +18,10 @@ pub(super) fn create_body() -> (u64, String) {
 
 /// Submits private bodies with a register name that is short, mistyped, empty or missing.
 pub(super) fn misname_register(seat: Seat<'_>, register: Register) -> Result<()> {
+    // A peer with a new disk cannot know that it is a member until it meets another one.
+    if seat.terminal.get(seat.at, &format!("/v1/registers/{}", register.full_name()))["name"].is_null() {
+        return Ok(());
+    }
     let short = register.name();
     for option in [
         format!("--register {short}"),
