@@ -56,7 +56,8 @@ fn describe_sync(status: &Status, registers: &[RegisterInfo]) -> String {
     format!("{sentence}, but has no link to another member of {}", join_names(&unlinked))
 }
 
-/// Returns the first status that is in sync, with the private registers. Until then, `obstacle` says why the last one was not.
+/// Returns the first status that is in sync, with the private registers. Until then, `obstacle` says why the
+/// last one was not.
 async fn poll_until_synced(
     connector: &impl PeerConnector,
     obstacle: &mut String,

@@ -3,8 +3,8 @@
 //! Nothing is submitted unless every line is good. The idempotency keys depend on the whole file, so a file
 //! that was corrected after half of it was submitted would be submitted from its beginning again.
 //!
-//! With `--idempotency-key`, the keys depend on that key instead. Equal input from a pipe is usually new data,
-//! such as another hour with the same sales, so it gets a random key.
+//! With `--idempotency-key`, the keys depend on that key instead. Equal input from a pipe is usually new
+//! data, such as another hour with the same sales, so it gets a random key.
 
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher as _, RandomState};

@@ -249,8 +249,8 @@ impl<'a> Upload<'a> {
         Ok(false)
     }
 
-    /// Takes the refusal of the oldest unanswered record's key. A key that comes from the file's digest proves
-    /// that the content is the same, so the peer has only deleted the transaction since.
+    /// Takes the refusal of the oldest unanswered record's key. A key that comes from the file's digest
+    /// proves that the content is the same, so the peer has only deleted the transaction since.
     fn accept_known_key(&mut self) -> Result<StreamEnd, Failure> {
         let record = self.unanswered.pop_front().expect("a record is unanswered");
         if self.plan.args.idempotency_key.is_some() {

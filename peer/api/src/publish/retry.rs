@@ -2,8 +2,8 @@
 //!
 //! A retry has the register and the body of the key's first transaction. Its headers may differ, because a
 //! trace context changes with each attempt. Any other submission is refused, as in the IETF draft of the
-//! header `Idempotency-Key`. So is one whose first transaction is deleted: the store then has only the key, and
-//! a success could hide that new content was dropped.
+//! header `Idempotency-Key`. So is one whose first transaction is deleted: the store then has only the key,
+//! and a success could hide that new content was dropped.
 
 use bytes::Bytes;
 use sorcha_peer_core::envelope::Header;

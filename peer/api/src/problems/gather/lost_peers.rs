@@ -1,6 +1,6 @@
-//! Remembers, across restarts, the peers that have fallen silent. The core forgets such a peer after a minute,
-//! and a network without a roster has no other list of its peers. A peer that restarts during a partition
-//! would take its side for the whole network, and its backup for current.
+//! Remembers, across restarts, the peers that have fallen silent. The core forgets such a peer after a
+//! minute, and a network without a roster has no other list of its peers. A peer that restarts during a
+//! partition would take its side for the whole network, and its backup for current.
 
 use std::collections::BTreeMap;
 

@@ -125,7 +125,8 @@ impl Account {
         let rivals = || {
             self.identities.iter().filter(|(other, _)| other.life == identity.life).map(|(_, rival)| rival)
         };
-        // A start may be lost to that of a keeper whose clock is over five minutes behind, but not in silence.
+        // A start may be lost to that of a keeper whose clock is over five minutes behind, but not in
+        // silence.
         let slowest_clock_ms = rivals().filter_map(|rival| rival.creator_ahead_ms).min().unwrap_or(0);
         let is_comparable = |rival: &&IdentityRecord| {
             !self.is_start_reported
