@@ -111,7 +111,7 @@ fn a_pattern_without_quotes_or_in_the_place_of_a_name_gets_a_hint() -> anyhow::R
         ensure!(literal.text().lines().count() == 2 && !literal.err.contains("warning"), "{}", literal.err);
     }
     ensure_ends(peer, "sorcha-peer tail --no-follow news.today", 2, "name each register with --register")?;
-    ensure_ends(peer, "sorcha-peer export news", 0, "write --register news")?;
+    ensure_ends(peer, "sorcha-peer export news", 4, "write --register news")?;
     ensure_ends(peer, "sorcha-peer search --register-pattern n*", 2, "in quotes, as in --register-pattern")
 }
 

@@ -17,8 +17,8 @@ fn start(site: &str) -> anyhow::Result<Network> {
 fn add_partner(network: &Network, partner: &Network) -> anyhow::Result<()> {
     let entry = std::fs::read_to_string(partner.path().join("state/ledger/partner.yaml"))?;
     let mut text = std::fs::read_to_string(network.manifest_file())?;
+    let entry = entry.replace("shareOpenRegisters: false", "shareOpenRegisters: true");
     text.extend(entry.lines().flat_map(|line| ["  ", line, "\n"]));
-    text.push_str("    shareOpenRegisters: true\n");
     Ok(std::fs::write(network.manifest_file(), text)?)
 }
 
