@@ -319,7 +319,7 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
         }
         offices[1].manage(&["promote", "--code-file", &offices[0].recovery_code()?])?.ok()?;
         await_mesh(&offices.iter().collect::<Vec<_>>())?;
-        offices[0].submit(&["--ack", "2", "--wait", "100s"])?;
+        offices[0].submit(&["--register", "news", "--ack", "2", "--wait", "100s"])?;
         offices[0].cli(&["register", "create", "wages", "--members", "paris,shop"])?.ok()?;
         let unused = offices[0].invite("oslo")?;
         for (step, upgraded) in order.into_iter().enumerate() {
@@ -342,10 +342,10 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
             offices.iter().try_for_each(|office| office.await_state(&name, "connected"))?;
             let private = offices[upgraded].submit(&["--register", "acme/wages"])?;
             offices.iter().try_for_each(|office| office.await_held(&private))?;
-            laptop.await_held(&offices[upgraded].submit(&[])?)?;
+            laptop.await_held(&offices[upgraded].submit(&["--register", "news"])?)?;
         }
         let oslo = Office::start("oslo", lab.public.host()?, &["join", &unused])?;
-        oslo.await_held(&offices[2].submit(&[])?)?;
+        oslo.await_held(&offices[2].submit(&["--register", "news"])?)?;
         for issuer in ["office", "paris"] {
             ensure!(oslo.member(issuer).is_some_and(|it| it["issuer"] == true), "{:?}", oslo.json("members"));
         }
