@@ -74,7 +74,9 @@ fn a_search_and_an_export_that_find_nothing_say_how_to_find_an_id_or_a_header() 
     ];
     for command in ["search", "export"] {
         for (terms, hint) in mistakes {
-            let output = peer.cli(&[&[command][..], terms].concat())?.ok()?;
+            let output = peer.cli(&[&[command][..], terms].concat())?;
+            let code = if command == "export" && terms == ["orders"] { 4 } else { 0 };
+            ensure!(output.code == Some(code), "{command} {terms:?}: {output:?}");
             ensure!(output.out.is_empty() && output.err.contains(hint), "{command} {terms:?}: {output:?}");
         }
         let output = peer.cli(&[command, "20270104"])?.ok()?;
