@@ -171,11 +171,15 @@ impl Transition {
                 }
             }
             Goal::Move(start) => self.plan_move(cx, keeper, *start, position.unwrap_or(0)),
-            Goal::Delete if fails_over(&self.name) => {
+            Goal::Delete => {
+                // The store replaces only a cursor that has a replica.
+                if known.is_none() {
+                    self.writes.push_back(CursorWrite::Delete);
+                }
+                // The deletion is stored, so that neither another keeper nor a backup revives the cursor.
                 self.writes
                     .push_back(CursorReplica::empty(known.unwrap_or_default().identity.deleted()).into());
             }
-            Goal::Delete => self.writes.push_back(CursorWrite::Delete),
         }
         self.write_next(cx);
         Ok(())
@@ -238,7 +242,10 @@ impl Transition {
     /// Plans the writes that open a cursor which only this peer stores. `position` applies only if the cursor
     /// is new.
     fn plan_local_open(&mut self, cx: &Context<'_>, keeper: &Keeper, filter: &Filter, position: u64) {
-        let replica = cx.store.replica(&self.name).unwrap_or_default();
+        let mut replica = cx.store.replica(&self.name).unwrap_or_default();
+        if replica.identity.is_deleted() {
+            replica = Arc::new(CursorReplica::empty(CursorIdentity::created(Some(replica.identity), 0)));
+        }
         self.result = CursorReplica::empty(replica.identity);
         let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);
         if history != replica.history {

@@ -76,6 +76,31 @@ fn after_the_loss_of_all_disks_interrupted_and_repeated_restores_bring_back_ever
 }
 
 #[test]
+fn a_restore_neither_revives_a_deleted_cursor_nor_advances_its_successor() -> anyhow::Result<()> {
+    let location = Location::directory()?;
+    let peer = &Solo::prepare("office")?;
+    let running = peer.start()?;
+    load::submit_many(&peer.api(), "news", 5, 200)?;
+    let read = |cursor: &str, count: &str| tail(peer, &["--cursor", cursor, "--yes", "--count", count]);
+    for cursor in ["deleted", "recreated"] {
+        read(cursor, "5")?;
+    }
+    location.back_up(peer, &[])?;
+    for cursor in ["deleted", "recreated"] {
+        peer.cli(&["cursors", "delete", cursor, "--yes"])?.ok()?;
+    }
+    read("recreated", "1")?;
+    drop(running);
+    let _running = peer.start()?;
+
+    location.restore(peer, &[])?;
+    assert_eq!(get(peer, "/v1/cursors/recreated")?["behind"], 4);
+    assert_eq!(items(&get(peer, "/v1/cursors")?["cursors"]).len(), 1);
+    assert_eq!(read("deleted", "5")?.len(), 5);
+    Ok(())
+}
+
+#[test]
 fn an_older_backup_undoes_no_removal_in_a_running_network() -> anyhow::Result<()> {
     let location = Location::directory()?;
     let [owner, removed] = &network(["owner", "removed"])?;

@@ -17,8 +17,8 @@ pub struct Tenure {
 }
 
 impl Tenure {
-    /// The tenure that a store has recorded; `None` if the cursor does not exist there. A local cursor does
-    /// not count its deletions, so its time of creation stands for its life.
+    /// The tenure that a store has recorded; `None` if the cursor does not exist there. The time at which a
+    /// local cursor was created stands for its life, which a new disk begins again.
     pub fn in_store(store: &Store, name: &str) -> Option<Self> {
         let created_at = store.cursors.get(name)?.created_at;
         Some(match store.cursors.replicas().get(name).filter(|_| fails_over(name)) {
