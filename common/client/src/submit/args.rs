@@ -95,7 +95,9 @@ pub struct AckLevel {
 }
 
 /// An empty key, as from an unset variable, would let a retry store the transaction twice.
+/// Trims the key as HTTP trims a header, so that a key from a file with Windows line ends is the same key.
 fn parse_key(text: &str) -> Result<String, &'static str> {
+    let text = text.trim_ascii();
     if text.is_empty() {
         Err("the key is empty: give one, or leave the option out")
     } else {

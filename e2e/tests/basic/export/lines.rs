@@ -181,6 +181,27 @@ fn a_failed_writer_or_an_unset_variable_submits_nothing() -> anyhow::Result<()> 
 }
 
 #[test]
+fn a_key_from_a_file_with_windows_line_ends_is_the_same_key() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    for key in ["sale-1", "sale-1\r", " sale-1 "] {
+        peer.cli(&["submit", "--text", "tea", "--register", "prices", "--idempotency-key", key])?.ok()?;
+    }
+    ensure!(export_texts(peer, "")? == ["tea"]);
+    Ok(())
+}
+
+#[test]
+fn a_file_that_grows_is_continued_under_its_key() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    let submit = "sorcha-peer submit --register prices --each-line day.txt --idempotency-key monday";
+    run_script(peer, &format!("echo tea > day.txt && {submit} && echo milk >> day.txt && {submit}"))?.ok()?;
+    ensure!(export_texts(peer, "")? == ["tea", "milk"]);
+    Ok(())
+}
+
+#[test]
 fn a_key_with_other_lines_is_refused_and_nothing_is_stored_twice() -> anyhow::Result<()> {
     let peer = &Solo::prepare("office")?;
     let _running = peer.start()?;

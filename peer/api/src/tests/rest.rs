@@ -55,6 +55,16 @@ async fn a_retry_with_the_same_key_answers_with_the_first_id() {
 }
 
 #[tokio::test]
+async fn other_spellings_of_the_header_give_the_same_key() {
+    let peer = TestPeer::start().await;
+    let first = http(Method::POST, &peer.api, "/v1/transactions", &[("Idempotency-Key", "7")], "a").await;
+    for name in ["X-Idempotency-Key", "Idempotency_Key", "IdempotencyKey"] {
+        let again = http(Method::POST, &peer.api, "/v1/transactions", &[(name, "7")], "a").await;
+        assert_eq!(again.json()["id"], first.json()["id"], "{name}");
+    }
+}
+
+#[tokio::test]
 async fn a_key_with_another_body_or_register_is_refused_with_the_first_id() {
     let peer = TestPeer::start().await;
     let headers = [("Idempotency-Key", "4711")];

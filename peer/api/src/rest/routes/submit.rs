@@ -130,9 +130,12 @@ async fn read_and_submit(
     Ok((status_of(&response), [(header::LOCATION, location)], failover, Json(response)).into_response())
 }
 
-/// The header `Idempotency-Key`; empty if the request has none.
+/// The header `Idempotency-Key`; empty if the request has none. Its other common spellings count too, because
+/// a key that is ignored makes each retry a second transaction.
 pub(super) fn read_key(headers: &HeaderMap) -> Result<&str, ApiError> {
-    headers.get("idempotency-key").map_or(Ok(""), HeaderValue::to_str).map_err(|_| {
+    let spellings = ["idempotency-key", "x-idempotency-key", "idempotency_key", "idempotencykey"];
+    let key = spellings.into_iter().find_map(|name| headers.get(name));
+    key.map_or(Ok(""), HeaderValue::to_str).map_err(|_| {
         let message = "the idempotency key has characters other than visible ASCII";
         ApiError::invalid(IDEMPOTENCY_KEY.name, message)
     })
