@@ -131,7 +131,7 @@ fn removing_the_office_from_the_network_ends_the_wait() -> anyhow::Result<()> {
     let _issuer_runs = start_till(issuer)?;
     let join = |name: &str| {
         let machine = prepare_machine(name)?;
-        let invitation = manage(issuer, &["invite", name])?.ok()?.text();
+        let invitation = manage(issuer, &["invite", name, "--yes"])?.ok()?.text();
         set_up(&machine, &["join", invitation.trim()])?.ok()?;
         anyhow::Ok(machine)
     };

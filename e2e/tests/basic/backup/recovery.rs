@@ -35,7 +35,7 @@ fn init_office() -> anyhow::Result<(Solo, String)> {
 
 fn join(issuer: &Solo, name: &str) -> anyhow::Result<(Solo, Process)> {
     let machine = prepare_machine(name)?;
-    let invitation = manage(issuer, &["invite", name])?.ok()?.text();
+    let invitation = manage(issuer, &["invite", name, "--yes"])?.ok()?.text();
     set_up(&machine, &["join", invitation.trim()])?.ok()?;
     let running = machine.start()?;
     Ok((machine, running))

@@ -167,7 +167,7 @@ fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()
     let office = Member::start(&office_host, &["init", "acme", "--name", "office", "--advertise", &public])?;
     let office_config = office.directory.path().join("peer.yaml");
     let invite = |arguments: &[&str]| -> anyhow::Result<String> {
-        let mut command = peer_on(&office_host, &["invite", "--config"]);
+        let mut command = peer_on(&office_host, &["invite", "--yes", "--config"]);
         Ok(programs::run(command.arg(&office_config).args(arguments))?.ok()?.text().trim().to_owned())
     };
     let shop = tempfile::tempdir()?;
@@ -206,7 +206,8 @@ fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()
     at_shop(&["join", &invite(&["shop"])?, "--replace"])?.ok()?;
     ensure!(read_files()[..2] == before[..2], "the same peer keeps its settings and data");
 
-    let invited = programs::run(peer_on(&office_host, &["invite", "shop", "--config"]).arg(&office_config))?;
+    let mut again = peer_on(&office_host, &["invite", "shop", "--yes", "--config"]);
+    let invited = programs::run(again.arg(&office_config))?;
     ensure!(invited.err.contains("was stolen, run `sorcha-peer remove shop` first"), "{invited:?}");
     Ok(())
 }

@@ -507,7 +507,7 @@ fn two_issuers(lab: &Lab) -> anyhow::Result<([Office; 3], String)> {
 }
 
 #[test]
-fn inviting_a_connected_name_is_refused_and_what_the_false_machine_signed_is_listed() -> anyhow::Result<()> {
+fn inviting_a_members_name_is_refused_and_what_the_false_machine_signed_is_listed() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::false_machine");
     let ([office, paris, mut shop], code) = two_issuers(&lab)?;
     office.await_held(&paris.submit(&[])?)?;
@@ -520,7 +520,9 @@ fn inviting_a_connected_name_is_refused_and_what_the_false_machine_signed_is_lis
     ensure!(invited.err.contains("warning: shop is connected now"), "{invited:?}");
     shop.stop()?;
     paris.await_state("shop", "away")?;
-    ensure!(!paris.manage(&["invite", "shop"])?.ok()?.err.to_lowercase().contains("warning"));
+    let invited = paris.manage(&["invite", "shop"])?;
+    ensure!(invited.code == Some(4) && invited.out.is_empty(), "{invited:?}");
+    ensure!(invited.err.contains("warning: shop is a member that is away"), "{invited:?}");
 
     let false_shop = paris.admit("shop", lab.public.host()?)?;
     let forged = false_shop.submit(&[])?;

@@ -151,7 +151,7 @@ async fn create(
     let action = format!("let one machine join as {name} until {expires:.0}, and read all open registers");
     let effect = if roster.key_of(name).is_some() {
         Effect::new(format!("{action}, in place of the present {name} and with its private registers"))
-            .with_doubts(warn_of_displacement(membership, name).await)
+            .with_doubts([warn_of_displacement(membership, name).await])
     } else {
         Effect::new(action)
     };
@@ -181,18 +181,18 @@ async fn create(
     Ok(())
 }
 
-/// A warning, unless the member that an invitation replaces is away, as a lost machine is.
-async fn warn_of_displacement(membership: &Membership, name: &str) -> Option<String> {
+/// The warning about the member that an invitation replaces. A member that is away may be merely offline.
+async fn warn_of_displacement(membership: &Membership, name: &str) -> String {
     let asked = running_peer::ask_within(&membership.config, ASK_TIMEOUT, async |client| {
         running_peer::is_connected(client, name).await
     });
     let state = match asked.await {
-        Ok(false) => return None,
+        Ok(false) => "is a member that is away, and may hold transactions that it has not sent",
         Ok(true) => "is connected now",
         Err(_) => "may still be running",
     };
-    Some(format!(
+    format!(
         "{name} {state}. The new machine shuts it out, signs under its name, and gets its private registers with all its roles. \
          To take an invitation back: sorcha-peer invite --cancel {name}"
-    ))
+    )
 }
