@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::directory::{APPLICATIONS_FILE, CertificateFiles, PortCertificate, serving_peers};
 use crate::auth::application_table::ApplicationTable;
-use crate::auth::applications::ApplicationList;
+use crate::auth::applications::{ApplicationList, ParsedFile};
 use crate::auth::quota::ResourcePool;
 use crate::auth::rights_log::RightsLog;
 
@@ -52,9 +52,10 @@ impl Reloader {
         let tables = watch::Sender::new(Arc::default());
         let rights_log = RightsLog::open(node.admin_log(), APPLICATIONS_FILE);
         let watched = directory.clone();
+        let parsed = parking_lot::Mutex::new(ParsedFile::default());
         let watcher = FileWatcher::new(POLL_INTERVAL, move || DirectoryContent {
             certificate: CertificateFiles::read(&watched),
-            applications: ApplicationList::read(&watched.join(APPLICATIONS_FILE)),
+            applications: ApplicationList::read_again(&watched.join(APPLICATIONS_FILE), &mut parsed.lock()),
         });
         Self {
             directory,

@@ -36,11 +36,27 @@ pub(crate) struct ApplicationList {
     has_list: bool,
 }
 
+/// The text of a file of applications with its YAML. A list of hundreds is too long to parse at every poll.
+#[derive(Debug, Default)]
+pub(crate) struct ParsedFile {
+    text: String,
+    documents: Vec<YamlNode>,
+}
+
 impl ApplicationList {
     /// The error never shows a token. Blocks the thread.
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let text = read_text_file(path).map_err(|error| error.to_string())?;
         Self::parse(&text, path.parent().unwrap_or(Path::new("")))
+    }
+
+    /// As [`Self::read`], but parses the file's YAML only if it differs from the last call's.
+    pub(crate) fn read_again(path: &Path, last: &mut ParsedFile) -> Result<Self, String> {
+        let text = read_text_file(path).map_err(|error| error.to_string())?;
+        if text != last.text {
+            *last = ParsedFile { documents: parse_yaml(&text)?, text };
+        }
+        Self::from_documents(&last.documents, path.parent().unwrap_or(Path::new("")))
     }
 
     /// Why service accounts are refused although the rest of the file counts.
@@ -55,10 +71,13 @@ impl ApplicationList {
 
     /// Relative paths begin at `directory`. A file with comments alone lists nothing.
     fn parse(text: &str, directory: &Path) -> Result<Self, String> {
-        let documents = parse_yaml(text)?;
+        Self::from_documents(&parse_yaml(text)?, directory)
+    }
+
+    fn from_documents(documents: &[YamlNode], directory: &Path) -> Result<Self, String> {
         let no_list =
             |line: u64| format!("line {line}: the file must have the key 'applications', with a list");
-        let fields = match documents.as_slice() {
+        let fields = match documents {
             [] => return Ok(Self::default()),
             [file @ YamlNode { value: YamlValue::Map(_), .. }] => Fields::of(file, "the file", &SECTIONS)?,
             [other] | [_, other, ..] => return Err(no_list(other.line)),
