@@ -41,17 +41,17 @@ commonLabels: {}
 # Additional annotations for every object that the chart creates. Default: none.
 commonAnnotations: {}
 
-# Settings for the SorchaPeerNetwork CustomResourceDefinition (CRD).
+# Settings for the CustomResourceDefinitions (CRDs) of SorchaPeerNetwork and SorchaApplication.
 crds:
-  # Whether the chart installs and upgrades the CRD. `helm uninstall` leaves the CRD and all networks in place. Default:
-  # `true`.
+  # Whether the chart installs and upgrades the CRDs. `helm uninstall` leaves the CRDs and all their objects in place.
+  # Default: `true`.
   install: true
   # Whether the chart adds admission policies that keep a rollback from replacing the CRD with an older one, which would
   # delete fields from your networks. Requires `crds.install`. Default: `true`.
   protect: true
 
-# The namespaces in which the operator manages networks. If you list namespaces, the chart grants the operator access to
-# those only. You can list up to 64, and they must already exist. Default: all namespaces.
+# The namespaces in which the operator manages networks and SorchaApplication objects. If you list namespaces, the chart
+# grants the operator access to those only. You can list up to 64, and they must already exist. Default: all namespaces.
 watchNamespaces: []
 
 # The number of operator replicas, from 1 to 5. One replica is the leader, and the others take over if it or its node
@@ -170,7 +170,8 @@ rbac:
   # PersistentVolumes. Without it, the operator attempts each volume expansion unchecked. With `watchNamespaces`, it
   # then also says less about nodes, and moves no peers. Default: `true`.
   storageClasses: true
-  # Whether the built-in roles `admin`, `edit` and `view` grant access to SorchaPeerNetwork objects. Default: `true`.
+  # Whether the built-in roles `admin`, `edit` and `view` grant access to SorchaPeerNetwork and SorchaApplication
+  # objects. Default: `true`.
   aggregate: true
 
 # Settings for the Service that exposes the operator's metrics and health checks on port 7461.
@@ -205,9 +206,13 @@ podDisruptionBudget:
 networkPolicy:
   # Whether the chart creates the NetworkPolicy. Default: `true`.
   enabled: true
-  # The clients that may connect to the metrics port (7461), in the format of a NetworkPolicy's `from` list. Default:
-  # all pods in the cluster.
+  # The clients that may connect to the operator's metrics port (7461), in the format of a NetworkPolicy's `from` list.
+  # Default: the pods in `networkPolicy.metricsNamespaces`.
   metricsFrom: []
+  # The namespaces whose pods may read the metrics of the operator and of all peers. For the peers, the chart adds the
+  # operator's own namespace, and a manifest can override the list with `spec.networkPolicy.metricsFrom`. Default: all
+  # namespaces.
+  metricsNamespaces: []
   # The addresses of the Kubernetes API server, as CIDR ranges. The NetworkPolicy lets the operator connect to these
   # addresses. Default: any address.
   apiServerCidrs: []

@@ -103,6 +103,14 @@ spec:
     tokenSecret: till-token
     read: [prices]
     pool: large
+  applicationGrants:
+  - namespaces: [billing, "team-*"]
+    write: ["{namespace}.*"]
+    writePrivate: [ledger.example/orders]
+    read: ["{namespace}.*", prices]
+    submissionsPerSecond: 200
+    applicationsMax: 20
+    pool: large
   exposeApplications:
     pool: large
     type: LoadBalancer

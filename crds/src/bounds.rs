@@ -7,10 +7,10 @@ use regex::Regex;
 use serde_json::Value as Json;
 use sorcha_text::{excerpt, parse_duration};
 
-use crate::crd::spec_schema;
+use crate::crd::{application_spec_schema, spec_schema};
 use crate::problem::Problem;
 use crate::ranges::range_of;
-use crate::{Size, SorchaPeerNetworkSpec, duration, quantity};
+use crate::{Size, SorchaApplicationSpec, SorchaPeerNetworkSpec, duration, quantity};
 
 /// The schema's pattern of a log level or filter.
 pub(crate) const LOG_FILTER: &str = r"^[a-z0-9_:,=-]+$";
@@ -57,6 +57,7 @@ const PATTERNS: &[(&str, &str)] = &[
         r"^[a-z0-9A-F:][-a-z0-9A-F._:/]*$",
         "a peer or a network: write a peer's name or SPIFFE URI, an address, or a block of them such as 10.0.0.0/8",
     ),
+    (r"^[-a-z0-9*]+$", "a namespace: use lower-case letters, digits and hyphens, and '*' for any text"),
     (r"^[a-z0-9][-a-z0-9._:/]*$", "a peer: write its name or its SPIFFE URI"),
     (
         r"^[0-9]{4}-[0-9]{2}-[0-9]{2}([Tt ][0-9]{2}:[0-9]{2}(:[0-9]{2}(\.[0-9]+)?)?( ?([Zz]|[+-][0-9]{2}:?[0-9]{2}))?)?$",
@@ -84,6 +85,16 @@ pub fn violations(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     problems
 }
 
+/// As [`violations`], for a declared application.
+pub fn application_violations(spec: &SorchaApplicationSpec) -> Vec<Problem> {
+    let value = serde_json::to_value(spec).expect("a spec is made of maps, lists and scalars");
+    let mut problems = Vec::new();
+    walk("spec", &value, &APPLICATION_SCHEMA, &mut problems);
+    problems
+}
+
+static APPLICATION_SCHEMA: LazyLock<Json> = LazyLock::new(application_spec_schema);
+
 /// Made once: a manifest is checked each time its network is reconciled.
 static SCHEMA: LazyLock<Json> = LazyLock::new(spec_schema);
 
@@ -101,6 +112,7 @@ static REGEXES: LazyLock<BTreeMap<String, Regex>> = LazyLock::new(|| {
     }
     let mut found = BTreeMap::new();
     collect(&SCHEMA, &mut found);
+    collect(&APPLICATION_SCHEMA, &mut found);
     found
 });
 
@@ -117,6 +129,9 @@ fn walk(path: &str, value: &Json, schema: &Json, problems: &mut Vec<Problem>) {
     };
     if let Some(most) = entries_max.as_u64().filter(|most| entries as u64 > *most) {
         problems.push(Problem::new(path, format!("has {entries} entries; at most {most} are accepted.")));
+    }
+    if entries == 0 && schema["minItems"] == 1 {
+        problems.push(Problem::new(path, "is empty: add an entry."));
     }
     match value {
         Json::Number(number) => {
@@ -243,6 +258,7 @@ mod tests {
             }
         }
         check("spec", &spec_schema());
+        check("spec", &application_spec_schema());
     }
 
     #[test]

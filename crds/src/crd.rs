@@ -1,6 +1,6 @@
-//! Generates the CustomResourceDefinition of `SorchaPeerNetwork` from the Rust types, then adds descriptions
-//! and ranges from the table of peer settings, and CEL rules for those ranges. The result is committed in
-//! `generated/`; a test checks that it is current.
+//! Generates the CustomResourceDefinitions from the Rust types, then adds descriptions and ranges from the
+//! table of peer settings, and CEL rules for those ranges. The results are committed in `generated/`; a test
+//! checks that they are current.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sorcha_settings::{NONE, Range, SETTINGS, SettingDefinition, ValueKind};
 
 use crate::ranges::range_of;
-use crate::{REFERENCE_EXAMPLES, SorchaPeerNetwork, duration, rule};
+use crate::{REFERENCE_EXAMPLES, SorchaApplication, SorchaPeerNetwork, duration, rule};
 
 /// Marks the definition as part of the Helm release that docs/start/kubernetes.md installs: `helm install`
 /// refuses an existing object without these, so a definition that was applied by hand would block it.
@@ -24,9 +24,26 @@ const RELEASE: [(&str, &str); 3] = [
 /// two definitions is newer.
 const ANNOTATION_SPEC_FIELDS: &str = "sorcha.org/spec-fields";
 
-/// The definition, as it is installed in clusters.
-pub fn crd() -> CustomResourceDefinition {
-    let mut crd = SorchaPeerNetwork::crd();
+/// A kind of object that has a definition here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Resource {
+    /// [`SorchaPeerNetwork`].
+    Network,
+    /// [`SorchaApplication`].
+    Application,
+}
+
+impl Resource {
+    /// Both kinds.
+    pub const ALL: [Self; 2] = [Self::Network, Self::Application];
+}
+
+/// A definition, as it is installed in clusters.
+pub fn crd(resource: Resource) -> CustomResourceDefinition {
+    let mut crd = match resource {
+        Resource::Network => SorchaPeerNetwork::crd(),
+        Resource::Application => SorchaApplication::crd(),
+    };
     let text = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let annotations = crd.metadata.annotations.insert(RELEASE.map(text).into());
     crd.metadata.labels = Some([text(("app.kubernetes.io/managed-by", "Helm"))].into());
@@ -124,34 +141,44 @@ fn describe(
     schema.description = Some(format!("{}{limits}{}", setting.meaning, default.unwrap_or_default()));
 }
 
-/// The definition as YAML: the bytes of `generated/sorchapeernetworks.sorcha.org.yaml`.
-pub fn crd_yaml() -> String {
-    let yaml = serde_saphyr::to_string(&crd()).expect("a definition made of maps, lists and scalars is YAML");
+/// A definition as YAML: the bytes of its file in `generated/`.
+pub fn crd_yaml(resource: Resource) -> String {
+    let yaml = serde_saphyr::to_string(&crd(resource))
+        .expect("a definition made of maps, lists and scalars is YAML");
     format!("# Made from crds/src by `sorcha-operator crd`; do not edit.\n{yaml}")
 }
 
-/// The OpenAPI schema of a whole manifest, as the API server applies it.
-pub(crate) fn manifest_schema() -> Value {
-    let mut crd = serde_json::to_value(crd()).expect("a definition is JSON");
+/// The OpenAPI schema of a whole object, as the API server applies it.
+pub(crate) fn object_schema(resource: Resource) -> Value {
+    let mut crd = serde_json::to_value(crd(resource)).expect("a definition is JSON");
     crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema")
         .map(Value::take)
         .expect("the derive writes a schema for the one version")
 }
 
-/// The manifest's schema and the specs of [`REFERENCE_EXAMPLES`], as JSON. `cargo xtask generate` makes the
-/// field reference from it.
-pub fn schema_with_examples() -> String {
-    let examples = REFERENCE_EXAMPLES.map(|text| {
-        let mut manifest: Value = serde_saphyr::from_str(text).expect("the examples are YAML");
-        manifest["spec"].take()
-    });
-    json!({"schema": manifest_schema(), "examples": examples}).to_string()
+/// The schema of an object and the specs of its examples, as JSON. `cargo xtask generate` makes the field
+/// reference from it.
+pub fn schema_with_examples(resource: Resource) -> String {
+    let texts: &[&str] = match resource {
+        Resource::Network => &REFERENCE_EXAMPLES,
+        Resource::Application => &[include_str!("application_example.yaml")],
+    };
+    let read_spec = |text: &&str| {
+        let mut object: Value = serde_saphyr::from_str(text).expect("the examples are YAML");
+        object["spec"].take()
+    };
+    let examples: Vec<Value> = texts.iter().map(read_spec).collect();
+    json!({"schema": object_schema(resource), "examples": examples}).to_string()
 }
 
-/// The OpenAPI schema of `spec`.
+/// The OpenAPI schema of a network's `spec`.
 pub fn spec_schema() -> Value {
-    let mut schema = manifest_schema();
-    schema.pointer_mut("/properties/spec").map(Value::take).expect("the manifest has a spec")
+    object_schema(Resource::Network)["properties"]["spec"].take()
+}
+
+/// The OpenAPI schema of a declared application's `spec`.
+pub(crate) fn application_spec_schema() -> Value {
+    object_schema(Resource::Application)["properties"]["spec"].take()
 }
 
 #[cfg(test)]
@@ -159,10 +186,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_committed_definition_is_current() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/generated/sorchapeernetworks.sorcha.org.yaml");
-        let committed = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(committed == crd_yaml(), "crds/generated is out of date; run `cargo xtask generate`");
+    fn the_committed_definitions_are_current() {
+        for resource in Resource::ALL {
+            let name = crd(resource).metadata.name.expect("a definition has a name");
+            let path = format!("{}/generated/{name}.yaml", env!("CARGO_MANIFEST_DIR"));
+            let committed = std::fs::read_to_string(&path).unwrap_or_default();
+            assert!(committed == crd_yaml(resource), "{path} is out of date; run `cargo xtask generate`");
+        }
     }
 
     /// Every field below a schema with its path, whether it must be given, and its own schema.
@@ -180,8 +210,9 @@ mod tests {
     #[test]
     fn every_field_has_a_description_that_ends_with_a_full_stop() {
         let mut count = 0;
-        for part in ["spec", "status"] {
-            let schema = &manifest_schema()["properties"][part];
+        for (resource, part) in Resource::ALL.into_iter().flat_map(|kind| [(kind, "spec"), (kind, "status")])
+        {
+            let schema = &object_schema(resource)["properties"][part];
             fields(part, schema, &mut |path, _, field| {
                 let description = field["description"].as_str().unwrap_or_default();
                 assert!(
@@ -214,7 +245,7 @@ mod tests {
     #[test]
     fn every_number_documents_its_unit() {
         /// What is counted.
-        const COUNTED: [&str; 4] = ["peers", "links", "submissions", "transactions"];
+        const COUNTED: [&str; 5] = ["applications", "peers", "links", "submissions", "transactions"];
         /// How durations are written.
         const TIMES: [&str; 4] = ["ms to ", "s to ", "m to ", "h to "];
         let mut count = 0;
@@ -267,5 +298,6 @@ mod tests {
             }
         }
         walk("spec", &spec_schema());
+        walk("spec", &application_spec_schema());
     }
 }

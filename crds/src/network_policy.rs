@@ -18,7 +18,8 @@ pub struct NetworkPolicyRules {
     /// If true, the operator creates a NetworkPolicy for the peers' pods. Default: true.
     pub enabled: bool,
     /// The pods that may connect to port 7452, which serves metrics and health checks. Each entry needs
-    /// `namespaceLabels`, `podLabels` or both. Limits: at most 16 entries. Default: all pods in the cluster.
+    /// `namespaceLabels`, `podLabels` or both. Limits: at most 16 entries. Default: the pods of the
+    /// namespaces in the chart's value `networkPolicy.metricsNamespaces`, or else all pods in the cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub metrics_from: Vec<PodChoice>,

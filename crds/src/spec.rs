@@ -20,11 +20,13 @@ use serde::{Deserialize, Serialize};
 use crate::application::{Application, ExposeApplications};
 use crate::backup::Backup;
 use crate::duration::DurationText;
+use crate::grant::ApplicationGrant;
 use crate::network_policy::NetworkPolicyRules;
 use crate::partner::{BOOTSTRAP_ADDRESS, Partner};
 use crate::pool::{Expose, Placement, PodTemplate, Pool, Resources, Storage, labels};
 use crate::quantity::Size;
 use crate::register::Register;
+use crate::telemetry::{Log, Monitoring, Traces};
 use crate::tls::Tls;
 use crate::{SorchaPeerNetworkStatus, default, rule};
 
@@ -189,6 +191,14 @@ pub struct SorchaPeerNetworkSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub applications: Vec<Application>,
 
+    /// Lets teams declare their own applications, as `SorchaApplication` objects in their namespaces. Each entry says what some
+    /// namespaces may ask for. The first grant of a pool without applications restarts the peers in that pool. Later changes apply within
+    /// seconds, and lock out the applications that no longer fit. See docs/operating/applications.md. Limits: at most 128 entries.
+    /// Default: no namespace may declare an application.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128))]
+    pub application_grants: Vec<ApplicationGrant>,
+
     /// Makes the peers in one pool reachable for applications outside the cluster. Default: only applications inside the cluster can
     /// connect.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -306,6 +316,7 @@ impl Default for SorchaPeerNetworkSpec {
             pools: Vec::new(),
             registers: Vec::new(),
             applications: Vec::new(),
+            application_grants: Vec::new(),
             expose_applications: None,
             partners: Vec::new(),
             bootstrap: Bootstrap::default(),
@@ -329,23 +340,6 @@ impl Default for SorchaPeerNetworkSpec {
             paused: false,
         }
     }
-}
-
-/// Traces of transactions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Traces {
-    /// Setting `traces.collector`.
-    #[schemars(
-        length(min = 8, max = 300),
-        regex(
-            pattern = r"^http://(\[[0-9A-Fa-f:.]{2,45}\]|[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?)(:[0-9]{1,5})?/?$"
-        )
-    )]
-    pub collector: String,
-    /// Setting `traces.oneIn`.
-    #[serde(default = "default::one_in")]
-    pub one_in: i32,
 }
 
 /// Peers of other installations to contact first.
@@ -537,23 +531,6 @@ impl Default for Limits {
     }
 }
 
-/// Logs of the peers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Log {
-    /// Setting `log.level`.
-    #[schemars(length(min = 1, max = 256), regex(pattern = r"^[a-z0-9_:,=-]+$"))]
-    pub level: String,
-    /// Setting `log.format`.
-    pub format: String,
-}
-
-impl Default for Log {
-    fn default() -> Self {
-        Self { level: default::text("log.level"), format: default::text("log.format") }
-    }
-}
-
 /// How peers stop.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
@@ -568,26 +545,5 @@ pub struct Shutdown {
 impl Default for Shutdown {
     fn default() -> Self {
         Self { deadline: default::duration("shutdown.deadline"), drain_deadline: DurationText::new("10m") }
-    }
-}
-
-/// How Prometheus finds the peers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Monitoring {
-    /// If true, the operator creates a PodMonitor for the peers, provided that the Prometheus Operator is installed. Default: true.
-    pub pod_monitor: bool,
-    /// How often Prometheus scrapes the peers. Limits: 5s to 1h. Default: 30s.
-    pub interval: DurationText,
-    /// Additional labels for the PodMonitor. Set them to match the `podMonitorSelector` of your Prometheus. Limits: at most 32 entries.
-    /// Default: none.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    #[schemars(schema_with = "labels")]
-    pub labels: BTreeMap<String, String>,
-}
-
-impl Default for Monitoring {
-    fn default() -> Self {
-        Self { pod_monitor: true, interval: DurationText::new("30s"), labels: BTreeMap::new() }
     }
 }

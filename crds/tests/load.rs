@@ -306,3 +306,17 @@ fn wrong_types_are_refused_all_at_once_with_lines() {
         "line 5: spec.replicas: 99999999999 is out of range: give a whole number from 0 to 10000.",
     );
 }
+
+#[test]
+fn a_declared_application_is_read_beside_its_network_and_not_alone() {
+    let text = include_str!("../examples/teams.yaml");
+    let manifest = load_file(text).expect("the example is right");
+    assert_eq!((manifest.applications.len(), manifest.other_objects.len()), (1, 0));
+    check(
+        &text.replace("serviceAccountName", "serviceAcountName"),
+        "line 24: spec.serviceAcountName: there is no such field; did you mean `serviceAccountName`?",
+    );
+    let (_, application) = text.split_once("---\n").expect("it has two documents");
+    let error = load(application).expect_err("there is no network").to_string();
+    assert!(error.starts_with("SorchaApplication web comes without a network"), "{error}");
+}

@@ -108,7 +108,7 @@ pub fn path(resource: &str, namespace: &str, name: &str) -> String {
         "tlsroutes" | "gateways" => "apis/gateway.networking.k8s.io/v1",
         "podmonitors" => "apis/monitoring.coreos.com/v1",
         "certificaterequests" => "apis/cert-manager.io/v1",
-        "sorchapeernetworks" => "apis/sorcha.org/v1alpha1",
+        "sorchapeernetworks" | "sorchaapplications" => "apis/sorcha.org/v1alpha1",
         other => panic!("no test knows the path of {other}"),
     };
     let space = if namespace.is_empty() { String::new() } else { format!("/namespaces/{namespace}") };

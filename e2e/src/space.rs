@@ -48,8 +48,9 @@ impl World {
         let server = ApiServer::start(assets, With { audit: true, controllers: true })?;
         let rest = server.rest()?;
         define(&server)?;
-        wait::until("the definition is served", SOON, || {
-            rest.list(&path("sorchapeernetworks", "", "")).ok().map(drop)
+        wait::until("the definitions are served", SOON, || {
+            rest.list(&path("sorchapeernetworks", "", "")).ok()?;
+            rest.list(&path("sorchaapplications", "", "")).ok().map(drop)
         })?;
         let class = json!({
             "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
@@ -65,11 +66,10 @@ impl World {
     }
 }
 
-/// Applies the CRD.
+/// Applies the CRDs.
 pub fn define(server: &ApiServer) -> anyhow::Result<()> {
-    let file = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-        .join("../crds/generated/sorchapeernetworks.sorcha.org.yaml");
-    let apply = ["apply", "--server-side", "--force-conflicts", "--filename", &file.to_string_lossy()];
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../crds/generated");
+    let apply = ["apply", "--server-side", "--force-conflicts", "--filename", &folder.to_string_lossy()];
     let output = server.kubectl(&apply)?;
     output.ok().context("the definition is not taken").map(drop)
 }

@@ -103,6 +103,7 @@ enrolment:
 podDisruptionBudget:
   maxUnavailable: 50%
 networkPolicy:
+  metricsNamespaces: [monitoring]
   metricsFrom:
   - namespaceSelector:
       matchLabels:

@@ -1,4 +1,4 @@
-# Teaches Argo CD the health of a SorchaPeerNetwork. This file is a patch for the ConfigMap argocd-cm.
+# Teaches Argo CD the health of a SorchaPeerNetwork and a SorchaApplication. This file is a patch for the ConfigMap argocd-cm.
 # See docs/operating/install-operator.md#deploy-with-flux-or-argo-cd.
 apiVersion: v1
 kind: ConfigMap
@@ -29,3 +29,12 @@ data:
       message = message .. " " .. conditions.Degraded.message
     end
     return {status = is_true("Ready") and "Healthy" or "Progressing", message = message}
+  resource.customizations.health.sorcha.org_SorchaApplication: |
+    local status = obj.status or {}
+    for _, condition in ipairs(status.conditions or {}) do
+      -- A refusal may end by itself, when the network's grant is synced, so it must not fail a sync.
+      if condition.type == "Ready" and status.observedGeneration == obj.metadata.generation then
+        return {status = condition.status == "True" and "Healthy" or "Progressing", message = condition.message}
+      end
+    end
+    return {status = "Progressing", message = "The operator has not seen this application yet."}

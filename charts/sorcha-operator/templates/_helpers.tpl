@@ -125,7 +125,7 @@ matchConstraints:
     apiVersions: [v1]
     operations: [UPDATE]
     resources: [customresourcedefinitions]
-    resourceNames: [sorchapeernetworks.sorcha.org]
+    resourceNames: [sorchaapplications.sorcha.org, sorchapeernetworks.sorcha.org]
     scope: "*"
 variables:
 - name: installed

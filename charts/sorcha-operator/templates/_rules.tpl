@@ -19,7 +19,14 @@ those that they name as `tokenSecret`; the rules have to allow more.
 - apiGroups: [sorcha.org]
   resources: [sorchapeernetworks/finalizers]
   verbs: [update]
-# The objects of a network.
+# The applications that teams declare. The operator writes only their status.
+- apiGroups: [sorcha.org]
+  resources: [sorchaapplications]
+  verbs: [list, watch]
+- apiGroups: [sorcha.org]
+  resources: [sorchaapplications/status]
+  verbs: [patch]
+# The objects of a network, and the ConfigMap beside a declared application.
 - apiGroups: [""]
   resources: [configmaps, secrets, serviceaccounts, services]
   verbs: [get, list, watch, create, patch, delete]

@@ -1,12 +1,12 @@
 {{- /* Written by `cargo xtask generate`: the definition as in crds/generated, for Helm. */}}
 {{- if .Values.crds.install }}
 {{- $installed := lookup "apiextensions.k8s.io/v1" "CustomResourceDefinition" "" "sorchapeernetworks.sorcha.org" }}
-{{- $fields := dig "metadata" "annotations" "sorcha.org/spec-fields" "0" $installed | atoi | max 221 }}
+{{- $fields := dig "metadata" "annotations" "sorcha.org/spec-fields" "0" $installed | atoi | max 229 }}
 # Made from crds/src by `sorcha-operator crd`; do not edit.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {{- include "sorcha-operator.metadata" (dict "root" . "name" "sorchapeernetworks.sorcha.org" "component" "definition" "annotations" (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false" "kustomize.toolkit.fluxcd.io/prune" "disabled" "sorcha.org/spec-fields" (toString $fields))) | nindent 2 }}
-{{- if gt $fields 221 }}
+{{- if gt $fields 229 }}
 spec: {{ toJson $installed.spec }}
 {{- else }}
 spec:
@@ -58,6 +58,71 @@ spec:
           spec:
             description: The desired state of the network.
             properties:
+              applicationGrants:
+                description: "Lets teams declare their own applications, as `SorchaApplication` objects in their namespaces. Each entry says what some namespaces may ask for. The first grant of a pool without applications restarts the peers in that pool. Later changes apply within seconds, and lock out the applications that no longer fit. See docs/operating/applications.md. Limits: at most 128 entries. Default: no namespace may declare an application."
+                items:
+                  description: What the applications of some namespaces may ask for.
+                  properties:
+                    applicationsMax:
+                      description: "The maximum number of applications in each namespace. If several grants of a namespace set this field, the highest value counts. Limits: 1 to 1000 applications. Default: 10."
+                      format: int32
+                      maximum: 1000.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    namespaces:
+                      description: "The namespaces that get this grant. A `*` in a name matches any text. Limits: 1 to 128 entries."
+                      items:
+                        maxLength: 63
+                        minLength: 1
+                        pattern: ^[-a-z0-9*]+$
+                        type: string
+                      maxItems: 128
+                      minItems: 1
+                      type: array
+                    pool:
+                      description: "The pool whose peers serve these applications. Default: the default pool, `peers`."
+                      maxLength: 11
+                      minLength: 1
+                      nullable: true
+                      pattern: ^[a-z]([-a-z0-9]*[a-z])?$
+                      type: string
+                    read:
+                      description: "The registers that an application may list in its `read`, in the same format as `write`. Limits: at most 64 entries. Default: none."
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 64
+                      type: array
+                    submissionsPerSecond:
+                      description: "The highest `submissionsPerSecond` that an application may ask for. An application that names no rate gets this one. If several grants of a namespace set this field, the highest value counts. Limits: 1 to 1000000 submissions per second. Default: no limit."
+                      format: int32
+                      maximum: 1000000.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    write:
+                      description: "The registers that an application may list in its `write` or `writePrivate`. A `*` in a name matches any text, and `{namespace}` stands for the application's namespace. Limits: at most 64 entries. Default: none."
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 64
+                      type: array
+                    writePrivate:
+                      description: "The registers that an application may list only in its `writePrivate`, in the same format as `write`. Limits: at most 64 entries. Default: none."
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 64
+                      type: array
+                  required:
+                  - namespaces
+                  type: object
+                maxItems: 128
+                type: array
               applications:
                 description: "The applications that connect to the peers over TLS from other pods or machines. Each entry gives an application its identity and permissions. Adding the first application to a pool restarts the peers in that pool. Later changes apply within seconds, without a restart. Limits: at most 128 entries. Default: none."
                 items:
@@ -822,7 +887,7 @@ spec:
                     description: "If true, the operator creates a NetworkPolicy for the peers' pods. Default: true."
                     type: boolean
                   metricsFrom:
-                    description: "The pods that may connect to port 7452, which serves metrics and health checks. Each entry needs `namespaceLabels`, `podLabels` or both. Limits: at most 16 entries. Default: all pods in the cluster."
+                    description: "The pods that may connect to port 7452, which serves metrics and health checks. Each entry needs `namespaceLabels`, `podLabels` or both. Limits: at most 16 entries. Default: the pods of the namespaces in the chart's value `networkPolicy.metricsNamespaces`, or else all pods in the cluster."
                     items:
                       description: Pods by their labels.
                       properties:

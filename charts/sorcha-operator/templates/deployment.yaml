@@ -61,6 +61,11 @@ spec:
         - name: SORCHA_PEER_ARCHITECTURES
           value: {{ join "," . | quote }}
         {{- end }}
+        {{- with .Values.networkPolicy.metricsNamespaces }}
+        {{- /* The operator reads the peers' metrics before an upgrade. */}}
+        - name: SORCHA_PEER_METRICS_NAMESPACES
+          value: {{ append . $.Release.Namespace | uniq | join "," | quote }}
+        {{- end }}
         {{- if .Values.enrolment.enabled }}
         - name: SORCHA_ENROLMENT_SERVER
           value: {{ printf "%s-enrolment.%s.svc:7460" (include "sorcha-operator.fullname" .) .Release.Namespace }}

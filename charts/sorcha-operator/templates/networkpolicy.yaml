@@ -16,6 +16,12 @@ spec:
     from:
     {{- if .Values.networkPolicy.metricsFrom }}
     {{- toYaml .Values.networkPolicy.metricsFrom | nindent 4 }}
+    {{- else if .Values.networkPolicy.metricsNamespaces }}
+    - namespaceSelector:
+        matchExpressions:
+        - key: kubernetes.io/metadata.name
+          operator: In
+          values: {{- toYaml .Values.networkPolicy.metricsNamespaces | nindent 10 }}
     {{- else }}
     - namespaceSelector: {}
     {{- end }}

@@ -9,8 +9,9 @@ mod spellings;
 use serde_json::Value as Json;
 use sorcha_text::{YamlNode, YamlValue, read_yaml};
 
+use crate::crd::Resource;
 use crate::problem::Problem;
-use crate::{API_VERSION, GROUP, KIND, SorchaPeerNetwork};
+use crate::{API_VERSION, APPLICATION_KIND, GROUP, KIND, SorchaApplication, SorchaPeerNetwork};
 
 /// Longest manifest in bytes: the default limit of etcd.
 const MANIFEST_BYTES_MAX: usize = 1_572_864;
@@ -31,6 +32,12 @@ pub enum ManifestError {
         .0.join(", ")
     )]
     SeveralNetworks(Vec<String>),
+    /// The text has a declared application of this name, but no network.
+    #[error(
+        "SorchaApplication {0} comes without a network: put the SorchaPeerNetwork into the same file, or check the \
+         application with `kubectl apply --dry-run=server`."
+    )]
+    OnlyApplication(String),
     /// Some fields are wrong.
     #[error("{}", Problem::list(.0))]
     Fields(Vec<Problem>),
@@ -41,6 +48,8 @@ pub enum ManifestError {
 pub struct Manifest {
     /// The one network in it.
     pub network: SorchaPeerNetwork,
+    /// The declared applications beside it.
+    pub applications: Vec<SorchaApplication>,
     /// Objects of other kinds, such as `ConfigMap settings`; a Namespace is not mentioned.
     pub other_objects: Vec<String>,
 }
@@ -62,7 +71,13 @@ pub fn load_file(text: &str) -> Result<Manifest, ManifestError> {
         ManifestError::Fields(vec![Problem::at(error.line.unwrap_or_default(), "manifest", message)])
     })?;
     let documents = documents.into_iter().flat_map(items);
-    let (mut networks, mut others): (Vec<YamlNode>, Vec<YamlNode>) = documents.partition(may_be_network);
+    let (applications, documents): (Vec<YamlNode>, Vec<YamlNode>) =
+        documents.partition(|document| text_of(document, "kind") == Some(APPLICATION_KIND));
+    let (mut networks, mut others): (Vec<YamlNode>, Vec<YamlNode>) =
+        documents.into_iter().partition(may_be_network);
+    if let Some(application) = applications.first().filter(|_| networks.is_empty()) {
+        return Err(ManifestError::OnlyApplication(name_of(application)));
+    }
     others.retain(|other| text_of(other, "kind") != Some("Namespace"));
     if networks.is_empty() && !others.is_empty() {
         // No document is a network: take the first object, so that the check of `apiVersion` and `kind`
@@ -74,7 +89,7 @@ pub fn load_file(text: &str) -> Result<Manifest, ManifestError> {
         1 => networks.remove(0),
         _ => return Err(ManifestError::SeveralNetworks(networks.iter().map(name_of).collect())),
     };
-    let schema = shape::schema();
+    let schema = shape::schema(Resource::Network);
     spellings::normalize(&mut document, &schema);
     let problems = shape::problems(&document, &schema);
     if !problems.is_empty() {
@@ -84,7 +99,19 @@ pub fn load_file(text: &str) -> Result<Manifest, ManifestError> {
         .map_err(|error| ManifestError::Fields(vec![Problem::new("manifest", format!("{error}."))]))?;
     let kind =
         |other: &YamlNode| format!("{} {}", text_of(other, "kind").unwrap_or("object"), name_of(other));
-    Ok(Manifest { network, other_objects: others.iter().map(kind).collect() })
+    let applications = applications.into_iter().map(read_application).collect::<Result<_, _>>()?;
+    Ok(Manifest { network, applications, other_objects: others.iter().map(kind).collect() })
+}
+
+fn read_application(document: YamlNode) -> Result<SorchaApplication, ManifestError> {
+    let problems = shape::field_problems(&document, &shape::schema(Resource::Application));
+    if !problems.is_empty() {
+        return Err(ManifestError::Fields(problems));
+    }
+    let object = format!("{APPLICATION_KIND} {}", name_of(&document));
+    let line = document.line;
+    serde_json::from_value(into_json(document.value, false))
+        .map_err(|error| ManifestError::Fields(vec![Problem::at(line, object, format!("{error}."))]))
 }
 
 /// The objects of a `List`, as `kubectl get` prints them; any other document itself.

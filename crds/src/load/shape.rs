@@ -9,13 +9,13 @@ use sorcha_text::{YamlKey, YamlNode, YamlValue, nearest};
 
 use super::{field, header_problems};
 use crate::bounds::{not_one_of, out_of_range};
-use crate::crd::manifest_schema;
+use crate::crd::{Resource, object_schema};
 use crate::duration;
 use crate::problem::Problem;
 
-/// The schema of a whole manifest, including `apiVersion`, `kind` and `metadata`.
-pub(super) fn schema() -> Json {
-    let mut schema = manifest_schema();
+/// The schema of a whole object, including `apiVersion`, `kind` and `metadata`.
+pub(super) fn schema(resource: Resource) -> Json {
+    let mut schema = object_schema(resource);
     schema["properties"]["metadata"] = schemars::schema_for!(ObjectMeta).to_value();
     for field in ["apiVersion", "kind"] {
         schema["properties"][field] = serde_json::json!({"type": "string"});
@@ -33,8 +33,7 @@ pub(super) fn problems(document: &YamlNode, schema: &Json) -> Vec<Problem> {
     if !problems.is_empty() {
         return problems;
     }
-    let mut walk = Walk { schema, problems: &mut problems };
-    walk.node("", document, schema);
+    problems.extend(field_problems(document, schema));
     let is_given = |node: Option<&YamlNode>| node.is_some_and(|node| node.value != YamlValue::Null);
     let metadata = field(document, "metadata");
     let is_group = metadata.is_none_or(|metadata| matches!(metadata.value, YamlValue::Map(_)));
@@ -45,6 +44,13 @@ pub(super) fn problems(document: &YamlNode, schema: &Json) -> Vec<Problem> {
     if !is_given(field(document, "spec")) {
         problems.push(Problem::new("spec", "is missing; write `spec: {}` for a network with every default."));
     }
+    problems
+}
+
+/// The unknown fields of a document, and the values of a wrong type.
+pub(super) fn field_problems(document: &YamlNode, schema: &Json) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    Walk { schema, problems: &mut problems }.node("", document, schema);
     problems
 }
 

@@ -27,8 +27,8 @@ use crate::programs::{self, ProgramOutput};
 pub const RELEASE: &str = "sorcha";
 /// Where the operator runs.
 pub const OPERATOR_NAMESPACE: &str = "sorcha-system";
-/// Name of the CRD.
-const DEFINITION: &str = "sorchapeernetworks.sorcha.org";
+/// Names of the CRDs.
+const DEFINITIONS: [&str; 2] = ["sorchapeernetworks.sorcha.org", "sorchaapplications.sorcha.org"];
 /// An earlier version of the chart, described in the directory that contains it.
 const CHART_BEFORE: &str = "e2e/fixtures/chart/sorcha-operator-0.1.0-before.tgz";
 
@@ -146,7 +146,8 @@ impl Cluster {
     pub fn uninstall(&self, release: &str) -> anyhow::Result<()> {
         ensure!(self.is_own(), "this ends every network of the cluster: only the test cluster bears it");
         self.helm(&["uninstall", release, "-n", OPERATOR_NAMESPACE, "--ignore-not-found", "--wait"])?.ok()?;
-        self.kubectl(&["delete", "crd", DEFINITION, "--ignore-not-found", "--timeout=120s"])?.ok().map(drop)
+        let delete = ["delete", "crd", "--ignore-not-found", "--timeout=120s"];
+        self.kubectl(&[delete.as_slice(), &DEFINITIONS].concat())?.ok().map(drop)
     }
 
     /// Replaces the installed chart and CRD with an earlier version. This deletes every network.

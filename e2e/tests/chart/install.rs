@@ -7,7 +7,8 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::apiserver::{self, ApiServer};
 use sorcha_e2e::helm::{self, Helm};
-use sorcha_e2e::programs;
+use sorcha_e2e::released::Release;
+use sorcha_e2e::{programs, released_sources};
 
 use crate::{repository, with_every_helm};
 
@@ -15,6 +16,7 @@ use crate::{repository, with_every_helm};
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 pub(crate) const DEFINITION: &str = "crd/sorchapeernetworks.sorcha.org";
+const APPLICATION_DEFINITION: &str = "crd/sorchaapplications.sorcha.org";
 
 /// Runs a check with each Helm on each server, and cleans up after it.
 pub(crate) fn on_every_server(
@@ -34,7 +36,7 @@ pub(crate) fn on_every_server(
             let rest =
                 helm.run_with(&server.kubeconfig(), &["uninstall", "sorcha-operator", "-n", &namespace]);
             drop(rest);
-            server.kubectl(&["delete", DEFINITION, "--ignore-not-found"])?.ok()?;
+            server.kubectl(&["delete", DEFINITION, APPLICATION_DEFINITION, "--ignore-not-found"])?.ok()?;
             outcome.with_context(|| format!("on Kubernetes {}", server.version()))?;
         }
         Ok(())
@@ -156,6 +158,32 @@ fn the_definition_is_upgraded_with_the_chart() -> anyhow::Result<()> {
         ensure!(spec(&held) == spec(&wanted), "the definition is not the new one");
         ensure!(server.kubectl(&uid)?.ok()?.text() == before, "the network was made anew");
         Ok(())
+    })
+}
+
+#[test]
+fn an_upgrade_from_the_last_release_installs_the_definition_of_applications() -> anyhow::Result<()> {
+    let test = "an_upgrade_installs_applications";
+    let released = released_sources!(test, Release::Fifth, &["charts"]);
+    let before = released.path().join("charts/sorcha-operator");
+    on_every_server(test, |helm, server, namespace| {
+        restricted(server, namespace)?;
+        helm_to(helm, server, &["install"], &before.to_string_lossy(), namespace, &[])?;
+        ensure!(server.kubectl(&["get", APPLICATION_DEFINITION])?.code != Some(0), "it is there already");
+        helm_to(helm, server, &["upgrade"], &chart(), namespace, &["--reset-then-reuse-values"])?;
+        server
+            .kubectl(&["wait", "--for=condition=Established", "--timeout=30s", APPLICATION_DEFINITION])?
+            .ok()?;
+        check_rights(
+            server,
+            namespace,
+            &[
+                ("watch", "sorchaapplications.sorcha.org", "default", true),
+                ("patch", "sorchaapplications.sorcha.org/status", "default", true),
+                ("patch", "sorchaapplications.sorcha.org", "default", false),
+                ("create", "sorchaapplications.sorcha.org", "default", false),
+            ],
+        )
     })
 }
 

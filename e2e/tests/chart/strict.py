@@ -1,6 +1,6 @@
-"""Holds objects against the strict schemas of Kubernetes, and our own kind against its definition.
+"""Holds objects against the strict schemas of Kubernetes, and our own kinds against their definitions.
 
-Reads a JSON object from standard input: {"definition": <the definition>, "versions": ["1.33", ...],
+Reads a JSON object from standard input: {"definitions": [<a definition>, ...], "versions": ["1.33", ...],
 "objects": [[<where it is from>, <object>], ...]}. Writes a line for each thing that is wrong, and at the end how many
 checks were made. Kinds that no schema knows are wrong too, unless they are in "unknown".
 """
@@ -37,15 +37,17 @@ def strict(schema):
 def main():
     asked = json.load(sys.stdin)
     own = {}
-    for version in asked["definition"]["spec"]["versions"]:
-        schema = strict(version["schema"]["openAPIV3Schema"])
-        schema["properties"].update({"apiVersion": {}, "kind": {}, "metadata": {"type": "object"}})
-        group = asked["definition"]["spec"]["group"]
-        own[f"{group}/{version['name']}"] = jsonschema.Draft202012Validator(schema)
+    for definition in asked["definitions"]:
+        spec = definition["spec"]
+        for version in spec["versions"]:
+            schema = strict(version["schema"]["openAPIV3Schema"])
+            schema["properties"].update({"apiVersion": {}, "kind": {}, "metadata": {"type": "object"}})
+            key = (f"{spec['group']}/{version['name']}", spec["names"]["kind"])
+            own[key] = jsonschema.Draft202012Validator(schema)
     checks = 0
     for origin, item in asked["objects"]:
         where = f"{origin}: {item.get('kind')} {item.get('metadata', {}).get('name')}"
-        validator = own.get(item.get("apiVersion"))
+        validator = own.get((item.get("apiVersion"), item.get("kind")))
         if validator:
             checks += 1
             for error in validator.iter_errors(item):

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{apiserver, helm};
 
-use crate::{KUBERNETES, matrix, read, rendered, repository, with_every_helm};
+use crate::{KUBERNETES, matrix, rendered, repository, with_every_helm};
 
 /// API versions that are not validated: the schemas of the Prometheus operator's kinds are not part of
 /// Kubernetes.
@@ -31,9 +31,9 @@ fn check(python: &PathBuf, objects: &[(String, Value)]) -> anyhow::Result<()> {
 
 /// The validation errors, one per line.
 fn wrong(python: &PathBuf, objects: &[(String, Value)]) -> anyhow::Result<Vec<String>> {
-    let definition = helm::documents(&read("crds/generated/sorchapeernetworks.sorcha.org.yaml")?)?;
+    let definitions = helm::documents(&programs::operator(&["crd"])?.ok()?.text())?;
     let asked = json!({
-        "definition": definition[0],
+        "definitions": definitions,
         "versions": KUBERNETES,
         "unknown": UNKNOWN,
         "objects": objects,

@@ -134,7 +134,6 @@ fn only_the_chosen_clients_reach_the_metrics() -> anyhow::Result<()> {
     with_every_helm("only_the_chosen_clients_reach_the_metrics", |helm| {
         let monitoring =
             r#"{"namespaceSelector":{"matchLabels":{"kubernetes.io/metadata.name":"monitoring"}}}"#;
-        // As docs/operating/install-operator.md has it.
         let value = r"networkPolicy.metricsFrom[0].namespaceSelector.matchLabels.kubernetes\.io/metadata\.name=monitoring";
         let objects = helm.template(KUBERNETES[0], &["--set", value])?;
         let rules =
@@ -147,6 +146,26 @@ fn only_the_chosen_clients_reach_the_metrics() -> anyhow::Result<()> {
                 .extend(clients.iter().filter(|client| client["ipBlock"].is_null()).map(Value::to_string));
         }
         ensure!(selectors == [monitoring], "{selectors:?}");
+        Ok(())
+    })
+}
+
+#[test]
+fn one_value_limits_the_metrics_of_the_operator_and_of_the_peers() -> anyhow::Result<()> {
+    with_every_helm("one_value_limits_the_metrics_of_the_operator_and_of_the_peers", |helm| {
+        // As docs/operating/install-operator.md has it.
+        let objects =
+            helm.template(KUBERNETES[0], &["--set", "networkPolicy.metricsNamespaces={monitoring}"])?;
+        let policy = of_kind(&objects, "NetworkPolicy")[0];
+        let clients = &policy["spec"]["ingress"][0]["from"];
+        ensure!(
+            clients[0]["namespaceSelector"]["matchExpressions"][0]["values"][0] == "monitoring",
+            "{clients}"
+        );
+        let namespace = policy["metadata"]["namespace"].as_str().context("it has a namespace")?;
+        let variable = ("SORCHA_PEER_METRICS_NAMESPACES".to_owned(), format!("monitoring,{namespace}"));
+        let start = sorcha_e2e::chart::Start::read(&objects, namespace)?;
+        ensure!(start.environment.contains(&variable), "{start:?}");
         Ok(())
     })
 }

@@ -15,7 +15,7 @@ use sorcha_e2e::space::{Space, lines, on_every_server, on_newest_server};
 
 const DIGEST: &str = "sorcha.org/applications-digest";
 
-fn file(secret: &Value, name: &str) -> String {
+pub(crate) fn file(secret: &Value, name: &str) -> String {
     let bytes = STANDARD.decode(secret["data"][name].as_str().unwrap_or_default()).unwrap_or_default();
     String::from_utf8_lossy(&bytes).into_owned()
 }
@@ -35,7 +35,7 @@ fn put_token(space: &Space<'_>, token: &str) -> anyhow::Result<()> {
     space.world.rest.apply(&space.path("secrets", "till"), &secret)?.ok().map(drop)
 }
 
-fn plugin(space: &Space<'_>, args: &[&str]) -> anyhow::Result<ProgramOutput> {
+pub(crate) fn plugin(space: &Space<'_>, args: &[&str]) -> anyhow::Result<ProgramOutput> {
     let mut command = programs::command("kubectl-sorcha");
     command.arg("--kubeconfig").arg(space.world.server.kubeconfig());
     programs::run(command.args(["-n", &space.name, "application"]).args(args))

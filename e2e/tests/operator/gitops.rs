@@ -48,3 +48,26 @@ fn flux_and_argo_cd_wait_until_a_network_is_ready_or_stalled() -> anyhow::Result
         Ok(())
     })
 }
+
+#[test]
+fn flux_and_argo_cd_wait_until_an_application_is_ready() -> anyhow::Result<()> {
+    let Some(program) = apiserver::built("gitops-health/gitops-health").filter(|it| it.is_file()) else {
+        skip!(
+            "flux_and_argo_cd_wait_until_an_application_is_ready",
+            "no kstatus here: run `cargo xtask assets`"
+        );
+    };
+    let patch = helm::documents(&std::fs::read_to_string(helm::chart().join("files/argocd-health.yaml"))?)?;
+    let script = &patch[0]["data"]["resource.customizations.health.sorcha.org_SorchaApplication"];
+    let script = script.as_str().context("the patch has a script")?;
+    for (generation, ready, expected) in [(2, "True", READY), (1, "True", WAITING), (2, "False", WAITING)] {
+        let application = json!({
+            "apiVersion": "sorcha.org/v1alpha1", "kind": "SorchaApplication", "metadata": { "name": "web", "generation": 2 },
+            "status": { "observedGeneration": generation, "conditions": [{ "type": "Ready", "status": ready }] },
+        });
+        let health =
+            programs::run(Command::new(&program).arg(application.to_string()).arg(script))?.ok()?.text();
+        ensure!(health.trim() == expected, "{application} gives {health}");
+    }
+    Ok(())
+}

@@ -5,6 +5,7 @@
 mod applications;
 mod authority;
 mod backup;
+mod declared;
 mod election;
 mod enrolment;
 mod exposure;

@@ -269,6 +269,15 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
     stopped.await_held("the peer is forgotten", "statefulsets", "d-peers", |held| {
         held.is_some_and(|held| held["metadata"]["annotations"]["sorcha.org/stopped-peers"].is_null())
     })?;
+    // It writes the status of a declared application.
+    let declared = json!({
+        "apiVersion": "sorcha.org/v1alpha1", "kind": "SorchaApplication", "metadata": { "name": "web" },
+        "spec": { "network": { "name": "d" }, "serviceAccountName": "web", "read": ["prices"] },
+    });
+    world.rest.create(&stopped.at("sorchaapplications", ""), &declared)?.ok()?;
+    stopped.await_held("the application is refused", "sorchaapplications", "web", |held| {
+        held.is_some_and(|held| held["status"].to_string().contains("NoGrant"))
+    })?;
     // It reads Events to find out why a StatefulSet creates no pods.
     let poor = Team { space, name: "poor".to_owned() };
     create_namespace(world, &poor.name)?;

@@ -35,7 +35,10 @@ fn fields_that_a_released_chart_dropped_are_reported_until_they_are_back() -> an
     let released = released_sources!(test, Release::Second, &["charts"]);
     // A server of its own, because the test changes the definition.
     let world = World::start(assets.last().context("there are servers")?)?;
-    world.server.kubectl(&["delete", "crd/sorchapeernetworks.sorcha.org"])?.ok()?;
+    world
+        .server
+        .kubectl(&["delete", "crd/sorchapeernetworks.sorcha.org", "crd/sorchaapplications.sorcha.org"])?
+        .ok()?;
     let newest = helms.last().context("there is a Helm")?;
     let run_helm = |verb: &str, target: &str| {
         newest

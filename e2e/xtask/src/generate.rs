@@ -1,4 +1,4 @@
-//! `cargo xtask generate`: writes the generated files (the custom resource definition, reference pages,
+//! `cargo xtask generate`: writes the generated files (the custom resource definitions, reference pages,
 //! protocol test vectors), or checks with `--check` that they are current. They are committed, so that people
 //! can read them without building anything.
 
@@ -25,10 +25,21 @@ type MakeText = fn(&str) -> Result<String>;
 
 /// Each generated file, the commands whose output it is made from, and the function that converts this
 /// output.
-const FROM_PROGRAMS: [(&str, &[&str], MakeText); 10] = [
-    ("crds/generated/sorchapeernetworks.sorcha.org.yaml", &["sorcha-operator crd"], AS_PRINTED),
-    ("charts/sorcha-operator/templates/crds.yaml", &["sorcha-operator crd"], template::definition),
-    ("docs/reference/manifest-fields.md", &["sorcha-operator schema"], manifest_fields::reference),
+const FROM_PROGRAMS: [(&str, &[&str], MakeText); 13] = [
+    ("crds/generated/sorchapeernetworks.sorcha.org.yaml", &["sorcha-operator crd network"], AS_PRINTED),
+    ("crds/generated/sorchaapplications.sorcha.org.yaml", &["sorcha-operator crd application"], AS_PRINTED),
+    ("charts/sorcha-operator/templates/crds.yaml", &["sorcha-operator crd network"], template::definition),
+    (
+        "charts/sorcha-operator/templates/crd-applications.yaml",
+        &["sorcha-operator crd application"],
+        template::definition,
+    ),
+    ("docs/reference/manifest-fields.md", &["sorcha-operator schema network"], manifest_fields::reference),
+    (
+        "docs/reference/application-fields.md",
+        &["sorcha-operator schema application"],
+        manifest_fields::application_reference,
+    ),
     ("docs/reference/configuration.md", &["sorcha-peer config reference"], AS_PRINTED),
     ("docs/reference/cli.md", &["sorcha-peer reference"], AS_PRINTED),
     ("docs/reference/bridge.md", &["sorcha-bridge config reference"], AS_PRINTED),

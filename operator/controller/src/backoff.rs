@@ -19,6 +19,10 @@ const REFUSED: Duration = Duration::from_secs(5);
 const REFUSED_MAX: Duration = Duration::from_secs(300);
 /// Upper limit on the API server's `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(120);
+/// A watch that lasted this long was successful, so that its end resets the backoff. Otherwise a proxy that
+/// closes idle connections would cause a gap of half a minute each time. client-go's reflector uses the same
+/// time.
+pub(crate) const WATCH_SUCCESS_AFTER: Duration = Duration::from_secs(1);
 
 /// Failures that are counted: every delay has reached its limit by then.
 const FAILURES_MAX: usize = 16;

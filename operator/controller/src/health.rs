@@ -148,7 +148,7 @@ impl WatchStates {
 }
 
 /// The API server's answer in the error of a watch.
-fn status_of(error: &watcher::Error) -> Option<&kube::core::Status> {
+pub(crate) fn status_of(error: &watcher::Error) -> Option<&kube::core::Status> {
     match error {
         watcher::Error::InitialListFailed(kube::Error::Api(status))
         | watcher::Error::WatchStartFailed(kube::Error::Api(status))

@@ -11,6 +11,7 @@ mod backup;
 mod ca;
 mod cluster_keys;
 mod dashboard;
+mod declared;
 mod enrolment;
 mod health;
 mod lease;

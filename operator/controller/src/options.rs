@@ -26,6 +26,11 @@ pub struct Options {
     #[arg(long, value_name = "NAMES", env = "SORCHA_PEER_ARCHITECTURES")]
     peer_architectures: Vec<String>,
 
+    /// Namespaces whose pods may read the peers' metrics, separated by commas. Include the operator's own. A
+    /// manifest can override this with `spec.networkPolicy.metricsFrom` [default: all].
+    #[arg(long, value_name = "NAMES", env = "SORCHA_PEER_METRICS_NAMESPACES")]
+    peer_metrics_namespaces: Vec<String>,
+
     /// Address on which to serve /metrics, /healthz and /readyz.
     #[arg(long, value_name = "ADDRESS", env = "SORCHA_METRICS_ADDRESS", default_value = "[::]:7461", value_parser = listen_address)]
     pub metrics_address: SocketAddr,
@@ -100,6 +105,11 @@ impl Options {
     /// The namespaces to watch; empty means all.
     pub fn namespaces(&self) -> Vec<String> {
         self.namespaces.iter().flat_map(|list| split_list(list)).map(str::to_owned).collect()
+    }
+
+    /// The namespaces that may read the peers' metrics by default; empty means all.
+    pub fn peer_metrics_namespaces(&self) -> Vec<String> {
+        self.peer_metrics_namespaces.iter().flat_map(|list| split_list(list)).map(str::to_owned).collect()
     }
 
     /// Architectures that peers are restricted to; empty if they may run on every node.

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 use crate::applications::Applications;
 use crate::backup::Backups;
 use crate::ca::Authorities;
+use crate::declared::DeclaredReconciler;
 use crate::health::Health;
 use crate::metrics::Metrics;
 use crate::observe::{self, Diagnostics, Watches};
@@ -70,6 +71,7 @@ impl Replica {
         let known = async {
             watches.sources.ready().await;
             watches.nodes.await_first_list().await;
+            watches.await_declared().await;
             observe::assigns_ids(&self.client).await
         };
         let assigns_ids = tokio::select! {
@@ -78,6 +80,16 @@ impl Replica {
             () = stop.cancelled() => return,
         };
         info!(networks = watches.cache.keys().len(), "all networks are listed");
+        let applications = DeclaredReconciler::new(
+            Objects::new(self.client.clone()),
+            Arc::clone(&watches.declared),
+            Arc::clone(&watches.cache),
+            Arc::clone(&self.options),
+        );
+        tokio::join!(self.reconcile_networks(watches, assigns_ids, stop), applications.run(stop));
+    }
+
+    async fn reconcile_networks(&self, watches: &Watches, assigns_ids: bool, stop: &CancellationToken) {
         let reconciler = Arc::new(self.reconciler(watches, assigns_ids));
         let mut running = JoinSet::new();
         loop {
@@ -134,6 +146,7 @@ impl Replica {
             cache: Arc::clone(&watches.cache),
             client: self.client.clone(),
             nodes: Arc::clone(&watches.nodes),
+            declared: Arc::clone(&watches.declared),
             started: Arc::clone(&watches.started),
             sources: Arc::clone(&watches.sources),
             diagnostics: Diagnostics::new(client()),

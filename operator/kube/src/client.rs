@@ -213,11 +213,13 @@ fn within_version(path: &str) -> Vec<&str> {
 }
 
 /// The resources that appear as metric labels beside those of [`Kind`]. The list bounds the number of series.
-const OTHER_RESOURCES: [&str; 7] = [
+const OTHER_RESOURCES: [&str; 9] = [
     "certificaterequests",
     "deployments",
     "events",
     "leases",
+    "sorchaapplications",
+    "sorchaapplications/status",
     "sorchapeernetworks/status",
     "storageclasses",
     "tokenreviews",

@@ -36,6 +36,8 @@ pub enum Kind {
     PersistentVolumeClaim,
     /// sorcha.org/v1alpha1.
     SorchaPeerNetwork,
+    /// sorcha.org/v1alpha1. Its objects belong to teams, not to a network.
+    SorchaApplication,
 }
 
 impl Kind {
@@ -52,7 +54,7 @@ impl Kind {
         Self::StatefulSet,
     ];
 
-    /// Every kind that is watched.
+    /// Every kind that is watched for the objects of networks.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::APPLIED.into_iter().chain([Self::Pod, Self::PersistentVolumeClaim, Self::SorchaPeerNetwork])
     }
@@ -78,6 +80,9 @@ impl Kind {
             Self::Pod => ("v1", "pods", "Pod"),
             Self::PersistentVolumeClaim => ("v1", "persistentvolumeclaims", "PersistentVolumeClaim"),
             Self::SorchaPeerNetwork => (sorcha_crds::API_VERSION, "sorchapeernetworks", sorcha_crds::KIND),
+            Self::SorchaApplication => {
+                (sorcha_crds::API_VERSION, "sorchaapplications", sorcha_crds::APPLICATION_KIND)
+            }
         }
     }
 

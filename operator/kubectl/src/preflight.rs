@@ -54,7 +54,7 @@ async fn version(cluster: &Cluster, checks: &mut Checks) -> Result<(), Failure> 
 }
 
 async fn custom_resource_definition(cluster: &Cluster, checks: &mut Checks) {
-    let ours = sorcha_crds::crd();
+    let ours = sorcha_crds::crd(sorcha_crds::Resource::Network);
     let definitions: Api<CustomResourceDefinition> = Api::all(cluster.client.clone());
     let name = ours.name_any();
     let install = "install or upgrade the operator with its Helm chart (docs/operating/install-operator.md)";

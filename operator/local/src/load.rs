@@ -17,8 +17,10 @@ pub(super) struct LocalManifest {
 impl LocalManifest {
     /// The error lists all problems, one per line.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let sorcha_crds::Manifest { network, other_objects } =
+        let sorcha_crds::Manifest { network, applications, mut other_objects } =
             sorcha_crds::load_file(text).map_err(|error| error.to_string())?;
+        let names = applications.into_iter().map(|application| application.metadata.name.unwrap_or_default());
+        other_objects.extend(names.map(|name| format!("{} {name}", sorcha_crds::APPLICATION_KIND)));
         let network = validate(&network).map_err(|error| error.to_string())?;
         Ok(Self { network, other_objects })
     }

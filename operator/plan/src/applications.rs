@@ -1,11 +1,13 @@
-//! Says which pools serve the applications of `spec.applications`, and under which names. A pool is a group
-//! of peers with one StatefulSet.
+//! Says which pools serve applications, and under which names. A pool is a group of peers with one
+//! StatefulSet.
 
 use core::net::IpAddr;
 use std::collections::BTreeSet;
 
+use serde_json::{Value, json};
 use sorcha_crds::{Application, ExposeApplications, SorchaPeerNetworkSpec};
 
+use crate::model::grants::pool_of_grant;
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, ObservedPool, RenderedPool};
 use crate::names;
@@ -41,14 +43,46 @@ pub fn pool_of(application: &Application) -> &str {
     application.pool.as_deref().unwrap_or(names::POOL)
 }
 
-/// The applications that a pool serves, in the manifest's order.
-pub(crate) fn of_pool<'a>(spec: &'a SorchaPeerNetworkSpec, pool: &str) -> Vec<&'a Application> {
-    spec.applications.iter().filter(|application| pool_of(application) == pool).collect()
+/// The applications that a pool serves: those of the manifest in its order, then the `admitted` declared
+/// ones.
+pub(crate) fn of_pool<'a>(
+    spec: &'a SorchaPeerNetworkSpec,
+    admitted: &'a [Application],
+    pool: &str,
+) -> Vec<&'a Application> {
+    spec.applications.iter().chain(admitted).filter(|application| pool_of(application) == pool).collect()
 }
 
-/// Whether the manifest gives a pool an application.
-pub(crate) fn has_any(spec: &SorchaPeerNetworkSpec, pool: &str) -> bool {
-    spec.applications.iter().any(|application| pool_of(application) == pool)
+/// The pools to which the manifest gives an application or a grant. A grant opens the port before any team
+/// uses it, so that no declared application restarts a peer.
+pub fn pools_with_port(spec: &SorchaPeerNetworkSpec) -> BTreeSet<&str> {
+    spec.applications.iter().map(pool_of).chain(spec.application_grants.iter().map(pool_of_grant)).collect()
+}
+
+/// Whether a pool is one of [`pools_with_port`].
+pub(crate) fn has_port(spec: &SorchaPeerNetworkSpec, pool: &str) -> bool {
+    pools_with_port(spec).contains(pool)
+}
+
+/// Whether the peers of a pool must verify the tokens of service accounts.
+pub fn needs_cluster_keys(spec: &SorchaPeerNetworkSpec, pool: &str) -> bool {
+    of_pool(spec, &[], pool).iter().any(|application| application.service_account.is_some())
+        || spec.application_grants.iter().any(|grant| pool_of_grant(grant) == pool)
+}
+
+/// An application's entry in [`FILE_LIST`], without the digest of a token. `namespace` is that of the
+/// network.
+pub(crate) fn render_entry(application: &Application, namespace: &str) -> Value {
+    let Application { name, write, write_private, read, submissions_per_second, .. } = application;
+    let mut entry = json!({"name": name, "write": write, "writePrivate": write_private, "read": read});
+    if let Some(limit) = submissions_per_second {
+        entry["submissionsPerSecond"] = (*limit).into();
+    }
+    if let Some(account) = &application.service_account {
+        let namespace = account.namespace.as_deref().unwrap_or(namespace);
+        entry["serviceAccount"] = json!({"namespace": namespace, "name": account.name});
+    }
+    entry
 }
 
 /// `spec.exposeApplications`, if it is for this pool.
@@ -74,7 +108,7 @@ pub fn serving_pools<'a>(network: &'a Validated, observed: &'a ObservedNetwork) 
     let pools = observed.pools_with_removed(network).map(|(name, _)| name);
     pools
         .filter(|name| {
-            has_any(&network.spec, name) || observed.pools.get(*name).is_some_and(|it| is_mounted(name, it))
+            has_port(&network.spec, name) || observed.pools.get(*name).is_some_and(|it| is_mounted(name, it))
         })
         .collect()
 }

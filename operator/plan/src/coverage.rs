@@ -15,7 +15,11 @@ pub struct Notice {
 }
 
 /// Fields and groups of fields without effect, each with its notice.
-const IGNORED: [(&str, &str); 21] = [
+const IGNORED: [(&str, &str); 22] = [
+    (
+        "spec.applicationGrants",
+        "is ignored on this machine: only a cluster has namespaces and SorchaApplication objects.",
+    ),
     (
         "spec.applications",
         "is ignored on this machine: programs call the local API of a peer, without a token and without failover; set SORCHA_API \
@@ -183,6 +187,7 @@ mod tests {
         let manifest = sorcha_crds::load(sorcha_crds::EVERYTHING).expect("the example is right");
         let fields: Vec<String> = notices(&manifest.spec).into_iter().map(|notice| notice.field).collect();
         let expected = [
+            "spec.applicationGrants",
             "spec.applications",
             "spec.backup",
             "spec.commonAnnotations",

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use sha2::{Digest as _, Sha256};
 
 /// Name of the default pool, whose size is `spec.replicas`.
 pub const POOL: &str = "peers";
@@ -15,6 +16,8 @@ pub const MANAGER: &str = "sorcha-operator";
 pub const LABEL_NETWORK: &str = "app.kubernetes.io/instance";
 /// Label that carries the pool's name: on a pool's objects, its pods and their volume claims.
 pub const LABEL_POOL: &str = "sorcha.org/pool";
+/// Label of a declared application's ConfigMap, with the name of that application.
+pub const LABEL_APPLICATION: &str = "sorcha.org/application";
 /// Label of a pod whose peer is ready, whatever the state of the application beside it.
 pub const LABEL_PEER_READY: &str = "sorcha.org/peer-ready";
 /// Label of a pod whose peer has been a complete copy of its network's data. It stays as long as the pod.
@@ -56,11 +59,19 @@ pub const ANNOTATION_ROOTS: &str = "sorcha.org/roots-digest";
 /// Annotation of the Deployment of the backup's writer: [`crate::backup::SourceRecord`] as JSON.
 pub(crate) const ANNOTATION_BACKUP_SOURCE: &str = "sorcha.org/backup-source";
 /// The volume with a peer's directory for applications.
-pub(crate) const APPLICATIONS_VOLUME: &str = "sorcha-applications";
+pub const APPLICATIONS_VOLUME: &str = "sorcha-applications";
 /// The peer's container in its pod.
 pub const CONTAINER: &str = "peer";
 /// Variable of that container with the peer's ordinal, for its address outside the cluster.
 pub(crate) const ORDINAL_VARIABLE: &str = "PEER_ORDINAL";
+
+/// What the name of a volume claim has before the name of its peer.
+const CLAIM_PREFIX: &str = "state-";
+/// Longest name of an application that peers accept.
+const APPLICATION_NAME_CHARACTERS_MAX: usize = 63;
+/// Hex digits of the hash in a shortened name of an application: 128 bits, so that no team can find another
+/// name with the same hash.
+const APPLICATION_HASH_CHARACTERS: usize = 32;
 
 /// TLS for peers, over TCP.
 pub const PORT_PEER: u16 = 7450;
@@ -113,6 +124,33 @@ pub fn application_service(network: &str, pool: &str) -> String {
     format!("{network}-{pool}-api")
 }
 
+/// The URL by which applications in the cluster reach a pool.
+pub fn application_address(namespace: &str, network: &str, pool: &str) -> String {
+    format!("https://{}.{namespace}.svc:{PORT_APPLICATIONS}", application_service(network, pool))
+}
+
+/// The name by which peers know a declared application: `<namespace>.<name>`. A longer name than peers accept
+/// ends in `_` and its hash instead. Both parts are DNS labels, as are the names in `spec.applications`, so
+/// no two applications share a name, and with it cursors or idempotency keys.
+pub fn declared_application(namespace: &str, name: &str) -> String {
+    let full = format!("{namespace}.{name}");
+    if full.len() <= APPLICATION_NAME_CHARACTERS_MAX {
+        return full;
+    }
+    let kept = full.floor_char_boundary(APPLICATION_NAME_CHARACTERS_MAX - APPLICATION_HASH_CHARACTERS - 1);
+    format!("{}_{}", &full[..kept], &hex::encode(Sha256::digest(&full))[..APPLICATION_HASH_CHARACTERS])
+}
+
+/// Whether a name in the peers' list is one of [`declared_application`].
+pub(crate) fn is_declared(application: &str) -> bool {
+    application.contains(['.', '_'])
+}
+
+/// Name of the ConfigMap beside a declared application: `<name>-sorcha`.
+pub fn application_config_map(application: &str) -> String {
+    format!("{application}-sorcha")
+}
+
 /// Name of the Secret with the root for applications: `<network>-applications-root`. Keys: `tls.crt`,
 /// `tls.key`; while the root is being replaced also `next.crt` and `next.key`.
 pub fn application_root_secret(network: &str) -> String {
@@ -149,12 +187,17 @@ pub fn audience(namespace: &str, network: &str) -> String {
 
 /// Name of a peer's volume claim: `state-<peer>`.
 pub fn claim(network: &str, pool: &str, ordinal: u32) -> String {
-    format!("state-{}", peer(network, pool, ordinal))
+    claim_of_peer(&peer(network, pool, ordinal))
+}
+
+/// As [`claim`], from the peer's name.
+pub fn claim_of_peer(peer: &str) -> String {
+    format!("{CLAIM_PREFIX}{peer}")
 }
 
 /// The peer that a volume claim is named after.
 pub(crate) fn peer_of_claim(claim: &str) -> &str {
-    claim.strip_prefix("state-").unwrap_or(claim)
+    claim.strip_prefix(CLAIM_PREFIX).unwrap_or(claim)
 }
 
 /// A peer's name in a cluster's DNS: `<peer>.<network>-<pool>.<namespace>.svc`, which every pod's search list

@@ -9,6 +9,7 @@ use crate::decisions::{
     applications, certificates, copy_labels, handover, import_room, prune, ready_labels, refresh, rollout,
     rotation, scale, spread, volumes,
 };
+use crate::declared::{Admission, ObjectVerdict};
 use crate::kubernetes::{Objects, Sizes};
 use crate::model::copies::Copies;
 use crate::model::finding::Finding;
@@ -33,6 +34,8 @@ pub struct NetworkPlan {
     pub certificates: Vec<CertificatePlan>,
     /// What is written to the Secrets for applications.
     pub applications: ApplicationsPlan,
+    /// The verdict for each declared application.
+    pub verdicts: Vec<ObjectVerdict>,
     /// What is done for the backup, after everything else.
     pub backup: BackupPlan,
     /// Other steps, in this order.
@@ -64,7 +67,9 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let members = Members::new(network, observed);
     let (authority, certificates, issuing) = certificates::decide(network, observed);
     let reload = refresh::reload(network, observed, &members);
-    let (applications, mut serving) = applications::decide(network, observed, &members);
+    let Admission { entries: admitted, verdicts, finding } = Admission::decide(network, observed);
+    let (applications, mut serving) = applications::decide(network, &admitted, observed, &members);
+    serving.findings.extend(finding);
     serving.steps.extend(ready_labels::decide(&members));
     let copies = Copies::count(&members);
     let labelling = copy_labels::decide(&copies);
@@ -91,6 +96,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
         authority,
         certificates,
         applications,
+        verdicts,
         backup: BackupPlan::default(),
         steps: [serving.steps.as_slice(), &reload.steps].concat(),
         requeue_after: requeue.into_iter().flatten().min(),
@@ -117,7 +123,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let moves =
         if is_rolling_out { Vec::new() } else { spread::decide(network, observed, &members, &copies) };
     let sizes = Sizes { replicas, stopped, copies_kept: copies.min_available() };
-    plan.objects = Objects::build(network, observed, &sizes);
+    plan.objects = Objects::build(network, &admitted, observed, &sizes);
     let resume = refresh::resume(&members, &rollout.steps);
     let prune = prune::decide(network, observed, &plan.objects);
     // A step that fails ends the reconcile, so the hand-over comes first: it records which volumes may hold

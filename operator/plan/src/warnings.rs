@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use sorcha_crds::{Pool, Problem, ServiceType};
-use sorcha_text::{IpNetwork, private_name_warning};
+use sorcha_text::IpNetwork;
 
-use crate::applications::pool_of;
 use crate::kubernetes::network_policy::{describe_ports, list_undecided_ports};
 use crate::model::exposure::gateway_networks;
 use crate::model::network::{Validated, pool_path};
-use crate::model::wanted_register::{self, WantedRegister};
-use crate::names::{self, CONTAINER};
+use crate::names::CONTAINER;
+use crate::permissions::PermissionCheck;
 
 /// The prefix of the variables that override a peer's configuration file.
 const VARIABLE_PREFIX: &str = "SORCHA_";
@@ -36,18 +35,9 @@ pub fn find(network: &Validated) -> Vec<Problem> {
         warnings.extend(earlier.filter_map(|other| shared_node_port(&path, pool, other)));
     }
     warnings.extend(closed_container_ports(network));
-    let private = wanted_register::wanted(network);
+    let check = PermissionCheck::new(network);
     for (index, application) in network.spec.applications.iter().enumerate() {
-        let Some(pool) = network.pool(pool_of(application)) else { continue };
-        for (field, registers) in application.permissions() {
-            let messages = registers.iter().filter_map(|name| {
-                let unknown =
-                    || unknown_private_register(network, &private, name).filter(|_| field == "writePrivate");
-                doubtful_right(network, pool, &private, name).or_else(unknown)
-            });
-            warnings
-                .extend(messages.map(|it| Problem::new(format!("spec.applications[{index}].{field}"), it)));
-        }
+        warnings.extend(check.find_warnings(&format!("spec.applications[{index}]"), application));
     }
     warnings
 }
@@ -91,46 +81,6 @@ fn bans_behind_gateway(network: &Validated, pool: &Pool) -> Option<Problem> {
         pool.name
     );
     Some(Problem::new(format!("spec.bans[{index}]"), message))
-}
-
-/// Why an application's right for this register will not do what it seems to at the peers of its pool.
-fn doubtful_right(
-    network: &Validated,
-    pool: &Pool,
-    private: &[WantedRegister],
-    name: &str,
-) -> Option<String> {
-    let full_name = format!("{}/{name}", network.spec.tls.trust_domain);
-    let is_listed = network.spec.open_registers.iter().any(|open| open == name);
-    if !is_listed && private.iter().any(|register| register.name == full_name) {
-        return Some(format!(
-            "'{name}' is an open register, which every peer may read: write {full_name} for the private one."
-        ));
-    }
-    if let Some(register) = private.iter().find(|register| register.name == name) {
-        let mut peers = (0..pool.peers()).map(|ordinal| names::peer(&network.name, &pool.name, ordinal));
-        let outsider = peers.find(|peer| !register.has_member(&network.peer_uri(peer)))?;
-        return Some(format!(
-            "{outsider} serves the application, but is not a member of '{name}': add all peers of its pool."
-        ));
-    }
-    let is_held =
-        name.contains(['*', '/']) || pool.hold.as_ref().is_none_or(|held| held.iter().any(|it| it == name));
-    (!is_held).then(|| {
-        format!("the peers of pool {} do not store '{name}': add it to the pool's hold list.", pool.name)
-    })
-}
-
-/// Why a name is not that of a private register. The registers of partners are not in this manifest, so their
-/// names pass.
-fn unknown_private_register(network: &Validated, private: &[WantedRegister], name: &str) -> Option<String> {
-    let is_own = name.split_once('/').is_some_and(|(domain, _)| domain == network.spec.tls.trust_domain);
-    if is_own && !name.contains('*') && private.iter().all(|register| register.name != name) {
-        return Some(format!(
-            "'{name}' is not in spec.registers: correct the name, or add the register there."
-        ));
-    }
-    private_name_warning(name).map(|warning| format!("{warning}."))
 }
 
 /// The entries of a list in `value`, each with its path.

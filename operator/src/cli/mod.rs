@@ -13,6 +13,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use sorcha_cli::completions::{self, Shell};
 use sorcha_cli::{Console, Failure, environment, terminal};
+use sorcha_crds::Resource;
 
 /// Runs networks of Sorcha peers from SorchaPeerNetwork manifests.
 #[derive(Debug, Parser)]
@@ -37,11 +38,17 @@ enum Verb {
     /// Check a manifest and print the Kubernetes objects that the operator would create for it. This command
     /// does not need a cluster.
     Render(render::RenderArgs),
-    /// Print the CustomResourceDefinition of SorchaPeerNetwork.
-    Crd,
-    /// Print the manifest's schema and examples as JSON, for generating the field reference.
+    /// Print the CustomResourceDefinitions of SorchaPeerNetwork and SorchaApplication.
+    Crd {
+        /// Print only this definition [default: both].
+        only: Option<Definition>,
+    },
+    /// Print a schema and its examples as JSON, for generating the field reference.
     #[command(hide = true)]
-    Schema,
+    Schema {
+        /// The kind whose schema to print.
+        of: Definition,
+    },
     /// Print the reference of all commands, as Markdown.
     #[command(hide = true)]
     Reference,
@@ -56,6 +63,23 @@ enum Verb {
         /// Shell to print the script for.
         shell: Shell,
     },
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Definition {
+    /// SorchaPeerNetwork.
+    Network,
+    /// SorchaApplication.
+    Application,
+}
+
+impl Definition {
+    const fn resource(self) -> Resource {
+        match self {
+            Self::Network => Resource::Network,
+            Self::Application => Resource::Application,
+        }
+    }
 }
 
 /// Parses the process's arguments and runs the verb.
@@ -75,8 +99,11 @@ pub(crate) fn main() -> ExitCode {
         Verb::Cluster(verb) => cluster::run(verb),
         Verb::JoinToken(args) => join_token::run(&args),
         Verb::Render(args) => render::run(&args),
-        Verb::Crd => print(&sorcha_crds::crd_yaml(), "the definition"),
-        Verb::Schema => print(&sorcha_crds::schema_with_examples(), "the schema"),
+        Verb::Crd { only: Some(only) } => print(&sorcha_crds::crd_yaml(only.resource()), "the definition"),
+        Verb::Crd { only: None } => {
+            print(&Resource::ALL.map(sorcha_crds::crd_yaml).join("---\n"), "the definitions")
+        }
+        Verb::Schema { of } => print(&sorcha_crds::schema_with_examples(of.resource()), "the schema"),
         Verb::Reference => {
             print(&sorcha_cli::reference::markdown("sorcha-operator", &Cli::command()), "the reference")
         }

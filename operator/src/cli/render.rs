@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use sorcha_operator_plan::check::check_network;
 use sorcha_operator_plan::plan;
-use sorcha_operator_plan::{ObservedNetwork, render, warnings};
+use sorcha_operator_plan::{ObservedNetwork, declared, render, warnings};
 use sorcha_operator_services::manifest::{check_namespace, validate};
 
 use super::Failure;
@@ -70,7 +70,7 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
     };
     let input =
         |error: &dyn std::fmt::Display| Failure::Usage(format!("{name} is not a usable manifest.\n{error}"));
-    let sorcha_crds::Manifest { network: mut manifest, other_objects } =
+    let sorcha_crds::Manifest { network: mut manifest, applications, other_objects } =
         sorcha_crds::load_file(manifest).map_err(|error| input(&error))?;
     for object in other_objects {
         let _ = writeln!(
@@ -95,7 +95,7 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
             "the plan contradicts itself, which is a bug in sorcha-operator: {broken}"
         )));
     }
-    for warning in warnings::find(&network) {
+    for warning in [warnings::find(&network), declared::check_offline(&network, applications)].concat() {
         let _ = writeln!(sorcha_cli::terminal::stderr(), "warning: {warning}");
     }
     let objects = match args.output {

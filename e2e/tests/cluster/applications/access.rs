@@ -21,7 +21,7 @@ const CHANGE_MAX: Duration = Duration::from_secs(20);
 const IN_A_ROW: usize = 6;
 
 /// Waits until the answer to `submit ARGS` has this text. Returns how long it took to come first.
-fn await_answer(shop: &Shop<'_>, args: &[&str], text: &str) -> anyhow::Result<Duration> {
+pub(super) fn await_answer(shop: &Shop<'_>, args: &[&str], text: &str) -> anyhow::Result<Duration> {
     let began = Instant::now();
     let mut last = String::new();
     let answered = wait::until(&format!("the answer '{text}'"), CHANGE_MAX, || {

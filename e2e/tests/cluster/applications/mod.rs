@@ -6,4 +6,5 @@ mod guide;
 mod order_log;
 pub(crate) mod phases;
 pub(crate) mod shop;
+mod teams;
 mod tools;

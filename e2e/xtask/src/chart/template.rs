@@ -1,5 +1,4 @@
-//! Turns the custom resource definition of `SorchaPeerNetwork` into a template of the Helm chart, for
-//! `cargo xtask generate`.
+//! Turns a custom resource definition into a template of the Helm chart, for `cargo xtask generate`.
 
 use anyhow::{Context as _, Result, bail, ensure};
 

@@ -1,5 +1,5 @@
-//! Generates docs/reference/manifest-fields.md from the output of `sorcha-operator schema`: the CRD's schema
-//! and example specs, as JSON.
+//! Generates docs/reference/manifest-fields.md and application-fields.md from the output of
+//! `sorcha-operator schema`: a CRD's schema and example specs, as JSON.
 //!
 //! A field's description may end in `Limits: ….` and `Default: ….`, in this order. The page shows these two
 //! parts as list items.
@@ -37,6 +37,16 @@ To check a manifest without a cluster, run `sorcha-operator render -f FILE`.
 - The examples show the syntax, not recommended values. Most come from [everything.yaml](../../crds/examples/everything.yaml).
 ";
 
+const APPLICATION_HEAD: &str = "\
+# Application fields
+
+<!-- Generated from crds/src by `cargo xtask generate`; do not edit. -->
+
+This page lists every field of a `SorchaApplication`, by which a team \
+[declares its own application](../operating/applications.md#let-teams-declare-their-applications). You write the fields under \
+[`spec`](#spec), and the operator writes those under [`status`](#status).
+";
+
 /// Fields that embed a Kubernetes type, with a link to the type's documentation. The page does not list their
 /// inner fields.
 const KUBERNETES_TYPES: [(&str, &str); 2] = [
@@ -47,12 +57,21 @@ const KUBERNETES_TYPES: [(&str, &str); 2] = [
     ),
 ];
 
-/// Returns the page. Fails if a field has no description, or if a field of `spec` lacks an example or a
-/// default.
+/// Returns the page for `SorchaPeerNetwork`.
 pub(super) fn reference(json: &str) -> Result<String> {
+    write_page(HEAD, json)
+}
+
+/// Returns the page for `SorchaApplication`.
+pub(super) fn application_reference(json: &str) -> Result<String> {
+    write_page(APPLICATION_HEAD, json)
+}
+
+/// Fails if a field has no description, or if a field of `spec` lacks an example or a default.
+fn write_page(head: &str, json: &str) -> Result<String> {
     let input: Value = serde_json::from_str(json)?;
     let examples: Vec<&Value> = input["examples"].as_array().into_iter().flatten().collect();
-    let mut page = HEAD.to_owned();
+    let mut page = head.to_owned();
     for part in ["spec", "status"] {
         let schema = &input["schema"]["properties"][part];
         let index: Vec<String> = fields(schema).map(|(name, _)| link(part, name)).collect();

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use kube::Client;
 use sorcha_operator_plan::applications::{
-    ApplicationRootSecret, ApplicationsPlan, DirectoryWrite, ObservedApplications, serving_pools,
+    ApplicationRootSecret, ApplicationsPlan, DirectoryWrite, ObservedApplications, needs_cluster_keys,
+    serving_pools,
 };
 use sorcha_operator_plan::step::AuthorityPlan;
 use sorcha_operator_plan::{ObservedNetwork, Validated, names};
@@ -86,6 +87,7 @@ impl Applications {
             cache.root = stored.map(|stored| CachedRoot::read(&stored));
         }
         cache.directories.retain(|pool, _| pools.contains(&pool.as_str()));
+        let has_accounts = pools.iter().any(|pool| needs_cluster_keys(&network.spec, pool));
         let mut directories = BTreeMap::new();
         for pool in pools {
             let secret = names::application_service(&network.name, pool);
@@ -102,7 +104,6 @@ impl Applications {
         let key = NetworkRef { namespace: scope.namespace.clone(), network: network.name.clone() };
         let token_secrets = applications.iter().filter_map(|it| it.token_secret.as_deref()).collect();
         cache.tokens.watch(&token_secrets, &self.client, &self.queue, &key);
-        let has_accounts = applications.iter().any(|it| it.service_account.is_some());
         let (tokens, next_tokens) = cache.tokens.read(&self.secrets, &scope.namespace).await?;
         Ok(ObservedApplications {
             root: cache

@@ -248,6 +248,11 @@ impl Cache {
         self.networks.lock().get(key).cloned()
     }
 
+    /// The manifest of a network.
+    pub(crate) fn manifest(&self, key: &NetworkRef) -> Option<Arc<StoredManifest>> {
+        self.networks.lock().get(key)?.manifest().cloned()
+    }
+
     /// All networks that have a manifest.
     pub(crate) fn keys(&self) -> Vec<NetworkRef> {
         self.names(Kind::SorchaPeerNetwork, None).into_iter().map(|(key, _)| key).collect()

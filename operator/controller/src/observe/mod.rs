@@ -1,6 +1,8 @@
 //! Observes networks at the API server: watches fill a cache, from which each reconcile gets its network.
 
 mod cache;
+mod declared;
+mod declared_watch;
 mod diagnostics;
 mod discovery;
 mod exposure;
@@ -12,6 +14,7 @@ mod volumes;
 mod watch;
 
 pub(crate) use cache::{Cache, CachedClaim, Network};
+pub(crate) use declared::{ApplicationRef, CachedApplication, DeclaredCache, network_of};
 pub(crate) use diagnostics::Diagnostics;
 pub(crate) use discovery::assigns_ids;
 pub(crate) use nodes::NodeCache;

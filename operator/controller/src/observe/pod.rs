@@ -133,6 +133,12 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
                 .as_ref()
                 .and_then(|it| it.get(names::ANNOTATION_APPLICATIONS))
                 .cloned(),
+            has_application_port: pod
+                .spec
+                .volumes
+                .iter()
+                .flatten()
+                .any(|volume| volume.name == names::APPLICATIONS_VOLUME),
             is_ready,
             has_ready_label: metadata
                 .labels

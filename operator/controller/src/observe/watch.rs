@@ -17,16 +17,19 @@ use sorcha_operator_kube::{ApiError, ErrorClass, Kind, StoredManifest};
 use sorcha_operator_plan::exposure::RouteSupport;
 use sorcha_operator_plan::names::LABEL_NETWORK;
 use sorcha_pki::enrolment::NetworkRef;
+use tokio::sync::SetOnce;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::cache::{Cache, CachedObject, Content};
+use super::declared::DeclaredCache;
+use super::declared_watch::DeclaredWatch;
 use super::discovery::{knows, knows_routes, route_support};
 use super::exposure::{balancer_host, route_answer};
 use super::nodes::NodeCache;
 use super::pod::{self, Claim, Pod, Set};
 use super::started_peers::StartedPeers;
-use crate::backoff::{Backoff, jittered};
+use crate::backoff::{Backoff, WATCH_SUCCESS_AFTER, jittered};
 use crate::health::{WatchId, WatchStates};
 use crate::queue::Queue;
 
@@ -40,10 +43,6 @@ const PAGE_OBJECTS: u32 = 100;
 /// Watch timeout in seconds; a lost connection is noticed 5 s after it. With kube's default of 290 s, changes
 /// could go unnoticed for too long, and a renewal every two minutes costs almost nothing (a guess).
 pub(crate) const WATCH_SECONDS: u32 = 120;
-/// A watch that lasted this long was successful, so that its end resets the backoff. Otherwise a proxy that
-/// closes idle connections would cause a gap of half a minute each time. client-go's reflector uses the same
-/// time.
-const SUCCESS_AFTER: Duration = Duration::from_secs(1);
 /// Time between two checks whether the cluster knows PodMonitors or TLSRoutes (a guess).
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);
 /// Time to the next check for TLSRoutes if the API server has not answered (a guess).
@@ -60,6 +59,8 @@ pub(crate) struct Watches {
     /// Stores the watched objects.
     pub cache: Arc<Cache>,
     pub nodes: Arc<NodeCache>,
+    pub declared: Arc<DeclaredCache>,
+    declared_watches: Vec<Arc<DeclaredWatch>>,
     /// Receives the peers that have started.
     pub started: Arc<StartedPeers>,
     /// Receives the networks that have changed.
@@ -76,13 +77,36 @@ impl Watches {
         let ids =
             Kind::all().flat_map(|kind| scopes.iter().cloned().map(move |scope| WatchId { kind, scope }));
         let sources = Arc::new(WatchStates::new(ids));
+        let cache = Arc::default();
+        let queue = Arc::default();
+        let declared = Arc::default();
+        let watch_declared = |scope| {
+            Arc::new(DeclaredWatch {
+                scope,
+                declared: Arc::clone(&declared),
+                cache: Arc::clone(&cache),
+                networks: Arc::clone(&queue),
+                first_list_ended: SetOnce::new(),
+            })
+        };
+        let declared_watches = scopes.into_iter().map(watch_declared).collect();
         Self {
             client,
-            cache: Arc::default(),
+            cache,
             nodes: Arc::default(),
+            declared,
+            declared_watches,
             started: Arc::default(),
-            queue: Arc::default(),
+            queue,
             sources,
+        }
+    }
+
+    /// Waits until each watch of declared applications has listed them, or has recorded why it cannot. A plan
+    /// before that would lock them out.
+    pub(crate) async fn await_declared(&self) {
+        for watch in &self.declared_watches {
+            watch.first_list_ended.wait().await;
         }
     }
 
@@ -93,6 +117,9 @@ impl Watches {
             tasks.spawn(self.clone().watch(id));
         }
         tasks.spawn(Arc::clone(&self.nodes).watch(self.client.clone(), watch_config()));
+        for watch in &self.declared_watches {
+            tasks.spawn(Arc::clone(watch).run(self.client.clone(), watch_config()));
+        }
         while tasks.join_next().await.is_some() {}
     }
 
@@ -224,6 +251,13 @@ impl Watches {
         self.follow(id, watcher(api, config).boxed(), content).await;
     }
 
+    fn note_change(&self, kind: Kind, key: NetworkRef) {
+        if kind == Kind::SorchaPeerNetwork {
+            self.declared.note_manifest(&key);
+        }
+        self.queue.add(key);
+    }
+
     fn note_start(&self, key: &NetworkRef, content: &Content) {
         if let Content::Pod(cached) = content
             && cached.pod.may_have_run()
@@ -251,7 +285,9 @@ impl Watches {
                 Ok(None) => return,
                 Err(error) => {
                     self.sources.set_failed(id, &error);
-                    if matches!(error, watcher::Error::WatchFailed(_)) && begun.elapsed() >= SUCCESS_AFTER {
+                    if matches!(error, watcher::Error::WatchFailed(_))
+                        && begun.elapsed() >= WATCH_SUCCESS_AFTER
+                    {
                         backoff.reset();
                     }
                     let wait = backoff.after(class(error));
@@ -264,6 +300,9 @@ impl Watches {
                 Event::Init => listed = Some(BTreeSet::new()),
                 Event::Apply(object) | Event::InitApply(object) => {
                     backoff.reset();
+                    if kind == Kind::ConfigMap {
+                        self.declared.note_config_map(object.meta());
+                    }
                     let Some((key, name)) = place_of(kind, object.meta()) else { continue };
                     let Some(content) = content(&object) else { continue };
                     self.note_start(&key, &content);
@@ -273,10 +312,13 @@ impl Watches {
                         listed.insert((key.clone(), name));
                     }
                     if is_news {
-                        self.queue.add(key);
+                        self.note_change(kind, key);
                     }
                 }
                 Event::Delete(object) => {
+                    if kind == Kind::ConfigMap {
+                        self.declared.note_config_map(object.meta());
+                    }
                     let Some((key, name)) = place_of(kind, object.meta()) else { continue };
                     if let Some(content) = content(&object).filter(|_| kind == Kind::Pod) {
                         self.note_start(&key, &content);
@@ -284,7 +326,7 @@ impl Watches {
                     self.cache.remove(&key, kind, &name, object.meta().uid.as_deref());
                     // Queue the network even if a reconcile has removed the object from the cache already:
                     // its next steps may wait for the deletion.
-                    self.queue.add(key);
+                    self.note_change(kind, key);
                 }
                 Event::InitDone => {
                     let listed = listed.take().unwrap_or_default();
@@ -293,7 +335,7 @@ impl Watches {
                     }
                     for at in self.cache.names(kind, id.scope.as_deref()) {
                         if !listed.contains(&at) && self.cache.remove(&at.0, kind, &at.1, None) {
-                            self.queue.add(at.0);
+                            self.note_change(kind, at.0);
                         }
                     }
                     backoff.reset();

@@ -24,7 +24,7 @@ use crate::backoff::Backoff;
 use crate::backup::{BackupCache, Backups};
 use crate::ca::Authorities;
 use crate::health::WatchStates;
-use crate::observe::{Cache, Diagnostics, NodeCache, StartedPeers, VolumeCache};
+use crate::observe::{Cache, DeclaredCache, Diagnostics, NodeCache, StartedPeers, VolumeCache};
 use crate::options::Options;
 use crate::peers::Peers;
 use crate::queue::Next;
@@ -60,6 +60,8 @@ pub(crate) struct Context {
     /// Objects that watches have reported.
     pub(crate) cache: Arc<Cache>,
     pub(crate) nodes: Arc<NodeCache>,
+    /// The declared applications, which take their verdicts from the plans.
+    pub(crate) declared: Arc<DeclaredCache>,
     /// Peers that the watch of pods has seen start.
     pub(crate) started: Arc<StartedPeers>,
     /// Which watches work.
@@ -144,6 +146,7 @@ impl Reconciler {
         let (Some(network), Some(manifest)) = (network, manifest) else {
             self.states.lock().remove(key);
             self.context.started.forget(key);
+            self.context.declared.set_verdicts(key, &[]);
             self.context.authorities.forget(&key.namespace, &key.network);
             return Outcome { next: None, metrics: None, error: None };
         };

@@ -74,6 +74,7 @@ impl<'a> Reconcile<'a> {
             exposure: network.exposure(executor.uid, context.sources.route_support(&self.key.namespace)),
             assigns_ids: context.assigns_ids,
             architectures: options.peer_architectures(),
+            metrics_namespaces: options.peer_metrics_namespaces(),
             pools: network.pools(executor.uid),
             claims: network.claims(),
             nodes: context.nodes.nodes(),
@@ -87,6 +88,7 @@ impl<'a> Reconcile<'a> {
             lost_fields: self.manifest.lost_fields.clone(),
             registers: None,
             applications: ObservedApplications::default(),
+            declared: context.declared.observe(self.key),
             backup: ObservedBackup::default(),
         };
         self.observe_applications(network, validated, &mut observed).await?;
@@ -148,6 +150,7 @@ impl<'a> Reconcile<'a> {
         plan: &NetworkPlan,
         observed: &ObservedNetwork,
     ) -> Result<(), ReconcileError> {
+        self.context.declared.set_verdicts(self.key, &plan.verdicts);
         let status = status::status(network, plan, observed, self.previous_status());
         self.metrics = Some(metrics(network, observed, &status));
         self.write_status(&status).await

@@ -45,18 +45,25 @@ pub(super) async fn run(
         })
     };
     match verb {
-        ApplicationVerb::List => list(cluster, &spec()?.applications, console),
+        ApplicationVerb::List => list(cluster, &spec()?, console),
         ApplicationVerb::Show(args) => show::show(cluster, &network, &spec()?, args, console).await,
         ApplicationVerb::Root(verb) => root::replace(cluster, &network, verb, console).await,
     }
 }
 
-fn list(cluster: &Cluster, applications: &[Application], console: &mut Console<'_>) -> Result<(), Failure> {
+fn list(cluster: &Cluster, spec: &SorchaPeerNetworkSpec, console: &mut Console<'_>) -> Result<(), Failure> {
+    let applications = &spec.applications;
+    if !spec.application_grants.is_empty() {
+        writeln!(
+            console.err,
+            "to list the applications that teams have declared, run `kubectl get sorchaapplications --all-namespaces`"
+        )?;
+    }
     if cluster.global.output != Format::Table {
         return console.value(cluster.global.output, &applications);
     }
     if applications.is_empty() {
-        return console.print("the network has no applications: add them to spec.applications\n");
+        return console.print("the network's manifest has no applications: add them to spec.applications\n");
     }
     let row = |application: &Application| {
         let identity = match &application.service_account {

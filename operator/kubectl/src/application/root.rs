@@ -40,7 +40,7 @@ pub(super) async fn replace(
     let secret = cluster.call("reading the root for applications", secrets.get_opt(&name)).await?;
     let mut secret = secret.ok_or_else(|| {
         Failure::Usage(format!(
-            "there is no Secret {name}: the operator creates it with the first of spec.applications"
+            "there is no Secret {name}: the operator creates it with the first entry of spec.applications or spec.applicationGrants"
         ))
     })?;
     let data = secret.data.get_or_insert_default();
@@ -50,7 +50,7 @@ pub(super) async fn replace(
             let (certificate, key) = next.map_or_else(|| generate(network), Ok)?;
             data.extend([(FILE_NEXT_CERTIFICATE.to_owned(), certificate), (FILE_NEXT_KEY.to_owned(), key)]);
             format!(
-                "the next root is prepared: give every application the new output of `{PROGRAM} application show`, then run `{PROGRAM} application root switch`"
+                "the next root is prepared: give every application the new output of `{PROGRAM} application show`, restart the pods of each SorchaApplication, then run `{PROGRAM} application root switch`"
             )
         }
         (RootVerb::Switch, Some((certificate, key))) => {

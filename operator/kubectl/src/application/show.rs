@@ -11,6 +11,7 @@ use sorcha_cli::escape::shell_word;
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_crds::{ServiceType, SorchaPeerNetworkSpec};
 use sorcha_operator_plan::applications::{FILE_ROOTS, FILE_TOKEN, exposure, pool_of};
+use sorcha_operator_plan::declared::TOKEN_DIRECTORY;
 use sorcha_operator_plan::names::{self, PORT_APPLICATIONS};
 
 use super::workload;
@@ -19,8 +20,6 @@ use crate::cluster::Cluster;
 
 /// Name of the volume with the projected token.
 const VOLUME: &str = "sorcha-token";
-/// Where the application's container finds it.
-const TOKEN_DIRECTORY: &str = "/var/run/secrets/sorcha.org";
 /// Validity of the token. The kubelet replaces it after 80 % of that; a stolen one works until it ends, even
 /// without its pod.
 const TOKEN_SECONDS: u32 = 3600;
@@ -47,8 +46,13 @@ pub(super) async fn show(
     let Some(application) = spec.applications.iter().find(|it| it.name == args.name) else {
         let known: Vec<&str> = spec.applications.iter().map(|it| it.name.as_str()).collect();
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        let of_teams = if spec.application_grants.is_empty() {
+            ""
+        } else {
+            ". A SorchaApplication needs no patch: its status names a ConfigMap with the settings"
+        };
         return Err(Failure::Usage(format!(
-            "{network} has no application '{}' (it has {known}): add it to spec.applications",
+            "{network} has no application '{}' (it has {known}): add it to spec.applications{of_teams}",
             args.name
         )));
     };
@@ -81,7 +85,7 @@ pub(super) async fn show(
         Some(container) => container.clone(),
         None => workload::find_container(cluster, namespace, &account.name, &args.name).await?,
     };
-    let api = cluster_address(cluster, network, pool);
+    let api = names::application_address(&cluster.namespace, network, pool);
     let audience = names::audience(&cluster.namespace, network);
     let patch = patch(&account.name, &container, &api, &roots, &audience);
     console.value(if output == Format::Json { Format::Json } else { Format::Yaml }, &patch)
@@ -138,14 +142,6 @@ pub(super) async fn read_roots(cluster: &Cluster, network: &str) -> Result<Strin
     })
 }
 
-fn cluster_address(cluster: &Cluster, network: &str, pool: &str) -> String {
-    format!(
-        "https://{}.{}.svc:{PORT_APPLICATIONS}",
-        names::application_service(network, pool),
-        cluster.namespace
-    )
-}
-
 /// The addresses of `spec.exposeApplications`, else that in the cluster.
 async fn outside_address(
     cluster: &Cluster,
@@ -161,7 +157,7 @@ async fn outside_address(
             console.err,
             "this address works only in the cluster: set spec.exposeApplications, with hosts, for other callers"
         )?;
-        return Ok(cluster_address(cluster, network, pool));
+        return Ok(names::application_address(&cluster.namespace, network, pool));
     }
     let mut port = i32::from(PORT_APPLICATIONS);
     if exposed.service_type == ServiceType::NodePort {

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use sorcha_cli::Failure;
 use sorcha_operator_kube::Kind;
-use sorcha_operator_plan::names;
+use sorcha_operator_plan::{applications, names};
 use sorcha_pki::Authority;
 use sorcha_pki::applications::ApplicationRoot;
 use sorcha_pki::files::{CERTIFICATE_FILE, KEY_FILE};
@@ -224,7 +224,7 @@ impl RecoveryPlanner<'_> {
                 "The CA is lost, so the network gets a new one. If you have an export of the Secret {of_peers}, give it with -f instead."
             ));
         }
-        if !network.spec.applications.is_empty() && is_missing(&of_applications) {
+        if !applications::pools_with_port(&network.spec).is_empty() && is_missing(&of_applications) {
             plan.notes.push(format!(
                 "The Secret {of_applications} is lost. Unless you give its export with -f, every application needs a new root."
             ));

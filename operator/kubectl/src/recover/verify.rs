@@ -257,6 +257,11 @@ fn list_tasks(network: &Validated, status: &SorchaPeerNetworkStatus) -> Vec<Stri
             "If the Secret {secret} is new, update each application with `{PROGRAM} application show`."
         ));
     }
+    if !network.spec.application_grants.is_empty() {
+        tasks.push(
+            "Have the teams apply their SorchaApplication objects again, and restart their pods.".to_owned(),
+        );
+    }
     tasks
 }
 

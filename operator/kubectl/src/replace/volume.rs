@@ -8,7 +8,7 @@ use kube::api::{DeleteParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use sorcha_cli::{Failure, progress};
-use sorcha_operator_plan::names::LABEL_COPY;
+use sorcha_operator_plan::names::{self, LABEL_COPY};
 
 use crate::cluster::{Cluster, status_of};
 
@@ -37,7 +37,7 @@ impl<'a> VolumeReplacement<'a> {
     }
 
     pub(super) fn claim_name(&self) -> String {
-        format!("state-{}", self.peer)
+        names::claim_of_peer(self.peer)
     }
 
     /// A peer that `answers` gets its grace period, in which it passes on its outbox.

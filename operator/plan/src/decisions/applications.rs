@@ -17,6 +17,7 @@ use crate::applications::{
     FILE_NEXT_TOKEN, FILE_TOKEN, ObservedServerCertificate,
 };
 use crate::decisions::Decision;
+use crate::model::applications::NO_KEYS;
 use crate::model::finding::{Finding, NextStep};
 use crate::model::members::Members;
 use crate::model::network::Validated;
@@ -34,11 +35,11 @@ const RENEW_BEFORE_MS: i64 = 120 * DAY_MS;
 const ROOT_REPORTED_BEFORE_MS: i64 = 90 * DAY_MS;
 /// Maximum number of pods that one reconcile annotates; later reconciles handle the rest (a guess).
 const REFRESHES_MAX: usize = 64;
-/// `jwks.json` until the keys of the cluster have been read.
-const NO_KEYS: &str = r#"{"keys":[]}"#;
 
+/// `admitted` are the declared applications that get their rights.
 pub(crate) fn decide(
     network: &Validated,
+    admitted: &[Application],
     observed: &ObservedNetwork,
     members: &Members<'_>,
 ) -> (ApplicationsPlan, Decision) {
@@ -53,7 +54,8 @@ pub(crate) fn decide(
     }
     plan.root = Some(plan_root(network, observed, &mut decision));
     for pool in pools {
-        let write = plan_directory(network, observed, members, pool, &mut decision);
+        let list = render_list(network, admitted, observed, members, pool, &mut decision);
+        let write = plan_directory(network, observed, pool, list, &mut decision);
         if write.is_none() {
             decision.steps.extend(refresh_pods(observed, pool));
         }
@@ -112,11 +114,10 @@ fn plan_root(network: &Validated, observed: &ObservedNetwork, decision: &mut Dec
 fn plan_directory(
     network: &Validated,
     observed: &ObservedNetwork,
-    members: &Members<'_>,
     pool: &str,
+    list: String,
     decision: &mut Decision,
 ) -> Option<DirectoryWrite> {
-    let list = render_list(network, observed, members, pool, decision);
     let cluster_keys = choose_cluster_keys(network, observed, pool, decision);
     let current = observed.applications.directories.get(pool);
     let issue_for = match observed.applications.root {
@@ -151,8 +152,8 @@ fn choose_cluster_keys(
     decision: &mut Decision,
 ) -> String {
     let directory = observed.applications.directories.get(pool);
-    let stored = directory.map(|it| it.cluster_keys.as_str()).filter(|keys| !["", NO_KEYS].contains(keys));
-    let is_needed = applications::of_pool(&network.spec, pool).iter().any(|it| it.service_account.is_some());
+    let stored = directory.filter(|files| files.has_cluster_keys()).map(|files| files.cluster_keys.as_str());
+    let is_needed = applications::needs_cluster_keys(&network.spec, pool);
     match &observed.applications.cluster_keys {
         Some(Ok(keys)) => return keys.clone(),
         Some(Err(why)) if is_needed && stored.is_none() => {
@@ -173,6 +174,7 @@ fn choose_cluster_keys(
 /// the whole file.
 fn render_list(
     network: &Validated,
+    admitted: &[Application],
     observed: &ObservedNetwork,
     members: &Members<'_>,
     pool: &str,
@@ -181,12 +183,8 @@ fn render_list(
     let namespace = &observed.namespace;
     let mut entries = Vec::new();
     let mut token_owners = BTreeMap::new();
-    for application in applications::of_pool(&network.spec, pool) {
-        let mut entry = render_rights(application);
-        if let Some(account) = &application.service_account {
-            let namespace = account.namespace.as_ref().unwrap_or(namespace);
-            entry["serviceAccount"] = json!({"namespace": namespace, "name": account.name});
-        }
+    for application in applications::of_pool(&network.spec, admitted, pool) {
+        let mut entry = applications::render_entry(application, namespace);
         if let Some(secret) = &application.token_secret {
             let name = &application.name;
             let digest = match observed.applications.tokens.get(secret) {
@@ -281,15 +279,6 @@ fn may_list_next_token(
     is_listed || (answering > 0 && (answering == peers.len() || !peers.iter().any(|it| it.is_outdated)))
 }
 
-fn render_rights(application: &Application) -> Value {
-    let Application { name, write, write_private, read, submissions_per_second, .. } = application;
-    let mut entry = json!({"name": name, "write": write, "writePrivate": write_private, "read": read});
-    if let Some(limit) = submissions_per_second {
-        entry["submissionsPerSecond"] = (*limit).into();
-    }
-    entry
-}
-
 /// A step for each running pod that is not known to have the present directory.
 fn refresh_pods(observed: &ObservedNetwork, pool: &str) -> Vec<Step> {
     let (Some(directory), Some(pool)) =
@@ -308,7 +297,7 @@ fn refresh_pods(observed: &ObservedNetwork, pool: &str) -> Vec<Step> {
 /// with.
 fn report_old_peers(network: &Validated, members: &Members<'_>, decision: &mut Decision) {
     let serving =
-        members.wanted().filter(|it| !it.is_outdated && applications::has_any(&network.spec, it.pool));
+        members.wanted().filter(|it| !it.is_outdated && applications::has_port(&network.spec, it.pool));
     let mut old = serving.filter(|it| it.report().is_some_and(ObservedPeer::has_earlier_store));
     if let Some(member) = old.next() {
         let facts = format!("Peer {} is of version 0.1, which has no port for applications.", member.name);

@@ -5,9 +5,10 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use sorcha_crds::Pool;
+use sorcha_crds::{Application, Pool};
 
 use super::endpoints::keep_ready_peers;
+use super::network_policy::select_namespaces;
 use super::{metadata, pool_metadata, without_empty};
 use crate::applications::{self, ApplicationRootSecret, FILE_ROOTS};
 use crate::model::network::Validated;
@@ -22,14 +23,20 @@ pub(super) fn trust(network: &Validated, observed: &ObservedNetwork) -> Option<V
     Some(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {FILE_ROOTS: bundle}}))
 }
 
-/// The Service and the NetworkPolicy of a pool; nothing if it has no applications.
-pub(super) fn of_pool(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Vec<Value> {
-    if !applications::has_any(&network.spec, &pool.name) {
+/// The Service and the NetworkPolicy of a pool; nothing if it has no port for applications.
+pub(super) fn of_pool(
+    network: &Validated,
+    admitted: &[Application],
+    observed: &ObservedNetwork,
+    pool: &Pool,
+) -> Vec<Value> {
+    if !applications::has_port(&network.spec, &pool.name) {
         return Vec::new();
     }
     let name = names::application_service(&network.name, &pool.name);
     let metadata = pool_metadata(&name, network, observed, pool);
-    let policy = network.spec.network_policy.enabled.then(|| policy(&metadata, network, observed, pool));
+    let policy =
+        network.spec.network_policy.enabled.then(|| policy(&metadata, network, admitted, observed, pool));
     std::iter::once(service(metadata, network, observed, pool)).chain(policy).collect()
 }
 
@@ -60,24 +67,29 @@ fn service(mut metadata: Value, network: &Validated, observed: &ObservedNetwork,
 
 /// Opens the port for the namespaces of the pool's service accounts. A caller with the token of a Secret may
 /// be anywhere.
-fn policy(metadata: &Value, network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Value {
-    let namespaces: Option<BTreeSet<&String>> = applications::of_pool(&network.spec, &pool.name)
+fn policy(
+    metadata: &Value,
+    network: &Validated,
+    admitted: &[Application],
+    observed: &ObservedNetwork,
+    pool: &Pool,
+) -> Value {
+    let namespaces: Option<BTreeSet<&String>> = applications::of_pool(&network.spec, admitted, &pool.name)
         .into_iter()
         .map(|it| Some(it.service_account.as_ref()?.namespace.as_ref().unwrap_or(&observed.namespace)))
         .collect();
-    let mut rule = json!({"ports": [{"port": PORT_APPLICATIONS, "protocol": "TCP"}]});
-    if let Some(namespaces) = namespaces {
-        let is_listed = json!({"key": "kubernetes.io/metadata.name", "operator": "In", "values": namespaces});
-        rule["from"] = json!([{"namespaceSelector": {"matchExpressions": [is_listed]}}]);
+    let ports = json!([{"port": PORT_APPLICATIONS, "protocol": "TCP"}]);
+    let mut spec = json!({
+        "podSelector": {"matchLabels": names::pool_selector(&network.name, &pool.name)},
+        "policyTypes": ["Ingress"],
+    });
+    match namespaces {
+        None => spec["ingress"] = json!([{"ports": ports}]),
+        // No team uses its grant yet. A policy without rules admits nothing.
+        Some(namespaces) if namespaces.is_empty() => {}
+        Some(namespaces) => {
+            spec["ingress"] = json!([{"ports": ports, "from": [select_namespaces(namespaces)]}]);
+        }
     }
-    json!({
-        "apiVersion": "networking.k8s.io/v1",
-        "kind": "NetworkPolicy",
-        "metadata": metadata,
-        "spec": {
-            "podSelector": {"matchLabels": names::pool_selector(&network.name, &pool.name)},
-            "policyTypes": ["Ingress"],
-            "ingress": [rule],
-        },
-    })
+    json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec})
 }

@@ -100,7 +100,7 @@ pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Poo
         .with("listen.admin", format!("0.0.0.0:{PORT_ADMIN}"))
         .with("bootstrap.addresses", peer_config::bootstrap(seeds, network))
         .with("state.directory", STATE_DIRECTORY);
-    if applications::has_any(&network.spec, &pool.name) {
+    if applications::has_port(&network.spec, &pool.name) {
         file = file
             .with("listen.applications", format!("0.0.0.0:{PORT_APPLICATIONS}"))
             .with("listen.applicationsDirectory", APPLICATIONS_DIRECTORY);

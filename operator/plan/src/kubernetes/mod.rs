@@ -19,7 +19,7 @@ mod trust_bundle;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use sorcha_crds::Pool;
+use sorcha_crds::{Application, Pool};
 
 use crate::model::common_metadata::CommonMetadata;
 use crate::model::network::Validated;
@@ -60,7 +60,13 @@ pub(crate) struct Sizes {
 }
 
 impl Objects {
-    pub(crate) fn build(network: &Validated, observed: &ObservedNetwork, sizes: &Sizes) -> Self {
+    /// `admitted` are the declared applications that get their rights.
+    pub(crate) fn build(
+        network: &Validated,
+        admitted: &[Application],
+        observed: &ObservedNetwork,
+        sizes: &Sizes,
+    ) -> Self {
         let common = CommonMetadata::of(network);
         let shared = [
             Some(service_account(network, observed)),
@@ -80,7 +86,7 @@ impl Objects {
             ];
             referenced.extend(service::for_each_peer(network, observed, pool));
             referenced.extend(route::for_each_peer(network, observed, pool));
-            referenced.extend(applications::of_pool(network, observed, pool));
+            referenced.extend(applications::of_pool(network, admitted, observed, pool));
             let stateful_set = stateful_set::build(network, observed, pool, &rendered, sizes);
             let referenced = referenced.into_iter().map(|object| common.add_to(object)).collect();
             PoolObjects { pool: pool.name.clone(), referenced, stateful_set: common.add_to(stateful_set) }

@@ -1,7 +1,8 @@
 //! Builds the NetworkPolicy for a network's pods. The TLS port is open to all, because it requires a
-//! certificate. The admin port (metrics and probes) is open to the pods that the manifest names, by default
-//! to all pods of the cluster. Other ports are open only if the manifest says so, because policies add up: no
-//! policy of the user could close them again. Outgoing connections are not restricted.
+//! certificate. The admin port (metrics and probes) is open to the pods that the manifest names, else to
+//! the namespaces that the operator's options name, else to all pods of the cluster. Other ports are open
+//! only if the manifest says so, because policies add up: no policy of the user could close them again.
+//! Outgoing connections are not restricted.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,10 @@ pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<V
     }
     let mut scrapers: Vec<Value> = rules.metrics_from.iter().map(chosen_pods).collect();
     if scrapers.is_empty() {
-        scrapers.push(json!({"namespaceSelector": {}}));
+        scrapers.push(match observed.metrics_namespaces.as_slice() {
+            [] => json!({"namespaceSelector": {}}),
+            namespaces => select_namespaces(namespaces),
+        });
     }
     if rules.open_ports.contains(&PORT_AMBIENT) {
         scrapers.extend(PROBES_AMBIENT.map(|cidr| json!({"ipBlock": {"cidr": cidr}})));
@@ -56,6 +60,13 @@ pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<V
             "ingress": ingress,
         },
     }))
+}
+
+/// An entry of a policy's `from` that selects all pods of these namespaces.
+pub(super) fn select_namespaces<'a>(namespaces: impl IntoIterator<Item = &'a String>) -> Value {
+    let names: BTreeSet<&String> = namespaces.into_iter().collect();
+    let is_listed = json!({"key": "kubernetes.io/metadata.name", "operator": "In", "values": names});
+    json!({"namespaceSelector": {"matchExpressions": [is_listed]}})
 }
 
 /// Port and protocol of each port of the containers beside the peers, in all pools.

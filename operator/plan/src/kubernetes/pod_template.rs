@@ -135,7 +135,7 @@ fn container(network: &Validated, observed: &ObservedNetwork, pool: &Pool, image
     let port = |name: &str, number: u16| json!({"name": name, "containerPort": number, "protocol": "TCP"});
     let mut ports = vec![port("peer", PORT_PEER), port("admin", PORT_ADMIN)];
     let mut readiness_seconds = 5;
-    if applications::has_any(&network.spec, &pool.name) {
+    if applications::has_port(&network.spec, &pool.name) {
         mounts.push(
             json!({"name": APPLICATIONS_VOLUME, "mountPath": APPLICATIONS_DIRECTORY, "readOnly": true}),
         );
@@ -247,7 +247,7 @@ fn volumes(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Vec<
     };
     let config = json!({"name": "config", "configMap": {"name": names::pool(&network.name, &pool.name)}});
     let proxy = network.spec.proxy.credentials_secret.as_ref().map(|secret| of_secret("proxy", secret));
-    let applications = applications::has_any(&network.spec, &pool.name)
+    let applications = applications::has_port(&network.spec, &pool.name)
         .then(|| of_secret(APPLICATIONS_VOLUME, &names::application_service(&network.name, &pool.name)));
     [config, tls].into_iter().chain(proxy).chain(applications).collect()
 }

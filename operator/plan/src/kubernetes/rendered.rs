@@ -52,7 +52,7 @@ pub(super) fn reuse_or_render(network: &Validated, observed: &ObservedNetwork, p
         let lacks_setting = !network.spec.registers.is_empty() && !before.config.contains("declaredBy:");
         // The same holds for the first application of a pool, which adds a port and a volume.
         let lacks_port =
-            applications::has_any(&network.spec, &pool.name) && !applications::is_served_by(before);
+            applications::has_port(&network.spec, &pool.name) && !applications::is_served_by(before);
         before.inputs == inputs
             && !lacks_setting
             && !lacks_port

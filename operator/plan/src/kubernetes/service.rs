@@ -6,7 +6,7 @@ use sorcha_crds::{Expose, Pool, ServiceType};
 
 use super::endpoints::keep_ready_peers;
 use super::{applications, metadata, pool_metadata, without_empty};
-use crate::applications::has_any;
+use crate::applications::has_port;
 use crate::model::exposure::named_address;
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
@@ -18,7 +18,7 @@ pub(super) fn headless(network: &Validated, observed: &ObservedNetwork, pool: &P
     let mut ports = vec![port("peer", "TCP", PORT_PEER, None)];
     // Applications call the peer that serves their cursor by its own name, and service meshes route only
     // declared ports.
-    ports.extend(has_any(&network.spec, &pool.name).then(applications::service_port));
+    ports.extend(has_port(&network.spec, &pool.name).then(applications::service_port));
     let spec = json!({
         "clusterIP": "None",
         "publishNotReadyAddresses": true,

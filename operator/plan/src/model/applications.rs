@@ -6,6 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+/// `jwks.json` until the keys of the cluster have been read.
+pub(crate) const NO_KEYS: &str = r#"{"keys":[]}"#;
+
 /// The Secrets and keys behind `spec.applications`. Empty for a network in which no pool serves applications.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObservedApplications {
@@ -53,6 +56,13 @@ pub struct ObservedDirectory {
     pub certificate: Option<ObservedServerCertificate>,
     /// Whether it has `failover.key`, the labels of its pool, and the manifest as its owner.
     pub is_complete: bool,
+}
+
+impl ObservedDirectory {
+    /// Whether its peers can verify the tokens of service accounts.
+    pub(crate) fn has_cluster_keys(&self) -> bool {
+        !["", NO_KEYS].contains(&self.cluster_keys.as_str())
+    }
 }
 
 /// The certificate of a pool's port for applications.

@@ -17,6 +17,7 @@ use sorcha_crds::Delivery;
 
 use crate::model::applications::ObservedApplications;
 use crate::model::backup::{ObservedBackup, WriterReport};
+use crate::model::declared::ObservedDeclarations;
 use crate::model::exposure::{ObservedExposure, RouteSupport};
 use crate::model::network::Validated;
 pub use crate::model::nodes::{NodeOutage, NodeSelector, ObservedNode, ObservedNodes, Taint};
@@ -59,6 +60,8 @@ pub struct ObservedNetwork {
     /// Processor architectures that the peers' image supports, as `kubernetes.io/arch` spells them; empty:
     /// all.
     pub architectures: Vec<String>,
+    /// The namespaces that may read the peers' metrics unless the manifest names others; empty: all.
+    pub metrics_namespaces: Vec<String>,
     /// By pool: the StatefulSets with the network's labels, also of pools that the manifest no longer has.
     pub pools: BTreeMap<String, ObservedPool>,
     /// The peers' volumes, also those without a pod.
@@ -87,6 +90,8 @@ pub struct ObservedNetwork {
     pub registers: Option<RegistersState>,
     /// The Secrets and keys behind `spec.applications`.
     pub applications: ObservedApplications,
+    /// The applications that teams have declared for this network.
+    pub declared: ObservedDeclarations,
     /// The writer behind `spec.backup`.
     pub backup: ObservedBackup,
 }
@@ -214,6 +219,8 @@ pub struct ObservedPod {
     pub revision: Option<String>,
     /// [`crate::names::ANNOTATION_APPLICATIONS`].
     pub applications_digest: Option<String>,
+    /// It mounts the directory for applications, so its peer serves them.
+    pub has_application_port: bool,
     /// The peer is ready. Its pod may still be unready, because of an application.
     pub is_ready: bool,
     /// It has [`crate::names::LABEL_PEER_READY`].

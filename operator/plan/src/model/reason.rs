@@ -66,7 +66,7 @@ reasons! {
         PeersLeftBehind, AuthorityMissing, AuthorityBroken, EnrolmentOff, ReloadRefused, TrustDomainShared,
         ApplicationRootMissing, ApplicationRootUnusable, ApplicationTokenMissing, ApplicationsUnsupported,
         ClusterKeysUnknown, GatewayApiMissing, RoutesForbidden, RouteRejected, GatewayTerminatesTls,
-        NodeUnreachable, NodeGone,
+        NodeUnreachable, NodeGone, ApplicationsNotListed,
     ],
 }
 

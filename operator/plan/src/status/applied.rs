@@ -1,13 +1,11 @@
 //! Tracks whether the manifest as its author wrote it is in effect. A change waits while the network is
 //! paused or held, or a request fails, and an older CustomResourceDefinition drops fields.
 
-use std::collections::BTreeSet;
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::json;
 use sorcha_crds::{SorchaPeerNetworkSpec, SorchaPeerNetworkStatus};
 
-use crate::applications::pool_of;
+use crate::applications::pools_with_port;
 use crate::kubernetes::rendered::remove_defaults;
 use crate::model::finding::Finding;
 use crate::model::network::Validated;
@@ -59,9 +57,14 @@ impl AppliedSpec {
 /// Covers what a pause holds back. Defaults are left out, so that a later version with more fields computes
 /// the same digest.
 fn digest_spec(spec: &SorchaPeerNetworkSpec) -> String {
-    // Changes of applications take effect during a pause, but no pool begins to serve them.
-    let serving_pools: BTreeSet<&str> = spec.applications.iter().map(pool_of).collect();
-    let mut rest = json!(SorchaPeerNetworkSpec { paused: false, applications: Vec::new(), ..spec.clone() });
+    // Changes of applications and grants take effect during a pause, but no pool begins to serve them.
+    let serving_pools = pools_with_port(spec);
+    let mut rest = json!(SorchaPeerNetworkSpec {
+        paused: false,
+        applications: Vec::new(),
+        application_grants: Vec::new(),
+        ..spec.clone()
+    });
     remove_defaults(&mut rest, &json!(SorchaPeerNetworkSpec::default()));
     sha256(json!([rest, serving_pools]).to_string())
 }

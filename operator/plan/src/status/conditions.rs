@@ -2,7 +2,6 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
-use sorcha_crds::SorchaPeerNetworkStatus;
 
 use crate::model::finding::Finding;
 
@@ -52,14 +51,14 @@ pub(super) fn unknown_because(finding: Finding) -> Verdict {
 /// transition time.
 pub(super) fn build(
     verdicts: Vec<(&str, Verdict)>,
-    before: Option<&SorchaPeerNetworkStatus>,
+    before: &[Condition],
     generation: Option<i64>,
     now_unix_ms: i64,
 ) -> Vec<Condition> {
     // Conditions have whole seconds.
     let now = Timestamp::from_second(now_unix_ms.div_euclid(1000)).unwrap_or(Timestamp::UNIX_EPOCH);
     let conditions = verdicts.into_iter().map(|(type_, Verdict { status, reason, mut message, .. })| {
-        let same = before.and_then(|it| it.condition(type_)).filter(|old| old.status == status);
+        let same = before.iter().find(|old| old.type_ == type_ && old.status == status);
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         Condition {
             type_: type_.to_owned(),

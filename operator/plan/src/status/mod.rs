@@ -7,6 +7,7 @@
 mod applied;
 mod backup;
 mod conditions;
+mod declared;
 mod events;
 mod exposure;
 mod image_change;
@@ -38,6 +39,7 @@ use crate::problems::NetworkProblems;
 use crate::wording::count_peers;
 use crate::{names, partners, warnings};
 
+pub use self::declared::{NamespaceFault, application_status};
 pub use self::events::{Note, events};
 
 /// The status of a planned network. Conditions whose status is the same in `before` keep their transition
@@ -54,7 +56,7 @@ pub fn status(
     let copies = Copies::count(&members);
     findings.extend(nodes::find(observed, &members, &copies));
     findings.extend(problems::find(network, observed, &members, &plan.findings));
-    findings.extend(network.pools.iter().filter_map(|pool| sharing::find(pool, observed, &members)));
+    findings.extend(sharing::find_all(network, observed, &members));
     let (exposed, exposure_fault) = exposure::assess(network, observed);
     findings.extend(exposure_fault);
     findings.extend(applied::report_lost_fields(observed));
@@ -104,7 +106,9 @@ pub fn status(
     verdicts.extend(stalled.map(|verdict| ("Stalled", verdict)));
     let of_conditions: Vec<_> =
         verdicts.iter_mut().filter_map(|(type_, verdict)| Some((*type_, verdict.finding.take()?))).collect();
-    let mut conditions = conditions::build(verdicts, before, network.generation, observed.now_unix_ms);
+    let conditions_before = before.map_or_default(|status| status.conditions.as_slice());
+    let mut conditions =
+        conditions::build(verdicts, conditions_before, network.generation, observed.now_unix_ms);
     applied.keep_generations(&mut conditions, before);
     let pools = report.pools(plan);
     let default = pools.iter().find(|pool| pool.name == names::POOL).cloned().unwrap_or_default();
@@ -135,6 +139,11 @@ pub fn status(
     let list = sources.list_problems();
     list.store(&mut status, before.map_or(&[], |before| &before.problems), observed.now_unix_ms);
     status
+}
+
+/// The findings about peers that share a node or a zone, which [`status`] reports as `Warnings`.
+pub fn find_sharing(network: &Validated, observed: &ObservedNetwork) -> Vec<Finding> {
+    sharing::find_all(network, observed, &Members::new(network, observed))
 }
 
 /// Why the network is [held](crate::hold); `None` if it is not.
@@ -200,7 +209,8 @@ fn status_without_plan(
     if before.is_some_and(|status| status.condition("BackedUp").is_some()) {
         verdicts.push(("BackedUp", unknown(reason, format!("The backup is not checked. {progress}"))));
     }
-    let mut conditions = conditions::build(verdicts, before, generation, now_unix_ms);
+    let conditions_before = before.map_or_default(|status| status.conditions.as_slice());
+    let mut conditions = conditions::build(verdicts, conditions_before, generation, now_unix_ms);
     let kept = [
         "CertificatesReady",
         "Linked",

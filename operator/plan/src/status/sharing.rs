@@ -6,6 +6,7 @@ use sorcha_problems::Command;
 
 use crate::model::finding::{Finding, FindingKind, NextStep};
 use crate::model::members::Members;
+use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 use crate::model::reason::Reason;
 use crate::model::sharing::{self, FailureDomain, Sharing};
@@ -13,8 +14,16 @@ use crate::model::sharing::{self, FailureDomain, Sharing};
 /// Peers that a finding names.
 const PEERS_NAMED_MAX: usize = 4;
 
-/// At most one finding for a pool.
-pub(super) fn find(pool: &Pool, observed: &ObservedNetwork, members: &Members<'_>) -> Option<Finding> {
+/// At most one finding for each pool.
+pub(super) fn find_all(
+    network: &Validated,
+    observed: &ObservedNetwork,
+    members: &Members<'_>,
+) -> Vec<Finding> {
+    network.pools.iter().filter_map(|pool| find(pool, observed, members)).collect()
+}
+
+fn find(pool: &Pool, observed: &ObservedNetwork, members: &Members<'_>) -> Option<Finding> {
     let total = pool.peers() as usize;
     // A cluster of one node gets no warning, unless the manifest asks for more.
     let is_crowded = |sharing: &Sharing<'_>| {

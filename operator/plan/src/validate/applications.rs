@@ -9,7 +9,7 @@ use sorcha_crds::{Application, Pool, Problem, SorchaPeerNetworkSpec};
 use sorcha_text::address::is_dns_label;
 use sorcha_text::excerpt;
 
-use crate::applications::{has_any, pool_of};
+use crate::applications::{has_port, pool_of};
 use crate::kubernetes::merge::container_ports;
 use crate::model::network::{pool_path, pools};
 use crate::names::{self, APPLICATIONS_VOLUME, PORT_APPLICATIONS};
@@ -22,6 +22,13 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec, namespace: &str) -> Vec<Pro
         let path = format!("spec.applications[{index}]");
         problems.extend(identity_problem(&path, application, &spec.applications[..index], namespace));
         problems.extend(unknown_pool(&path, application.pool.as_deref(), &pools));
+    }
+    for (index, grant) in spec.application_grants.iter().enumerate() {
+        problems.extend(unknown_pool(
+            &format!("spec.applicationGrants[{index}]"),
+            grant.pool.as_deref(),
+            &pools,
+        ));
     }
     if let Some(expose) = &spec.expose_applications {
         let path = "spec.exposeApplications";
@@ -36,12 +43,12 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec, namespace: &str) -> Vec<Pro
     }
     for (index, pool) in pools.iter().enumerate() {
         let path = pool_path(index);
-        if let Some(template) = pool.pod_template.as_ref().filter(|_| has_any(spec, &pool.name)) {
+        if let Some(template) = pool.pod_template.as_ref().filter(|_| has_port(spec, &pool.name)) {
             problems.extend(template_problems(&format!("{path}.podTemplate"), &template.0));
         }
         let takes_name =
             |other: &&Pool| names::pool("", &pool.name) == names::application_service("", &other.name);
-        if let Some(other) = pools.iter().filter(|other| has_any(spec, &other.name)).find(takes_name) {
+        if let Some(other) = pools.iter().filter(|other| has_port(spec, &other.name)).find(takes_name) {
             let message = format!(
                 "'{}' gives this pool the name of the Service for the applications of pool {}: move those applications to another pool.",
                 pool.name, other.name

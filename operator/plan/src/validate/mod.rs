@@ -7,6 +7,7 @@ mod applications;
 mod backup;
 mod common_metadata;
 mod expose;
+mod grants;
 mod partners;
 mod pod_template;
 mod refusals;
@@ -39,6 +40,7 @@ pub fn validate_stored(manifest: &SorchaPeerNetwork) -> Result<Validated, Invali
     let namespace = manifest.metadata.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
     let broken_rules = rules::problems(spec).into_iter().chain(applications::problems(spec, namespace));
     let broken_rules = broken_rules.chain(partners::problems(spec)).chain(common_metadata::problems(spec));
+    let broken_rules = broken_rules.chain(grants::problems(spec));
     problems.extend(broken_rules.filter(|problem| !refused.contains(&problem.path)));
     if !problems.is_empty() {
         return Err(Invalid { problems });

@@ -8,34 +8,19 @@ use sorcha_crds::Problem;
 use crate::model::backup::WantedBackup;
 use crate::model::network::{Validated, pool_path};
 use crate::model::wanted_register;
+use crate::permissions::PermissionCheck;
 use crate::{denied, names};
 
 /// Each refused value, with the step that cures it.
 pub(super) fn find(network: &Validated) -> Vec<Problem> {
     let mut refusals = denied::find_mistaken_names(network);
     refusals.extend(wanted_register::find_mistaken_names(network));
-    refusals.extend(find_short_names_in_rights(network));
+    let check = PermissionCheck::new(network);
+    for (index, application) in network.spec.applications.iter().enumerate() {
+        refusals.extend(check.find_refusals(&format!("spec.applications[{index}]"), application));
+    }
     refusals.extend(find_backup_to_restored_location(network));
     refusals.extend(find_mounts_of_whole_state(network));
-    refusals
-}
-
-/// A peer that is no member of a private register takes its short name for an open register.
-fn find_short_names_in_rights(network: &Validated) -> Vec<Problem> {
-    let private = wanted_register::wanted(network);
-    let mut refusals = Vec::new();
-    for (index, application) in network.spec.applications.iter().enumerate() {
-        for name in application.write.iter().filter(|name| !network.spec.open_registers.contains(name)) {
-            let full_name = format!("{}/{}", network.spec.tls.trust_domain, name.to_ascii_lowercase());
-            if private.iter().any(|register| register.name == full_name) {
-                let message = format!(
-                    "'{name}' would be an open register, which every peer can read: write {full_name} for the private one, or list \
-                     '{name}' in spec.openRegisters."
-                );
-                refusals.push(Problem::new(format!("spec.applications[{index}].write"), message));
-            }
-        }
-    }
     refusals
 }
 

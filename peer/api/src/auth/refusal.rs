@@ -9,8 +9,7 @@ use crate::error::{ApiError, ErrorKind};
 
 /// Where the applications of the port are listed. The peer cannot tell whether an operator has written its
 /// file.
-pub(crate) const PORT_LIST: &str =
-    "the network's applications (spec.applications of the manifest, or applications.yaml)";
+pub(crate) const PORT_LIST: &str = "the network's applications (a SorchaApplication, spec.applications of the manifest, or applications.yaml)";
 
 /// Why a token is not that of an application.
 #[derive(Debug, Clone, PartialEq, Eq)]

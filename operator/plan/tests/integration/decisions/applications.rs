@@ -43,7 +43,7 @@ pub(crate) fn write_secrets(plan: &NetworkPlan, observed: &mut ObservedNetwork) 
     }
 }
 
-fn serving(spec: &str) -> Cluster {
+pub(super) fn serving(spec: &str) -> Cluster {
     let mut cluster = Cluster::empty(manifest(spec));
     cluster.observed.applications.cluster_keys = Some(Ok(KEYS.into()));
     cluster.observed.applications.tokens.insert("till-token".into(), Ok("1a".repeat(32)));
@@ -51,11 +51,11 @@ fn serving(spec: &str) -> Cluster {
     cluster
 }
 
-fn list(cluster: &Cluster, pool: &str) -> Value {
+pub(super) fn list(cluster: &Cluster, pool: &str) -> Value {
     serde_json::from_str(&cluster.observed.applications.directories[pool].list).expect("JSON")
 }
 
-fn object(cluster: &Cluster, kind: &str, name: &str) -> Option<Value> {
+pub(super) fn object(cluster: &Cluster, kind: &str, name: &str) -> Option<Value> {
     cluster
         .plan()
         .objects
@@ -257,4 +257,17 @@ fn rights_that_miss_their_register_get_a_warning() {
             "spec.applications[0].read: the peers of pool edge do not store 'news': add it to the pool's hold list.",
         ]
     );
+}
+
+#[test]
+fn the_operators_namespaces_for_metrics_count_unless_the_manifest_names_its_own() {
+    let mut cluster = serving("replicas: 1");
+    cluster.observed.metrics_namespaces = vec!["monitoring".to_owned(), "sorcha-system".to_owned()];
+    let scrapers = |cluster: &Cluster| {
+        object(cluster, "NetworkPolicy", "net").expect("planned")["spec"]["ingress"][1]["from"].take()
+    };
+    let names = json!({"key": "kubernetes.io/metadata.name", "operator": "In", "values": ["monitoring", "sorcha-system"]});
+    assert_eq!(scrapers(&cluster), json!([{"namespaceSelector": {"matchExpressions": [names]}}]));
+    change(&mut cluster, "replicas: 1\nnetworkPolicy: {metricsFrom: [{podLabels: {app: agent}}]}");
+    assert_eq!(scrapers(&cluster), json!([{"podSelector": {"matchLabels": {"app": "agent"}}}]));
 }

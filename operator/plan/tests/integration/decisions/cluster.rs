@@ -406,6 +406,8 @@ impl Cluster {
                 });
             }
             let template = there.rendered.as_ref().map(|rendered| rendered.template.to_string());
+            let has_application_port =
+                template.as_ref().is_some_and(|template| template.contains("sorcha-applications"));
             let is_secret = template.is_some_and(|template| template.contains("secretName"));
             let delivery = if is_secret { Delivery::Secret } else { Delivery::Enrol };
             for ordinal in 0..*replicas {
@@ -420,6 +422,7 @@ impl Cluster {
                         address: Some([10, 0, 0, 1].into()),
                         image: images.get(pool).cloned(),
                         delivery: Some(delivery),
+                        has_application_port,
                         name: name.clone(),
                         ..ObservedPod::default()
                     }

@@ -4,6 +4,7 @@
 mod applications;
 mod backup;
 mod cluster;
+mod declared;
 mod enrolment;
 mod execution;
 mod import_room;
