@@ -127,6 +127,7 @@ impl Cluster {
 
     /// `kubectl apply`. Panics if the manifest is not valid, which is a bug of the simulator.
     pub(crate) fn apply_manifest(&mut self, mut resource: SorchaPeerNetwork) {
+        let warns_of_shared_node = self.manifest.as_ref().is_some_and(|before| before.warns_of_shared_node);
         let (uid, generation, status) = match self.manifest.take() {
             Some(before) => {
                 (before.uid, before.resource.metadata.generation.unwrap_or_default() + 1, before.status)
@@ -139,7 +140,7 @@ impl Cluster {
             Ok(validated) => Arc::new(validated),
             Err(invalid) => panic!("the simulator makes manifests that hold: {invalid}"),
         };
-        self.manifest = Some(Manifest { resource, uid, validated, status });
+        self.manifest = Some(Manifest { resource, uid, validated, status, warns_of_shared_node });
     }
 
     /// The roots that peers should trust: those of the network and of its partners.

@@ -23,6 +23,8 @@ pub(crate) struct Manifest {
     pub(crate) uid: Uid,
     pub(crate) validated: Arc<Validated>,
     pub(crate) status: Option<Arc<SorchaPeerNetworkStatus>>,
+    /// The status has a finding with the reason `PeersShareNode`.
+    pub(crate) warns_of_shared_node: bool,
 }
 
 /// What happens to the dependents of a deleted object.

@@ -7,8 +7,8 @@ use sorcha_operator_plan::backup::BackupPlan;
 use sorcha_operator_plan::observed::{ObservedNetwork, ObservedPartner, ObservedPeer, PeerState};
 use sorcha_operator_plan::problems::PeerProblems;
 use sorcha_operator_plan::reconcile::{self, Failure, Memory, SecretGroup, SecretsReply};
-use sorcha_operator_plan::status::status;
-use sorcha_operator_plan::{ClaimHistory, NetworkPlan};
+use sorcha_operator_plan::status::{find_sharing, status};
+use sorcha_operator_plan::{ClaimHistory, NetworkPlan, Reason};
 
 use crate::authority::ensure_certificates;
 use crate::objects::{Manifest, Uid};
@@ -172,11 +172,17 @@ impl reconcile::Operator for Connection<'_> {
             found.map_or_else(String::new, |it| format!("{type_}={} {}", it.status, it.reason))
         };
         let message = [describe("Ready"), describe("Progressing"), describe("Degraded")].join(", ");
+        let warnings = after.condition("Warnings").map_or_default(|condition| condition.message.as_str());
+        let warns_of_shared_node = !warnings.is_empty()
+            && find_sharing(&manifest.validated, observed).iter().any(|finding| {
+                finding.reason == Reason::PeersShareNode && warnings.contains(&finding.message())
+            });
         authorize(world, "patch", "SorchaPeerNetwork/status");
         send_write(world, "the status", |world| {
             world.note(&format!("status: {message}"));
             if let Some(live) = &mut world.cluster.manifest {
                 live.status = Some(after.into());
+                live.warns_of_shared_node = warns_of_shared_node;
             }
         })
     }

@@ -112,9 +112,8 @@ pub(crate) fn check_sharing_reported(world: &mut World) {
             cluster.pods.values().filter(|pod| pod.pool == pool.name).map(|pod| pod.node).collect();
         pool.placement == Placement::default() && nodes.len() < nodes_up.min(pool.peers() as usize)
     };
-    let warnings = manifest.status.as_ref().and_then(|status| status.condition("Warnings"));
     if let Some(pool) = manifest.validated.pools.iter().find(is_crowded)
-        && warnings.is_none_or(|warnings| !warnings.message.contains("share node"))
+        && !manifest.warns_of_shared_node
     {
         world.violate(
             "sharingIsReported",
