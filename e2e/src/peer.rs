@@ -20,6 +20,8 @@ pub struct Solo {
     name: String,
     ports: [u16; 3],
     program: PeerProgram,
+    /// The program of its commands.
+    commands: PathBuf,
     /// Environment variables of its process.
     environment: Vec<(String, String)>,
 }
@@ -53,6 +55,7 @@ impl Solo {
             name: name.to_owned(),
             ports: free_ports()?,
             program: PeerProgram::current(),
+            commands: PeerProgram::current().path,
             environment: Vec::new(),
         };
         solo.configure("")?;
@@ -75,11 +78,19 @@ impl Solo {
         Ok(self)
     }
 
-    /// Runs the peer with another binary.
+    /// Runs the peer with another binary, and its commands with today's.
     #[must_use]
     pub fn by(mut self, program: &Path) -> Self {
         program.clone_into(&mut self.program.path);
+        self.commands = PeerProgram::current().path;
         self
+    }
+
+    /// Runs both the peer and its commands with another binary. Today's commands refuse a peer that is older
+    /// than the latest release.
+    #[must_use]
+    pub fn wholly_by(self, program: &Path) -> Self {
+        Self { commands: program.to_owned(), ..self.by(program) }
     }
 
     /// Runs the peer by another wall clock.
@@ -246,7 +257,7 @@ impl Solo {
 
     /// Runs `sorcha-peer --api ... ARGS`.
     pub fn cli(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
-        programs::run(programs::command("sorcha-peer").args(["--api", &self.api()]).args(args))
+        programs::run(programs::command_of(&self.commands).args(["--api", &self.api()]).args(args))
     }
 
     /// Its status, as its command line prints it in JSON.

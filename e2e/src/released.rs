@@ -56,6 +56,9 @@ impl Release {
     /// Every release, oldest first.
     pub const ALL: [Self; 5] = [Self::First, Self::Second, Self::Third, Self::Fourth, Self::Fifth];
 
+    /// The only release whose programs work together with today's.
+    pub const LATEST: Self = Self::Fifth;
+
     /// The abbreviated commit, which is also the name of its folder.
     pub fn commit(self) -> &'static str {
         match self {
@@ -196,11 +199,11 @@ fn folder() -> anyhow::Result<PathBuf> {
     Ok(cache.join("sorcha/released"))
 }
 
-/// Returns the programs of a release, by default the first, or skips the test.
+/// Returns the programs of a release, by default the latest, or skips the test.
 #[macro_export]
 macro_rules! released_programs {
     ($test:expr) => {
-        $crate::released_programs!($test, $crate::released::Release::First)
+        $crate::released_programs!($test, $crate::released::Release::LATEST)
     };
     ($test:expr, $release:expr) => {
         match $crate::released::Release::programs($release) {

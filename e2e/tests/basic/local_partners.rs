@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{all_released_programs, wait};
+use sorcha_e2e::{released_programs, wait};
 
 const SOON: Duration = Duration::from_secs(90);
 
@@ -91,25 +91,22 @@ fn three_sites_join_by_one_list_without_a_restart() -> anyhow::Result<()> {
 
 #[test]
 fn a_released_peer_is_a_partner() -> anyhow::Result<()> {
-    for released in all_released_programs!("a_released_peer_is_a_partner") {
-        let site = start("us")?;
-        let old = Solo::prepare_in("old.example", "old-0")?.by(&released.peer);
-        let trust = old.path().join("tls/ca.crt");
-        let root = std::fs::read_to_string(&trust)?;
-        std::fs::write(
-            trust,
-            root.clone() + &std::fs::read_to_string(site.path().join("state/solo/ca/ca.crt"))?,
-        )?;
-        let _running = old.start()?;
-        let entry = json!({ "trustDomain": "old.example", "shareOpenRegisters": true, "addresses": [old.peer_address()], "roots": [root] });
-        std::fs::write(site.manifest_file(), manifest("us", &format!("- {entry}")))?;
-        await_state(&site, "Linked")?;
-        let id = old.submit("from a release")?.ok()?.json()?["id"]
-            .as_str()
-            .context("submit prints an id")?
-            .to_owned();
-        site.await_held("peers-1", &[id], SOON)?;
-    }
+    let released = released_programs!("a_released_peer_is_a_partner");
+    let site = start("us")?;
+    let old = Solo::prepare_in("old.example", "old-0")?.by(&released.peer);
+    let trust = old.path().join("tls/ca.crt");
+    let root = std::fs::read_to_string(&trust)?;
+    std::fs::write(
+        trust,
+        root.clone() + &std::fs::read_to_string(site.path().join("state/solo/ca/ca.crt"))?,
+    )?;
+    let _running = old.start()?;
+    let entry = json!({ "trustDomain": "old.example", "shareOpenRegisters": true, "addresses": [old.peer_address()], "roots": [root] });
+    std::fs::write(site.manifest_file(), manifest("us", &format!("- {entry}")))?;
+    await_state(&site, "Linked")?;
+    let id =
+        old.submit("from a release")?.ok()?.json()?["id"].as_str().context("submit prints an id")?.to_owned();
+    site.await_held("peers-1", &[id], SOON)?;
     Ok(())
 }
 
@@ -228,22 +225,20 @@ fn a_partner_shares_a_private_register_and_gets_open_ones_only_when_its_entry_sa
 
 #[test]
 fn a_released_peer_does_not_trust_a_root_whose_restriction_it_cannot_enforce() -> anyhow::Result<()> {
-    for released in
-        all_released_programs!("a_released_peer_does_not_trust_a_root_whose_restriction_it_cannot_enforce")
-    {
-        let site = start("us")?;
-        let old = Solo::prepare_in("old.example", "old-0")?.by(&released.peer);
-        let trust = old.path().join("tls/ca.crt");
-        let root = std::fs::read_to_string(&trust)?;
-        let ours = std::fs::read_to_string(site.path().join("state/solo/ca/ca.crt"))?;
-        std::fs::write(trust, root.clone() + &ours.replace("CERTIFICATE", "RESTRICTED CERTIFICATE"))?;
-        let running = old.start()?;
-        let entry = json!({ "trustDomain": "old.example", "shareOpenRegisters": true, "addresses": [old.peer_address()], "roots": [root] });
-        std::fs::write(site.manifest_file(), manifest("us", &format!("- {entry}")))?;
-        wait::until("the released peer refuses the root", SOON, || {
-            running.log().contains("trust domain without a root").then_some(())
-        })
-        .with_context(|| running.log())?;
-    }
+    let released =
+        released_programs!("a_released_peer_does_not_trust_a_root_whose_restriction_it_cannot_enforce");
+    let site = start("us")?;
+    let old = Solo::prepare_in("old.example", "old-0")?.by(&released.peer);
+    let trust = old.path().join("tls/ca.crt");
+    let root = std::fs::read_to_string(&trust)?;
+    let ours = std::fs::read_to_string(site.path().join("state/solo/ca/ca.crt"))?;
+    std::fs::write(trust, root.clone() + &ours.replace("CERTIFICATE", "RESTRICTED CERTIFICATE"))?;
+    let running = old.start()?;
+    let entry = json!({ "trustDomain": "old.example", "shareOpenRegisters": true, "addresses": [old.peer_address()], "roots": [root] });
+    std::fs::write(site.manifest_file(), manifest("us", &format!("- {entry}")))?;
+    wait::until("the released peer refuses the root", SOON, || {
+        running.log().contains("trust domain without a root").then_some(())
+    })
+    .with_context(|| running.log())?;
     Ok(())
 }

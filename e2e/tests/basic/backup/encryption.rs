@@ -133,8 +133,8 @@ fn a_released_writer_continues_a_directory_only_until_it_is_encrypted() -> anyho
 }
 
 #[test]
-fn a_writer_of_0_3_0_continues_todays_encrypted_backup() -> anyhow::Result<()> {
-    let released = released_programs!("a_writer_of_0_3_0_continues_todays_encrypted_backup", Release::Fourth);
+fn a_released_writer_continues_todays_encrypted_backup() -> anyhow::Result<()> {
+    let released = released_programs!("a_released_writer_continues_todays_encrypted_backup");
     let location = Location::directory()?;
     let peer = &Solo::prepare("owner")?;
     let key = save_keys(peer, "backup.key", &generate_key()?)?;

@@ -7,7 +7,6 @@ mod erased_backups;
 mod erased_reasons;
 mod erasure;
 mod erasure_events;
-mod erasure_released;
 mod harness;
 mod headers;
 mod leaving;

@@ -2,9 +2,9 @@
 
 use anyhow::ensure;
 use serde_json::{Value, json};
-use sorcha_e2e::all_released_programs;
 use sorcha_e2e::client::{await_count, create_open, run_register_command, submit, text};
 use sorcha_e2e::peer::Solo;
+use sorcha_e2e::released_programs;
 
 use super::harness::{
     ensure_ends, export, export_texts, run_script, save_as_powershell, write_numbered_lines,
@@ -109,21 +109,16 @@ fn an_import_names_a_bad_line_and_makes_a_second_copy_only_with_yes() -> anyhow:
 }
 
 #[test]
-fn lines_are_submitted_to_and_exported_from_released_peers() -> anyhow::Result<()> {
-    for released in all_released_programs!("lines_are_submitted_to_and_exported_from_released_peers") {
-        let peer = &Solo::prepare("office")?.by(&released.peer);
-        let _running = peer.start()?;
-        let lines = write_numbered_lines(peer, 200, 8)?;
-        for code in [0, 4] {
-            ensure_ends(peer, "sorcha-peer submit --register prices --each-line lines.txt", code, "")?;
-        }
-        ensure!(
-            export_texts(peer, "--register prices --from 1h --allow-incomplete")? == lines,
-            "{:?}",
-            released.release
-        );
-        let starred = run_script(peer, "sorcha-peer export --register 'pri*'")?;
-        ensure!(starred.out.is_empty() && starred.err.contains("--register-pattern 'pri*'"), "{starred:?}");
+fn lines_are_submitted_to_and_exported_from_a_released_peer() -> anyhow::Result<()> {
+    let released = released_programs!("lines_are_submitted_to_and_exported_from_a_released_peer");
+    let peer = &Solo::prepare("office")?.by(&released.peer);
+    let _running = peer.start()?;
+    let lines = write_numbered_lines(peer, 200, 8)?;
+    for code in [0, 4] {
+        ensure_ends(peer, "sorcha-peer submit --register prices --each-line lines.txt", code, "")?;
     }
+    ensure!(export_texts(peer, "--register prices --from 1h --allow-incomplete")? == lines);
+    let starred = run_script(peer, "sorcha-peer export --register 'pri*'")?;
+    ensure!(starred.out.is_empty() && starred.err.contains("--register-pattern 'pri*'"), "{starred:?}");
     Ok(())
 }

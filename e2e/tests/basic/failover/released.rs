@@ -1,7 +1,6 @@
 //! Peers of a release and of today serve one cursor, as during an upgrade.
 
 use anyhow::ensure;
-use sorcha_e2e::released::Release;
 use sorcha_e2e::{released_programs, wait};
 
 use crate::failover::caller::{Api, Caller};
@@ -48,18 +47,15 @@ fn pass_cursor_both_ways(caller: &mut Caller) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_cursor_passes_between_the_latest_releases_and_today_in_both_directions() -> anyhow::Result<()> {
-    for release in [Release::Fourth, Release::Fifth] {
-        let released = released_programs!("a_cursor_passes_between_the_latest_releases_and_today", release);
-        let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
-        pass_cursor_both_ways(&mut caller)?;
-    }
-    Ok(())
+fn a_cursor_passes_between_the_latest_release_and_today_in_both_directions() -> anyhow::Result<()> {
+    let released = released_programs!("a_cursor_passes_between_the_latest_release_and_today");
+    let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
+    pass_cursor_both_ways(&mut caller)
 }
 
 #[test]
 fn a_cursor_of_a_release_gets_the_backlog_of_an_added_register() -> anyhow::Result<()> {
-    let released = released_programs!("a_cursor_of_a_release_gets_the_backlog", Release::Fifth);
+    let released = released_programs!("a_cursor_of_a_release_gets_the_backlog");
     let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
     take_over(&mut caller, 0)?;
     let published = caller.publish(&["orders", "refunds", "orders"])?;
@@ -67,21 +63,4 @@ fn a_cursor_of_a_release_gets_the_backlog_of_an_added_register() -> anyhow::Resu
     ensure!(caller.peer == 0);
     caller.stop_peer(0)?;
     caller.expect("register=orders&register=refunds", &published[1..2]).map(drop)
-}
-
-#[test]
-fn a_cursor_passes_between_the_third_release_and_today_in_both_directions() -> anyhow::Result<()> {
-    let released = released_programs!("a_cursor_passes_between_the_third_release_and_today", Release::Third);
-    let mut caller = Caller::start_in(Group::prepare()?.with_first_peer_by(&released.peer), Api::Port)?;
-    pass_cursor_both_ways(&mut caller)?;
-
-    for (verb, args) in [
-        ("move", ["--to", "latest"].as_slice()),
-        ("park", ["--all"].as_slice()),
-        ("drop", ["--failing", "--all"].as_slice()),
-    ] {
-        let refused = caller.administer(verb, args)?;
-        ensure!(refused.code == Some(4) && refused.err.contains("upgrade the peer"), "{refused:?}");
-    }
-    Ok(())
 }

@@ -9,7 +9,6 @@ use sorcha_e2e::client::{
 };
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
-use sorcha_e2e::released::Release;
 
 use crate::registers::harness::{
     ORDERS, await_delivered, contains_peer, contains_text, create, ensure_refused,
@@ -129,42 +128,4 @@ fn an_emptied_owner_that_creates_a_register_again_warns_that_it_reaches_no_membe
     // A script that creates the register at each start makes no second one.
     ensure_fails(owner, &["register", "create", "orders", "--members", "member"], &["exists already"])?;
     await_delivered(member, ORDERS, &[first, submit(owner, ORDERS, &saved)?]).map(drop)
-}
-
-#[test]
-fn a_member_whose_version_forgets_removals_is_pointed_out() -> anyhow::Result<()> {
-    let released = sorcha_e2e::released_programs!(
-        "a_member_whose_version_forgets_removals_is_pointed_out",
-        Release::Second
-    );
-    let [owner, old] = network(["owner", "old"])?;
-    let owner = &owner;
-    let old = &old.by(&released.peer);
-    let _running = start_linked([owner, old])?;
-    create(owner, ORDERS, &[old])?;
-    await_register(owner, ORDERS, |known| warns(known, "forgets a removal"))?;
-    let peers = owner.cli(&["peers"])?.ok()?.text();
-    ensure!(peers.contains("too old for lasting removals"), "{peers}");
-    Ok(())
-}
-
-#[test]
-fn a_member_whose_version_has_no_private_registers_is_pointed_out() -> anyhow::Result<()> {
-    let released =
-        sorcha_e2e::released_programs!("a_member_whose_version_has_no_private_registers_is_pointed_out");
-    let [owner, member, old] = network(["owner", "member", "old"])?;
-    let owner = &owner;
-    let member = &member;
-    let old = &old.by(&released.peer);
-    let _running = start_linked([owner, member, old])?;
-    create(owner, ORDERS, &[member])?;
-    let added = run_register_command(owner, &["add", "orders", "old"])?;
-    ensure!(added.contains(&format!("too old: upgrade {}, ", old.uri())), "{added}");
-    await_register(member, ORDERS, |known| warns(known, "has no private registers"))?;
-    assert_eq!(get(member, "/v1/status")?["registers"]["outdated"], 1);
-    let peers = owner.cli(&["peers"])?.ok()?.text();
-    let outdated: Vec<&str> =
-        peers.lines().filter(|line| line.contains("too old for private registers")).collect();
-    ensure!(outdated.len() == 1 && outdated[0].starts_with("old "), "{peers}");
-    Ok(())
 }

@@ -6,7 +6,6 @@ use sorcha_e2e::client::{await_register, items, run_register_command, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{network, start_linked};
 use sorcha_e2e::random::noise;
-use sorcha_e2e::released::Release;
 use sorcha_e2e::released_programs;
 
 use crate::registers::harness::{ORDERS, await_delivered, contains_peer, create, stored_ids};
@@ -136,54 +135,8 @@ fn a_shop_that_was_removed_by_mistake_brings_what_it_confirmed_when_it_is_added_
 }
 
 #[test]
-fn a_member_of_0_2_0_keeps_what_the_others_keep_and_is_named_as_too_old() -> anyhow::Result<()> {
-    let released = released_programs!(
-        "a_member_of_0_2_0_keeps_what_the_others_keep_and_is_named_as_too_old",
-        Release::Third
-    );
-    let [office, shop, laptop, old] = network(["office", "shop", "laptop", "old"])?;
-    let office = &office;
-    let shop = &shop;
-    let laptop = &laptop;
-    let old = &old.by(&released.peer);
-    let confirmed = confirm_at_shop([office, shop, laptop])?;
-    let _running = start_linked([office, old])?;
-    run_register_command(office, &["add", "orders", "old"])?;
-    run_register_command(office, &["remove", "orders", "laptop"])?;
-    let _shop_runs = shop.start()?;
-    for peer in [office, shop, old] {
-        await_delivered(peer, ORDERS, &confirmed)?;
-    }
-    let shown = run_register_command(office, &["show", "orders"])?;
-    ensure!(shown.contains(&format!("too old: upgrade {}", old.uri())), "{shown}");
-    Ok(())
-}
-
-#[test]
-fn what_only_a_member_of_0_2_0_has_confirmed_arrives_after_its_upgrade() -> anyhow::Result<()> {
-    let released = released_programs!(
-        "what_only_a_member_of_0_2_0_has_confirmed_arrives_after_its_upgrade",
-        Release::Third
-    );
-    let [office, shop, laptop] = network(["office", "shop", "laptop"])?;
-    let shop = shop.by(&released.peer);
-    let confirmed = confirm_at_shop([&office, &shop, &laptop])?;
-    let _office_runs = office.start()?;
-    run_register_command(&office, &["remove", "orders", "laptop"])?;
-    let shop_runs = shop.start()?;
-    await_register(&shop, ORDERS, |known| !contains_peer(&known["members"], &laptop))?;
-    shop_runs.stop()?;
-
-    let shop = shop.by(&sorcha_e2e::programs::directory().join("sorcha-peer"));
-    let _shop_runs = shop.start()?;
-    await_delivered(&office, ORDERS, &confirmed)?;
-    await_final(&office, &laptop).map(drop)
-}
-
-#[test]
-fn a_removal_waits_and_ends_with_an_owner_or_a_member_of_0_3_0() -> anyhow::Result<()> {
-    let released =
-        released_programs!("a_removal_waits_and_ends_with_an_owner_or_a_member_of_0_3_0", Release::Fourth);
+fn a_removal_waits_and_ends_with_an_owner_or_a_member_of_the_release() -> anyhow::Result<()> {
+    let released = released_programs!("a_removal_waits_and_ends_with_an_owner_or_a_member_of_the_release");
     let today = sorcha_e2e::programs::directory().join("sorcha-peer");
     for (owner, member) in [(&released.peer, &today), (&today, &released.peer)] {
         let [office, shop, laptop] = network(["office", "shop", "laptop"])?;

@@ -19,7 +19,7 @@ fn upgrade(peer: Solo) -> Solo {
 
 /// A stopped peer whose store has one transaction under [`ORDERS`], and that transaction's id.
 fn with_old_label(first_release: &Path) -> anyhow::Result<(Solo, String)> {
-    let peer = Solo::prepare("shop")?.by(first_release);
+    let peer = Solo::prepare("shop")?.wholly_by(first_release);
     let running = peer.start()?;
     let id = submit(&peer, ORDERS, b"old")?;
     running.stop()?;
@@ -28,8 +28,9 @@ fn with_old_label(first_release: &Path) -> anyhow::Result<(Solo, String)> {
 
 #[test]
 fn all_old_labels_stay_readable_and_only_a_peers_own_stay_writable() -> anyhow::Result<()> {
-    let released = released_programs!("all_old_labels_stay_readable_and_only_a_peers_own_stay_writable");
-    let [shop, office] = network(["shop", "office"])?.map(|peer| peer.by(&released.peer));
+    let released =
+        released_programs!("all_old_labels_stay_readable_and_only_a_peers_own_stay_writable", Release::First);
+    let [shop, office] = network(["shop", "office"])?.map(|peer| peer.wholly_by(&released.peer));
     let mut orders = Vec::new();
     {
         let _running = start_linked([&shop, &office])?;
@@ -52,10 +53,10 @@ fn all_old_labels_stay_readable_and_only_a_peers_own_stay_writable() -> anyhow::
 
 #[test]
 fn an_old_label_is_kept_across_the_second_release() -> anyhow::Result<()> {
-    let first = released_programs!("an_old_label_is_kept_across_the_second_release");
+    let first = released_programs!("an_old_label_is_kept_across_the_second_release", Release::First);
     let second = released_programs!("an_old_label_is_kept_across_the_second_release", Release::Second);
     let (peer, old) = with_old_label(&first.peer)?;
-    let peer = peer.by(&second.peer);
+    let peer = peer.wholly_by(&second.peer);
     peer.start()?.stop()?;
     let peer = &upgrade(peer);
     let _running = peer.start()?;
@@ -66,11 +67,12 @@ fn an_old_label_is_kept_across_the_second_release() -> anyhow::Result<()> {
 fn once_an_old_label_is_private_earlier_transactions_stay_readable_and_later_open_ones_are_hidden()
 -> anyhow::Result<()> {
     let released = released_programs!(
-        "once_an_old_label_is_private_earlier_transactions_stay_readable_and_later_open_ones_are_hidden"
+        "once_an_old_label_is_private_earlier_transactions_stay_readable_and_later_open_ones_are_hidden",
+        Release::First
     );
     let (owner, old) = with_old_label(&released.peer)?;
     let owner = &upgrade(owner);
-    let outsider = &owner.beside("outsider")?.by(&released.peer);
+    let outsider = &owner.beside("outsider")?.wholly_by(&released.peer);
     outsider.configure(&bootstrap([owner]))?;
     let [owner_runs, _outsider_runs] = start_linked([owner, outsider])?;
     create(owner, ORDERS, &[owner])?;

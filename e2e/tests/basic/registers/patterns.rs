@@ -2,12 +2,10 @@
 
 use anyhow::ensure;
 use serde_json::json;
-use sorcha_e2e::all_released_programs;
 use sorcha_e2e::client::{create_open, get, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::programs::ProgramOutput;
-use sorcha_e2e::released::Release;
 
 use crate::registers::harness::create;
 
@@ -63,26 +61,6 @@ fn tail_with_a_pattern_gets_the_private_registers_that_match_also_later_ones() -
     ] {
         let output = tail(office, &args)?.ok()?;
         ensure!(output.out.is_empty() && output.err.contains(hint), "{args:?}: {}", output.err);
-    }
-    Ok(())
-}
-
-#[test]
-fn tail_with_a_pattern_is_refused_at_a_released_peer() -> anyhow::Result<()> {
-    let releases = all_released_programs!("tail_with_a_pattern_is_refused_at_a_released_peer");
-    for released in releases.into_iter().filter(|released| released.release < Release::Fifth) {
-        let peer = Solo::prepare("office")?.by(&released.peer);
-        let _running = peer.start()?;
-        submit(&peer, "wages", b"wages")?;
-        let output = tail(&peer, &["--register-pattern", "sales.*"])?;
-        ensure!(
-            output.code == Some(4)
-                && output.out.is_empty()
-                && output.err.contains("too old for --register-pattern"),
-            "{:?}: {}",
-            released.release,
-            output.err
-        );
     }
     Ok(())
 }

@@ -7,16 +7,14 @@ use sorcha_e2e::http_client::call_grpc;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{self, Answer, Connection};
 use sorcha_e2e::programs::ProgramOutput;
-use sorcha_e2e::programs_of_0_1_0;
 
 use crate::registers::applications::{SHOP, require_tokens, send, start_with_tokens};
 use crate::registers::harness::{ORDERS, contains_text, create, ensure_refused};
 
 const PRIVATE_ROUTE: &str = "/v1/private-transactions";
 const OPEN_ROUTE: &str = "/v1/transactions";
-/// Status codes of gRPC.
+/// A status code of gRPC.
 const FAILED_PRECONDITION: &str = "9";
-const UNIMPLEMENTED: &str = "12";
 
 fn post(peer: &Solo, route: &str, register: &str, key: &str) -> anyhow::Result<Answer> {
     let key = if key.is_empty() { String::new() } else { format!("idempotency-key: {key}\r\n") };
@@ -74,24 +72,6 @@ fn a_retry_succeeds_after_an_erasure_and_a_reused_key_is_refused() -> anyhow::Re
     let path = format!("{OPEN_ROUTE}?register={ORDERS}");
     let changed = plain::request(&peer.api(), "POST", &path, Some("private"), b"next", SOON)?;
     ensure_refused(&changed, 422, "another body")
-}
-
-#[test]
-fn released_peers_refuse_a_submission_that_must_be_private() -> anyhow::Result<()> {
-    for released in programs_of_0_1_0!("released_peers_refuse_a_submission_that_must_be_private") {
-        let peer = &Solo::prepare("old")?.by(&released.peer);
-        let _running = peer.start()?;
-        for label in [ORDERS, "orders"] {
-            assert_eq!(post(peer, PRIVATE_ROUTE, label, "")?.code, 404);
-            assert_eq!(call_submit_private(peer, label)?, UNIMPLEMENTED);
-            let output = run_submit_private(peer, label)?;
-            ensure!(output.code == Some(4) && output.err.contains("older than 0.2.0"), "{output:?}");
-        }
-        assert_eq!(get(peer, "/v1/status")?["transactions"], 0);
-        let open = peer.submit("text")?.ok()?.json()?;
-        ensure!(open.get("private").is_none(), "a released peer does not say it: {open}");
-    }
-    Ok(())
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! A peer of the released version in a network with private registers and a partial peer.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{
-    await_answer, create_open, get, items, metric_sum, run_register_command, submit, try_submit,
-};
+use sorcha_e2e::client::{await_answer, create_open, get, items, metric_sum, submit, try_submit};
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 use sorcha_e2e::random::noise;
 use sorcha_e2e::released_programs;
@@ -22,7 +20,6 @@ fn a_released_peer_exchanges_open_registers_and_is_sent_nothing_private() -> any
     let old = &old.by(&released.peer);
     let [_owner_runs, member_runs, old_runs] = start_linked([owner, member, old])?;
     let register_id = create(owner, PRIVATE, &[member])?;
-    run_register_command(owner, &["add", PRIVATE, "old", "--writer"])?;
 
     create_open(&[owner, member], "news")?;
     let mut secret = Vec::new();

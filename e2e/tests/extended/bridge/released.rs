@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use sorcha_e2e::released::{Release, Released};
-use sorcha_e2e::{programs, released_programs, wait};
+use sorcha_e2e::{programs, released_programs};
 
 use crate::bridge::installation::docket::{items, unique};
 use crate::bridge::installation::redis::skip_without_redis;
@@ -14,7 +14,7 @@ use crate::bridge::installation::submission::{changed, valid};
 use crate::bridge::installation::validator::SEAL_INTERVAL;
 use crate::bridge::site::{self, Sharing, Site, ensure_throughout};
 use crate::bridge::submissions::await_sealed_once;
-use crate::bridge::{A_WHILE, REGISTER, SOON};
+use crate::bridge::{A_WHILE, REGISTER};
 
 /// Makes the next start one of the released bridge, without the settings that it does not know.
 pub(crate) fn use_released_bridge(site: &mut Site, released: &Released) -> anyhow::Result<()> {
@@ -160,7 +160,7 @@ fn an_upgrade_with_submissions_on_their_way_loses_and_doubles_nothing_and_shares
 #[test]
 fn new_bridges_work_beside_released_peers() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("new_bridges_work_beside_released_peers", Release::Second);
+    let released = released_programs!("new_bridges_work_beside_released_peers");
     for sharing in [Sharing::Listed, Sharing::Public] {
         let mut sites = site::prepare(["home", "copy"])?;
         for site in &mut sites {
@@ -192,32 +192,6 @@ fn new_bridges_work_beside_released_peers() -> anyhow::Result<()> {
         check().with_context(|| format!("{sharing:?}"))?;
     }
     Ok(())
-}
-
-#[test]
-fn a_private_share_beside_a_released_peer_is_refused_with_the_advice_to_upgrade() -> anyhow::Result<()> {
-    skip_without_redis!();
-    let released = released_programs!("a_private_share_beside_a_released_peer", Release::Second);
-    let mut sites = site::prepare(["home", "copy"])?;
-    sites[0].peer.program.path.clone_from(&released.peer);
-    sites[0].create(REGISTER, "Orders", 3);
-    site::launch(&mut sites)?;
-    let [home, copy] = &mut sites;
-    let share = ["share", REGISTER, "--with", "copy"];
-    let refused = home.bridge.try_cli(&share)?;
-    ensure!(refused.code == Some(4) && refused.err.contains("upgrade"), "{refused:?}");
-    copy.bridge.await_answer("/bridge/available", |_| true)?;
-    ensure_throughout(A_WHILE, || {
-        let offered = copy.bridge.get("/bridge/available");
-        ensure!(offered == json!([]), "{offered}");
-        Ok(())
-    })?;
-
-    home.peer.program.path = programs::directory().join("sorcha-peer");
-    home.peer.start()?;
-    wait::until("the upgraded peer shares", SOON, || home.bridge.cli(&share).ok())?;
-    copy.subscribe(REGISTER)?;
-    ensure_working(home, copy)
 }
 
 #[test]
@@ -254,6 +228,10 @@ fn share_privately_and_upgrade(released: &Released) -> anyhow::Result<()> {
         sites[old].peer.program.path.clone_from(&released.peer);
         site::launch_sharing(Sharing::Private, &mut sites)?;
         ensure_working(&sites[0], &sites[1])?;
+        if released.release < Release::LATEST {
+            sites[old].peer.program.path = programs::directory().join("sorcha-peer");
+            sites[old].peer.start()?;
+        }
         sites[old].bridge.program = programs::directory().join("sorcha-bridge");
         sites[old].bridge.start()?;
         sites[1].await_copy_of(&sites[0], REGISTER)?;

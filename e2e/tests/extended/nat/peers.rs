@@ -9,7 +9,7 @@ use serde_json::Value;
 use sorcha_e2e::client::items;
 use sorcha_e2e::lab::{self, Gateway, Host, Lab, Ports};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{all_released_programs, figure, skip, wait};
+use sorcha_e2e::{figure, released_programs, skip, wait};
 
 /// Timeout for every wait; ample on a working machine.
 const SOON: Duration = Duration::from_secs(60);
@@ -161,11 +161,11 @@ fn contains_text(path: &Path, text: &str) -> anyhow::Result<bool> {
 }
 
 #[test]
-fn released_peers_behind_nats_take_part_beside_peers_that_link_through_nats() -> anyhow::Result<()> {
+fn a_released_peer_behind_a_nat_takes_part_beside_peers_that_link_through_nats() -> anyhow::Result<()> {
     if let Some(reason) = lab::lacks(&[]) {
         skip!("nat::released", reason);
     }
-    let releases = all_released_programs!("nat::released");
+    let released = released_programs!("nat::released");
     let lab = Lab::new()?;
     let public = lab.public.host()?;
     let homes = [lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Kept)?];
@@ -173,12 +173,9 @@ fn released_peers_behind_nats_take_part_beside_peers_that_link_through_nats() ->
     let address = format!("{}:7450", public.ipv4);
     let mut peers =
         network(public, &address, vec![("alice", homes[0].lan.host()?), ("bob", homes[1].lan.host()?)])?;
-    for released in releases {
-        let host = homes[0].lan.host()?;
-        let peer = peers[0].beside(&format!("release-{}", released.release))?.by(&released.peer).on(host)?;
-        peer.configure(&format!("bootstrap: {{addresses: ['{address}']}}\n"))?;
-        peers.push(peer);
-    }
+    let old = peers[0].beside("released")?.by(&released.peer).on(homes[0].lan.host()?)?;
+    old.configure(&format!("bootstrap: {{addresses: ['{address}']}}\n"))?;
+    peers.push(old);
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
     let list_peers = |peer: &Solo| peer.cli(&["peers", "-o", "json"])?.ok()?.json();
     let has_link =

@@ -398,7 +398,7 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
 
 #[test]
 fn a_member_of_the_release_gives_a_restored_issuer_its_removal_back() -> anyhow::Result<()> {
-    let old = released_programs!("office_recovery::mixed_backup", Release::Second);
+    let old = released_programs!("office_recovery::mixed_backup");
     let lab = lab!("office_recovery::mixed_backup");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let shop = Office::start_program(

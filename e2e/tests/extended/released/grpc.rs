@@ -1,4 +1,4 @@
-//! Wire compatibility of gRPC messages and calls: between peers of all versions, and for applications with
+//! Wire compatibility of gRPC messages and calls: between peers of two versions, and for applications with
 //! released descriptors.
 
 use std::collections::BTreeSet;
@@ -14,20 +14,18 @@ fn every_released_call_and_field_keeps_its_number_and_type() -> anyhow::Result<(
     let lines =
         |top: &Path| anyhow::Ok(compile(top)?.file.iter().flat_map(listed).collect::<BTreeSet<String>>());
     let now = lines(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))?;
-    for release in Release::ALL {
-        let sources = released_sources!(
-            "every_released_call_and_field_keeps_its_number_and_type",
-            release,
-            &["proto/proto"]
-        );
-        let before = lines(sources.path())?;
-        assert!(before.len() > 250, "{release} has only {} calls and fields", before.len());
-        assert_eq!(
-            crate::released::missing(&before, &now),
-            Vec::<String>::new(),
-            "these of {release} are gone or have changed"
-        );
-    }
+    let sources = released_sources!(
+        "every_released_call_and_field_keeps_its_number_and_type",
+        Release::LATEST,
+        &["proto/proto"]
+    );
+    let before = lines(sources.path())?;
+    assert!(before.len() > 250, "the release has only {} calls and fields", before.len());
+    assert_eq!(
+        crate::released::missing(&before, &now),
+        Vec::<String>::new(),
+        "these are gone or have changed"
+    );
     Ok(())
 }
 

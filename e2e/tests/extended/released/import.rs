@@ -73,10 +73,10 @@ impl Contents {
 /// Lets a release store `count` transactions, a cursor and an idempotency key, and kills it. Today's program
 /// runs the peer from then on.
 fn fill_and_kill(released: &Released, count: usize) -> anyhow::Result<(Solo, Contents)> {
-    let peer = Solo::prepare("imported")?.by(&released.peer);
+    let peer = Solo::prepare("imported")?.wholly_by(&released.peer);
     let running = peer.start()?;
     load::submit_many(&peer.api(), "orders", count, BODY_BYTES)?;
-    peer.cli(&["tail", "--cursor", "billing", "--yes", "--count", "3"])?.ok()?;
+    peer.cli(&["tail", "--cursor", "billing", "--count", "3"])?.ok()?;
     let contents = Contents::read(&peer)?;
     assert_eq!(contents.transactions.len(), count + 1);
     drop(running);

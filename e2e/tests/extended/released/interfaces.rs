@@ -5,32 +5,18 @@ use std::path::Path;
 
 use serde_json::Value;
 use sorcha_e2e::programs::{command_of, directory, run};
+use sorcha_e2e::released_programs;
 
-use crate::released::{all_released_programs, missing};
+use crate::released::missing;
 
 #[test]
 fn every_released_command_and_flag_is_still_there() -> anyhow::Result<()> {
-    let releases = all_released_programs!("every_released_command_and_flag_is_still_there");
-    let offered_today = |name: &str| offered(&directory().join(name));
-    let today =
-        [offered_today("sorcha-peer")?, offered_today("sorcha-operator")?, offered_today("sorcha-bridge")?];
-    for released in releases {
-        let programs = [
-            (Some(&released.peer), "sorcha-peer", 60),
-            (Some(&released.operator), "sorcha-operator", 60),
-            (released.bridge.as_ref(), "sorcha-bridge", 10),
-        ];
-        for ((old, name, least), now) in programs.into_iter().zip(&today) {
-            let Some(old) = old else { continue };
-            let before = offered(old)?;
-            assert!(before.len() > least, "{name}: only {} commands and flags were read", before.len());
-            assert_eq!(
-                missing(&before, now),
-                Vec::<String>::new(),
-                "{name} lacks these of {}",
-                released.release
-            );
-        }
+    let released = released_programs!("every_released_command_and_flag_is_still_there");
+    for (name, least) in [("sorcha-peer", 60), ("sorcha-operator", 60), ("sorcha-bridge", 10)] {
+        let before = offered(&released.directory.join(name))?;
+        let now = offered(&directory().join(name))?;
+        assert!(before.len() > least, "{name}: only {} commands and flags were read", before.len());
+        assert_eq!(missing(&before, &now), Vec::<String>::new(), "{name} lacks these");
     }
     Ok(())
 }
@@ -78,35 +64,29 @@ fn offered(program: &Path) -> anyhow::Result<BTreeSet<String>> {
 
 #[test]
 fn every_released_field_of_the_manifest_is_still_there() -> anyhow::Result<()> {
-    for released in all_released_programs!("every_released_field_of_the_manifest_is_still_there") {
-        let before = definition(&released.operator)?;
-        let now = definition(&directory().join("sorcha-operator"))?;
-        let mut old = Schema::default();
-        let mut new = Schema::default();
-        old.read("", &before);
-        new.read("", &now);
-        assert!(old.offers.len() > 100, "only {} fields were read", old.offers.len());
-        assert_eq!(
-            missing(&old.offers, &new.offers),
-            Vec::<String>::new(),
-            "the manifest no longer takes these"
-        );
-        // A new object may have required fields: no existing manifest has it.
-        let is_in_released = |field: &String| {
-            field
-                .rsplit_once('.')
-                .is_some_and(|(object, _)| old.offers.contains(&format!("{object}: object")))
-        };
-        let demands = new.demands.into_iter().filter(is_in_released).collect();
-        assert_eq!(missing(&demands, &old.demands), Vec::<String>::new(), "the manifest newly demands these");
-    }
+    let released = released_programs!("every_released_field_of_the_manifest_is_still_there");
+    let before = definition(&released.operator)?;
+    let now = definition(&directory().join("sorcha-operator"))?;
+    let mut old = Schema::default();
+    let mut new = Schema::default();
+    old.read("", &before);
+    new.read("", &now);
+    assert!(old.offers.len() > 100, "only {} fields were read", old.offers.len());
+    assert_eq!(missing(&old.offers, &new.offers), Vec::<String>::new(), "the manifest no longer takes these");
+    // A new object may have required fields: no existing manifest has it.
+    let is_in_released = |field: &String| {
+        field.rsplit_once('.').is_some_and(|(object, _)| old.offers.contains(&format!("{object}: object")))
+    };
+    let demands = new.demands.into_iter().filter(is_in_released).collect();
+    assert_eq!(missing(&demands, &old.demands), Vec::<String>::new(), "the manifest newly demands these");
     Ok(())
 }
 
 fn definition(program: &Path) -> anyhow::Result<Value> {
     let text = run(command_of(program).arg("crd"))?.ok()?.text();
-    let definition: Value = serde_saphyr::from_str(&text)?;
-    let version = &definition["spec"]["versions"][0];
+    // The definition of networks comes first.
+    let definitions = sorcha_e2e::helm::documents(&text)?;
+    let version = &definitions[0]["spec"]["versions"][0];
     assert_eq!(version["name"], "v1alpha1");
     Ok(version["schema"]["openAPIV3Schema"].clone())
 }

@@ -5,19 +5,18 @@ use std::path::Path;
 
 use sorcha_e2e::programs::{command_of, directory, run};
 use sorcha_e2e::released::Release;
-use sorcha_e2e::released_sources;
+use sorcha_e2e::{released_programs, released_sources};
 
-use crate::released::{all_released_programs, missing};
+use crate::released::missing;
 
 #[test]
 fn every_released_metric_keeps_its_name_type_and_labels() -> anyhow::Result<()> {
-    for released in all_released_programs!("every_released_metric_keeps_its_name_type_and_labels") {
-        for (old, name) in [(&released.peer, "sorcha-peer"), (&released.operator, "sorcha-operator")] {
-            let before = shown(old)?;
-            let now = shown(&directory().join(name))?;
-            assert!(before.len() > 20, "{name}: only {} metrics were read", before.len());
-            assert_eq!(missing(&before, &now), Vec::<String>::new(), "{name} no longer shows these");
-        }
+    let released = released_programs!("every_released_metric_keeps_its_name_type_and_labels");
+    for (old, name) in [(&released.peer, "sorcha-peer"), (&released.operator, "sorcha-operator")] {
+        let before = shown(old)?;
+        let now = shown(&directory().join(name))?;
+        assert!(before.len() > 20, "{name}: only {} metrics were read", before.len());
+        assert_eq!(missing(&before, &now), Vec::<String>::new(), "{name} no longer shows these");
     }
     Ok(())
 }
@@ -46,11 +45,9 @@ fn every_released_alert_keeps_its_name() -> anyhow::Result<()> {
         Ok(names.map(|name| name.trim().to_owned()).collect())
     };
     let now = alerts(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))?;
-    for release in Release::ALL {
-        let sources = released_sources!("every_released_alert_keeps_its_name", release, &[RULES]);
-        let before = alerts(sources.path())?;
-        assert!(before.len() > 20, "{release} has only {} alerts", before.len());
-        assert_eq!(missing(&before, &now), Vec::<String>::new(), "these alerts of {release} are gone");
-    }
+    let sources = released_sources!("every_released_alert_keeps_its_name", Release::LATEST, &[RULES]);
+    let before = alerts(sources.path())?;
+    assert!(before.len() > 20, "the release has only {} alerts", before.len());
+    assert_eq!(missing(&before, &now), Vec::<String>::new(), "these alerts are gone");
     Ok(())
 }

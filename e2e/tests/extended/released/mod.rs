@@ -1,5 +1,5 @@
-//! Backward compatibility with the releases: their programs work with the current ones, their stored data
-//! opens, and every name that a script, dashboard or application may use still exists.
+//! Backward compatibility: the stored data of every release opens, the latest release's programs work with
+//! the current ones, and every name of it that a script, dashboard or application may use still exists.
 //!
 //! Each program and commit describes its own interface, so the versions are compared without a hand-kept
 //! list.
@@ -29,7 +29,6 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
-use sorcha_e2e::all_released_programs;
 use sorcha_e2e::programs::run;
 use sorcha_e2e::released::released;
 

@@ -6,30 +6,20 @@ use std::time::Duration;
 use serde_json::Value;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::programs::{ProgramOutput, command_of, directory, run, run_confirmed};
-use sorcha_e2e::wait;
-
-use crate::released::all_released_programs;
+use sorcha_e2e::programs::{ProgramOutput, command, command_of, directory, run, run_confirmed};
+use sorcha_e2e::released::Release;
+use sorcha_e2e::{released_programs, wait};
 
 const SOON: Duration = Duration::from_secs(60);
 
 #[test]
-fn released_peers_and_todays_exchange_everything() -> anyhow::Result<()> {
-    let [first, second, third, fourth, fifth] =
-        all_released_programs!("released_peers_and_todays_exchange_everything");
+fn a_released_peer_and_todays_exchange_everything() -> anyhow::Result<()> {
+    let released = released_programs!("a_released_peer_and_todays_exchange_everything");
     let today = Solo::prepare("today")?;
-    let peers = [
-        today.beside("first")?.by(&first.peer),
-        today.beside("second")?.by(&second.peer),
-        today.beside("third")?.by(&third.peer),
-        today.beside("fourth")?.by(&fourth.peer),
-        today.beside("fifth")?.by(&fifth.peer),
-        today,
-    ];
-    for old in &peers[..5] {
-        old.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", peers[5].peer_address()))?;
-    }
-    let large = peers[5].path().join("large.bin");
+    let old = today.beside("released")?.by(&released.peer);
+    old.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", today.peer_address()))?;
+    let large = today.path().join("large.bin");
+    let peers = [old, today];
     let body: Vec<u8> = (0..300_000_u32).flat_map(|number| (number * 7919).to_le_bytes()).collect();
     std::fs::write(&large, &body)?;
     let large = large.to_string_lossy().into_owned();
@@ -37,8 +27,8 @@ fn released_peers_and_todays_exchange_everything() -> anyhow::Result<()> {
     for from in &peers {
         let small = from.submit("from one to the others")?.ok()?.json()?["id"].clone();
         let whole =
-            from.cli(&["submit", &large, "--ack", "5", "--wait", "60s", "-o", "json"])?.ok()?.json()?;
-        assert_eq!(whole["holders"], 5, "the others have acknowledged it: {whole}");
+            from.cli(&["submit", &large, "--ack", "1", "--wait", "60s", "-o", "json"])?.ok()?.json()?;
+        assert_eq!(whole["holders"], 1, "the other peer has acknowledged it: {whole}");
         let id = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         for to in &peers {
             wait::until("both are there", SOON, || {
@@ -53,39 +43,53 @@ fn released_peers_and_todays_exchange_everything() -> anyhow::Result<()> {
 
 #[test]
 fn a_released_command_asks_todays_peer_and_the_other_way_round() -> anyhow::Result<()> {
-    for released in all_released_programs!("a_released_command_asks_todays_peer_and_the_other_way_round") {
-        let today = directory().join("sorcha-peer");
-        for (command, peer) in [(&released.peer, &today), (&today, &released.peer)] {
-            let solo = Solo::prepare("asked")?.by(peer);
-            let _running = solo.start()?;
-            let ask = |args: &[&str]| -> anyhow::Result<ProgramOutput> {
-                run_confirmed(command_of(command).args(["--api", &solo.api()]).args(args))?.ok()
-            };
-            let id = ask(&["submit", "--text", "asked", "--register", "orders"])?.text();
-            assert_eq!(ask(&["get", id.trim()])?.out, b"asked");
-            assert_eq!(ask(&["tail", "--raw", "--count", "1", "--cursor", "reader"])?.out, b"asked");
-            let position = ask(&["tail", "--count", "1", "-o", "json"])?.json()?["position"].clone();
-            assert_eq!(ask(&["cursors", "list", "-o", "json"])?.json()?["cursors"][0]["position"], position);
-            ask(&["ban", "192.0.2.7", "--reason", "a sample"])?;
-            assert_eq!(ask(&["bans", "-o", "json"])?.json()?["bans"][0]["who"], "192.0.2.7");
-            for verb in [&["status"][..], &["peers"], &["links"], &["outbox", "list"], &["quarantine"]] {
-                ask(&[verb, &["-o", "json"]].concat())?.json()?;
-            }
+    let released = released_programs!("a_released_command_asks_todays_peer_and_the_other_way_round");
+    let today = directory().join("sorcha-peer");
+    for (commands, peer) in [(&released.peer, &today), (&today, &released.peer)] {
+        let solo = Solo::prepare("asked")?.by(peer);
+        let _running = solo.start()?;
+        let ask = |args: &[&str]| -> anyhow::Result<ProgramOutput> {
+            run_confirmed(command_of(commands).args(["--api", &solo.api()]).args(args))?.ok()
+        };
+        let id = ask(&["submit", "--text", "asked", "--register", "orders"])?.text();
+        assert_eq!(ask(&["get", id.trim()])?.out, b"asked");
+        assert_eq!(ask(&["tail", "--raw", "--count", "1", "--cursor", "reader"])?.out, b"asked");
+        let position = ask(&["tail", "--count", "1", "-o", "json"])?.json()?["position"].clone();
+        assert_eq!(ask(&["cursors", "list", "-o", "json"])?.json()?["cursors"][0]["position"], position);
+        ask(&["ban", "192.0.2.7", "--reason", "a sample"])?;
+        assert_eq!(ask(&["bans", "-o", "json"])?.json()?["bans"][0]["who"], "192.0.2.7");
+        for verb in [&["status"][..], &["peers"], &["links"], &["outbox", "list"], &["quarantine"]] {
+            ask(&[verb, &["-o", "json"]].concat())?.json()?;
         }
     }
     Ok(())
 }
 
 #[test]
+fn todays_commands_refuse_a_peer_that_is_older_than_the_latest_release() -> anyhow::Result<()> {
+    let older = released_programs!("todays_commands_refuse_an_older_peer", Release::Fourth);
+    let peer = Solo::prepare("older")?.wholly_by(&older.peer);
+    let _running = peer.start()?;
+    let ask = |args: &[&str]| run(command("sorcha-peer").args(["--api", &peer.api()]).args(args));
+    for args in [&["submit", "--text", "order"][..], &["tail", "--register-pattern", "sales.*"], &["status"]]
+    {
+        let refused = ask(args)?;
+        assert!(refused.code == Some(4) && refused.out.is_empty(), "{refused:?}");
+        assert!(refused.err.contains("runs 0.3.0: upgrade it to 0.4.0 first"), "{refused:?}");
+    }
+    let refused = ask(&["consume", "billing", "--register", "orders", "--exec", "cat"])?;
+    assert!(refused.code == Some(4) && refused.err.contains("upgrade it to 0.4.0 first"), "{refused:?}");
+    assert_eq!(peer.status()?["transactions"], 0);
+    Ok(())
+}
+
+#[test]
 fn a_released_peer_reads_the_configuration_that_todays_operator_writes() -> anyhow::Result<()> {
-    let releases =
-        all_released_programs!("a_released_peer_reads_the_configuration_that_todays_operator_writes");
+    let released = released_programs!("a_released_peer_reads_the_configuration_that_todays_operator_writes");
     let network = Network::start("configured", 2)?;
     for peer in network.endpoints()? {
         let file = configuration(&peer.directory)?;
-        for released in releases {
-            run(command_of(&released.peer).args(["config", "check"]).arg(&file))?.ok()?;
-        }
+        run(command_of(&released.peer).args(["config", "check"]).arg(&file))?.ok()?;
     }
     Ok(())
 }

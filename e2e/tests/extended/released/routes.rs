@@ -1,4 +1,4 @@
-//! Compares the local API's routes, parameters and responses, as all versions describe them at
+//! Compares the local API's routes, parameters and responses, as both versions describe them at
 //! `/openapi.json`.
 
 use std::collections::BTreeSet;
@@ -6,29 +6,28 @@ use std::path::Path;
 
 use serde_json::Value;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::plain;
 use sorcha_e2e::programs::directory;
+use sorcha_e2e::{plain, released_programs};
 
 use crate::released::interfaces::Schema;
-use crate::released::{all_released_programs, missing};
+use crate::released::missing;
 
 #[test]
 fn every_released_route_parameter_and_answer_is_still_there() -> anyhow::Result<()> {
-    for released in all_released_programs!("every_released_route_parameter_and_answer_is_still_there") {
-        let before = described(&released.peer)?;
-        let now = described(&directory().join("sorcha-peer"))?;
-        assert!(
-            before.offers.len() > 300,
-            "only {} routes, parameters and fields were read",
-            before.offers.len()
-        );
-        assert_eq!(missing(&before.offers, &now.offers), Vec::<String>::new(), "these are gone");
-        // A new route may need parameters: no existing caller uses it.
-        let is_released =
-            |demand: &String| before.offers.contains(demand.split(" \"").next().unwrap_or_default());
-        let demands = now.demands.into_iter().filter(is_released).collect();
-        assert_eq!(missing(&demands, &before.demands), Vec::<String>::new(), "requests newly need these");
-    }
+    let released = released_programs!("every_released_route_parameter_and_answer_is_still_there");
+    let before = described(&released.peer)?;
+    let now = described(&directory().join("sorcha-peer"))?;
+    assert!(
+        before.offers.len() > 300,
+        "only {} routes, parameters and fields were read",
+        before.offers.len()
+    );
+    assert_eq!(missing(&before.offers, &now.offers), Vec::<String>::new(), "these are gone");
+    // A new route may need parameters: no existing caller uses it.
+    let is_released =
+        |demand: &String| before.offers.contains(demand.split(" \"").next().unwrap_or_default());
+    let demands = now.demands.into_iter().filter(is_released).collect();
+    assert_eq!(missing(&demands, &before.demands), Vec::<String>::new(), "requests newly need these");
     Ok(())
 }
 
@@ -83,23 +82,22 @@ fn resolved(document: &Value, schema: &Value, depth: usize) -> Value {
 
 #[test]
 fn a_released_refusal_stays_a_refusal_of_the_same_kind() -> anyhow::Result<()> {
-    for released in all_released_programs!("a_released_refusal_stays_a_refusal_of_the_same_kind") {
-        let asked = |program: &Path| -> anyhow::Result<BTreeSet<(String, u16)>> {
-            let solo = Solo::prepare("asked")?.by(program);
-            let running = solo.start()?;
-            let paths = [
-                "/v1/transactions/00",
-                "/v1/cursors/none",
-                "/v1/nowhere",
-                "/v1/status",
-                "/v1/transactions?limit=0",
-            ];
-            let answers =
-                paths.map(|path| (path.to_owned(), plain::ask(&solo.api(), path).unwrap_or_default().0));
-            running.stop()?;
-            Ok(answers.into())
-        };
-        assert_eq!(asked(&released.peer)?, asked(&directory().join("sorcha-peer"))?);
-    }
+    let released = released_programs!("a_released_refusal_stays_a_refusal_of_the_same_kind");
+    let asked = |program: &Path| -> anyhow::Result<BTreeSet<(String, u16)>> {
+        let solo = Solo::prepare("asked")?.by(program);
+        let running = solo.start()?;
+        let paths = [
+            "/v1/transactions/00",
+            "/v1/cursors/none",
+            "/v1/nowhere",
+            "/v1/status",
+            "/v1/transactions?limit=0",
+        ];
+        let answers =
+            paths.map(|path| (path.to_owned(), plain::ask(&solo.api(), path).unwrap_or_default().0));
+        running.stop()?;
+        Ok(answers.into())
+    };
+    assert_eq!(asked(&released.peer)?, asked(&directory().join("sorcha-peer"))?);
     Ok(())
 }

@@ -1,17 +1,13 @@
 //! Stores written by the released version open intact: two peers that were killed resume with the current
 //! programs.
 
-use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use serde_json::Value;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::peers::bootstrap;
-use sorcha_e2e::programs::{directory, run};
-use sorcha_e2e::released::{Release, Released};
-use sorcha_e2e::{programs_of_0_1_0, released_programs, wait};
+use sorcha_e2e::programs::directory;
+use sorcha_e2e::{released_programs, wait};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -68,50 +64,8 @@ fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()>
 }
 
 #[test]
-fn going_back_takes_an_empty_disk_or_a_backup() -> anyhow::Result<()> {
-    for released in programs_of_0_1_0!("going_back_takes_an_empty_disk_or_a_backup") {
-        let stays = Solo::prepare("stays")?;
-        let peer = stays.beside("returns")?.by(&released.peer);
-        peer.configure(&bootstrap([&stays]))?;
-        peer.start()?.stop()?;
-        let backup = peer.path().join("backup");
-        run(Command::new("cp").arg("-a").arg(peer.state()).arg(&backup))?.ok()?;
-
-        let peer = peer.by(&directory().join("sorcha-peer"));
-        let _holder = stays.start()?;
-        let running = peer.start()?;
-        let id = peer.cli(&["submit", "--text", "kept", "--ack", "1", "--wait", "60s"])?.ok()?.text();
-        running.stop()?;
-
-        let peer = peer.by(&released.peer);
-        let (code, log) = peer.refused()?;
-        assert!(code != Some(0) && log.contains("run the newer sorcha-peer"), "{log}");
-        for restores_backup in [true, false] {
-            std::fs::remove_dir_all(peer.state())?;
-            if restores_backup {
-                std::fs::rename(&backup, peer.state())?;
-            }
-            let running = peer.start()?;
-            wait::until("the release has fetched what its disk lacked", SOON, || {
-                (peer.cli(&["get", id.trim()]).ok()?.out == b"kept").then_some(())
-            })?;
-            running.stop()?;
-        }
-    }
-    Ok(())
-}
-
-#[test]
-fn going_back_to_the_same_store_format_takes_only_the_program() -> anyhow::Result<()> {
-    for release in [Release::Third, Release::Fourth, Release::Fifth] {
-        let released =
-            released_programs!("going_back_to_the_same_store_format_takes_only_the_program", release);
-        alternate_with_today(released).with_context(|| format!("back to {release}"))?;
-    }
-    Ok(())
-}
-
-fn alternate_with_today(released: &Released) -> anyhow::Result<()> {
+fn going_back_to_the_latest_release_takes_only_the_program() -> anyhow::Result<()> {
+    let released = released_programs!("going_back_to_the_latest_release_takes_only_the_program");
     let mut peer = Solo::prepare("returns")?;
     let running = peer.start()?;
     peer.cli(&["register", "create", "orders", "--members", &peer.uri()])?.ok()?;

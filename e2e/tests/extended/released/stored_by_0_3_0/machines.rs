@@ -6,7 +6,6 @@ use sorcha_e2e::client::{SOON, await_answer, await_register, get, items, request
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
 use sorcha_e2e::programs::{self, ProgramOutput};
-use sorcha_e2e::released::Release;
 use sorcha_e2e::{released_programs, wait};
 
 use super::contents::{
@@ -94,10 +93,7 @@ fn the_pending_removal_ends_when_the_shop_returns() -> anyhow::Result<()> {
 #[test]
 fn the_pending_removal_ends_while_the_office_still_runs_the_release() -> anyhow::Result<()> {
     skip_without_xz!();
-    let released = released_programs!(
-        "the_pending_removal_ends_while_the_office_still_runs_the_release",
-        Release::Fourth
-    );
+    let released = released_programs!("the_pending_removal_ends_while_the_office_still_runs_the_release");
     finish_removal(&unpack("office", &[])?.by(&released.peer))
 }
 
