@@ -19,7 +19,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Response, Status};
 
 use sorcha_cli::progress;
-use sorcha_cli::{Failure, Format};
+use sorcha_cli::{Failure, Format, escape};
 
 use crate::admin::Connected;
 use crate::traffic::Traffic;
@@ -42,6 +42,9 @@ pub trait PeerConnector {
 
 /// The default of `--timeout` for one request.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
+
+/// The major and minor version of the oldest peer that commands work with: the latest release.
+const OLDEST_VERSION: (u32, u32) = (0, 4);
 
 /// A connected client.
 #[derive(Clone)]
@@ -99,6 +102,21 @@ impl Client {
             timeout,
             traffic: Arc::default(),
         }
+    }
+
+    /// Refuses a peer that is too old. Such a peer would ignore the parts of a request that it does not know.
+    pub async fn check_version(self) -> Result<Self, Failure> {
+        let request = async { self.node().get_status(GetStatusRequest {}).await };
+        let version = self.answer(Box::pin(request)).await?.version;
+        if is_too_old(&version) {
+            let (major, minor) = OLDEST_VERSION;
+            return Err(Failure::Refused(format!(
+                "the peer at {} runs {}: upgrade it to {major}.{minor}.0 first",
+                self.place,
+                escape::text(&version)
+            )));
+        }
+        Ok(self)
     }
 
     /// The gRPC client, for one request.
@@ -221,9 +239,10 @@ pub fn is_key_reused(status: &Status) -> bool {
     status.metadata().contains_key("sorcha-first-transaction")
 }
 
-/// Whether a peer that reports this version is older than 0.3.0.
-pub(crate) fn is_before_0_3_0(version: &str) -> bool {
-    version.starts_with("0.1.") || version.starts_with("0.2.")
+/// Whether a peer that reports this version is older than [`OLDEST_VERSION`].
+fn is_too_old(version: &str) -> bool {
+    let mut numbers = version.split('.').map(str::parse::<u32>);
+    matches!((numbers.next(), numbers.next()), (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < OLDEST_VERSION)
 }
 
 /// The token for a peer on another machine; empty for one on this machine.

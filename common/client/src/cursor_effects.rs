@@ -15,7 +15,6 @@ use sorcha_proto::v1::{
 };
 
 use crate::client::Client;
-use crate::patterns::accepts_patterns;
 
 /// Transactions that are counted for a move. Guess: reading their headers takes less than a second.
 const COUNTED_MAX: u64 = 10_000;
@@ -59,10 +58,9 @@ pub(crate) fn select_cursor(cursors: &[Cursor], name: &str, list_command: &str) 
 }
 
 /// The registers and patterns to read in place of the cursor; none means all.
-pub(crate) async fn select_filter(client: &Client, cursor: &Cursor) -> SubscribeOpen {
+pub(crate) fn select_filter(cursor: &Cursor) -> SubscribeOpen {
     let has_patterns = (1..=FILTER_MAX).contains(&cursor.register_patterns.len());
-    if has_patterns && cursor.registers.len() <= FILTER_MAX && accepts_patterns(client).await.unwrap_or(false)
-    {
+    if has_patterns && cursor.registers.len() <= FILTER_MAX {
         SubscribeOpen {
             registers: cursor.registers.clone(),
             register_patterns: cursor.register_patterns.clone(),
@@ -185,7 +183,7 @@ pub(crate) async fn describe_move(client: &Client, request: &MoveCursorRequest) 
         return Ok(Effect::new(format!("make cursor {name} {verb} an unknown number of transactions"))
             .with_doubts(doubt));
     }
-    let filter = SubscribeOpen { headers_only: true, ..select_filter(client, &cursor).await };
+    let filter = SubscribeOpen { headers_only: true, ..select_filter(&cursor) };
     if request.to() == Start::Time && cursor.behind > 0 {
         let waiting =
             SubscribeOpen { start: Start::Position.into(), position: cursor.position, ..filter.clone() };

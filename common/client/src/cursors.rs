@@ -3,7 +3,6 @@
 //! the peer stores under a name.
 
 use clap::Subcommand;
-use futures::TryFutureExt as _;
 use futures::future::try_join_all;
 use serde::Serialize;
 use sorcha_cli::confirm::ConfirmArgs;
@@ -13,7 +12,6 @@ use sorcha_proto::v1::{
     Cursor, DeleteCursorRequest, Lease, ListCursorsRequest, ListParkedRequest, MoveCursorRequest, ParkedIds,
     ParkedTransaction, ParkedTransactions, ReleaseLeasesRequest, SetAside, WorkerStatus,
 };
-use tonic::{Code, Status};
 
 use crate::client::{Client, PeerConnector};
 use crate::ids::TypedId;
@@ -170,14 +168,13 @@ pub async fn cursors(
         }
         CursorsVerb::Move { name, to, .. } => {
             let request = MoveCursorRequest { cursor: name.clone(), ..to.clone() };
-            let mut cursor =
-                client.answer(client.node().move_cursor(request).map_err(advise_upgrade)).await?;
+            let mut cursor = client.answer(client.node().move_cursor(request)).await?;
             include_parked_retries(&client, format, &mut cursor).await;
             print_one(console, format, &cursor, is_restricted().await)
         }
         CursorsVerb::Park { name, ids, all } => {
             let request = parked_ids(&client, name, ids).await?;
-            let result = client.answer(client.node().park_failing(request).map_err(advise_upgrade)).await?;
+            let result = client.answer(client.node().park_failing(request)).await?;
             print_set_aside(console, format, "parked", result)?;
             if *all && result.remaining > 0 {
                 let command =
@@ -191,7 +188,7 @@ pub async fn cursors(
         }
         CursorsVerb::Drop { name, ids, failing: true, .. } => {
             let request = parked_ids(&client, name, ids).await?;
-            let result = client.answer(client.node().drop_failing(request).map_err(advise_upgrade)).await?;
+            let result = client.answer(client.node().drop_failing(request)).await?;
             print_set_aside(console, format, "dropped", result)
         }
         CursorsVerb::Retry { name, ids } | CursorsVerb::Drop { name, ids, .. } => {
@@ -231,16 +228,6 @@ async fn is_dry_run(client: &Client, verb: &CursorsVerb, console: &mut Console<'
         _ => return Ok(false),
     };
     Ok(confirm.confirm_if_known(console, effect)?.is_dry_run())
-}
-
-/// Explains the response of a peer that does not have the call yet.
-fn advise_upgrade(status: Status) -> Status {
-    if status.code() == Code::Unimplemented {
-        return Status::failed_precondition(
-            "peers up to version 0.2.0 do not support this command: upgrade the peer",
-        );
-    }
-    status
 }
 
 /// Drops or retries parked transactions.

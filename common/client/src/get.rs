@@ -79,7 +79,6 @@ async fn print_headers(
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    headers::check_support(client).await?;
     let request = GetTransactionRequest { id: id.bytes(client).await?, header_only: true };
     let transaction = client.answer(client.node().get_transaction(request)).await?;
     if format != Format::Table {

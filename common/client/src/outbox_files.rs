@@ -52,8 +52,7 @@ pub(crate) async fn export(
     path: &Path,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    // Fails at a peer of version 0.1.0, with an application's token, and for a transaction of a removed
-    // writer.
+    // Fails with an application's token, and for a transaction of a removed writer.
     let batch = client
         .transfer(client.backup().export_transaction(ExportTransactionRequest { id: id.clone() }))
         .await;

@@ -1,56 +1,28 @@
 //! Checks the patterns of registers on a command line: that the peer accepts them, that no pattern was given
 //! as a name, and that the shell has not replaced one by the names of files.
-//!
-//! A peer before 0.4.0 would ignore the patterns of a subscription, and deliver all registers.
 
 use std::path::Path;
 
 use sorcha_cli::Failure;
 use sorcha_cli::escape::shell_word;
-use sorcha_proto::v1::{CheckLabelsRequest, CheckLabelsResponse, SearchRequest};
+use sorcha_proto::v1::{CheckLabelsRequest, SearchRequest};
 use sorcha_registers::wildcard::matches_pattern;
-use tonic::{Code, Response};
 
 use crate::client::Client;
 use crate::name_hints::{has_no_transaction, is_private, list_open_briefly, list_private};
 
 const QUOTING_ADVICE: &str = "put a pattern in quotes, as in --register-pattern 'sales.*'";
 
-async fn ask_peer(client: &Client, patterns: &[String]) -> Result<CheckLabelsResponse, Failure> {
-    let request =
-        CheckLabelsRequest { register_patterns: patterns.to_vec(), ..CheckLabelsRequest::default() };
-    let mut node = client.node();
-    let call = async move {
-        match node.check_labels(request).await {
-            // Peers before 0.2.0 lack the method.
-            Err(status) if status.code() == Code::Unimplemented => Ok(CheckLabelsResponse::default()),
-            answer => answer.map(Response::into_inner),
-        }
-    };
-    client.answer_within(client.timeout(), Box::pin(call)).await
-}
-
-/// Whether the peer reads the patterns of a subscription.
-pub(crate) async fn accepts_patterns(client: &Client) -> Result<bool, Failure> {
-    Ok(ask_peer(client, &[]).await?.accepts_patterns)
-}
-
-/// The error for a peer that does not accept patterns.
-pub(crate) fn refuse_old_peer() -> Failure {
-    let advice = "upgrade it to 0.4.0, or name each register with --register";
-    Failure::Refused(format!("this peer is too old for --register-pattern: {advice}"))
-}
-
-/// Fails if the peer would ignore these patterns. Returns its warnings of those that may be mistyped.
+/// Fails if the peer refuses these patterns. Returns warnings of those that may be mistyped.
 pub(crate) async fn check_patterns(client: &Client, patterns: &[String]) -> Result<Vec<String>, Failure> {
     if patterns.is_empty() {
         return Ok(Vec::new());
     }
-    let answer = ask_peer(client, patterns).await?;
-    if !answer.accepts_patterns {
-        return Err(refuse_old_peer());
-    }
-    let mut warnings = answer.warnings;
+    let request =
+        CheckLabelsRequest { register_patterns: patterns.to_vec(), ..CheckLabelsRequest::default() };
+    let mut node = client.node();
+    let checking = Box::pin(node.check_labels(request));
+    let mut warnings = client.answer_within(client.timeout(), checking).await?.into_inner().warnings;
     for pattern in patterns.iter().filter(|pattern| !pattern.contains('*')) {
         warnings.extend(doubt_name(client, pattern).await);
     }

@@ -7,9 +7,8 @@ use sorcha_cli::confirm::{ConfirmArgs, Decision, Effect, can_ask};
 use sorcha_cli::{Console, Failure};
 use sorcha_problems::wording::count;
 use sorcha_proto::v1::preview_register_change_request::Change;
-use sorcha_proto::v1::{GetRegisterRequest, PreviewRegisterChangeRequest, RegisterChangePreview};
-use sorcha_text::{format_duration, is_doubtful_shortening};
-use tonic::{Code, Response};
+use sorcha_proto::v1::{PreviewRegisterChangeRequest, RegisterChangePreview};
+use sorcha_text::format_duration;
 
 use crate::client::Client;
 use crate::name_hints::{complete_member_names, doubt_unknown_peers, is_private};
@@ -42,13 +41,9 @@ pub(crate) async fn confirm_change(
     } else {
         Vec::new()
     };
-    let previewed = match request_preview(client, change).await {
-        Ok(Some(preview)) => Ok((preview, true)),
-        Ok(None) => estimate(client, change).await.map(|preview| (preview, false)),
-        Err(failure) => Err(failure),
-    };
-    let (preview, is_exact) = match previewed {
-        Ok(previewed) => previewed,
+    let request = PreviewRegisterChangeRequest { change: Some(change.clone()) };
+    let preview = match client.answer(client.node().preview_register_change(request)).await {
+        Ok(preview) => preview,
         // The change itself may wait for a register that this peer is still fetching.
         Err(failure) if !shows_effect(flags, console) => {
             if let Change::Add(request) = change
@@ -70,7 +65,7 @@ pub(crate) async fn confirm_change(
             console.warn(warning);
         }
     }
-    let action = describe(change, &preview, is_exact, &removals);
+    let action = describe(change, &preview, &removals);
     doubts.extend(preview.doubts);
     let is_doubtful = !doubts.is_empty();
     let decision = flags.confirm(console, &Effect::new(action).with_doubts(doubts))?;
@@ -91,56 +86,8 @@ fn list_added_peers(change: &mut Change) -> Vec<&mut String> {
     }
 }
 
-/// `None` if the peer's version has no previews.
-async fn request_preview(client: &Client, change: &Change) -> Result<Option<RegisterChangePreview>, Failure> {
-    let request = PreviewRegisterChangeRequest { change: Some(change.clone()) };
-    let call = async {
-        match client.node().preview_register_change(request).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-            answer => answer.map(|response| response.map(Some)),
-        }
-    };
-    client.answer(call).await
-}
-
-/// The preview at a peer up to 0.3.0. It has the peers as they were typed, and an upper bound of the lost
-/// transactions.
-async fn estimate(client: &Client, change: &mut Change) -> Result<RegisterChangePreview, Failure> {
-    let added_members = list_added_peers(change).into_iter().map(|peer| peer.clone()).collect();
-    let name = match change {
-        Change::Create(request) => {
-            let name = request.name.clone();
-            return Ok(RegisterChangePreview { name, added_members, ..RegisterChangePreview::default() });
-        }
-        Change::Add(request) => request.name.clone(),
-        Change::Remove(request) => request.name.clone(),
-        Change::Retention(request) => request.name.clone(),
-        Change::Recover(request) => request.name.clone(),
-    };
-    let register = client.answer(client.node().get_register(GetRegisterRequest { name })).await?;
-    let mut preview = RegisterChangePreview {
-        name: register.name,
-        transactions: register.transactions,
-        members: register.members.len() as u32,
-        added_members,
-        ..RegisterChangePreview::default()
-    };
-    let present_ms = (register.retention_age_ms > 0).then_some(register.retention_age_ms);
-    if let Change::Retention(request) = change
-        && (1..present_ms.unwrap_or(u64::MAX)).contains(&request.age_ms)
-    {
-        preview.lost_transactions = preview.transactions;
-        if preview.transactions > 0 && is_doubtful_shortening(present_ms, request.age_ms) {
-            preview.doubts.push(
-                "this retention is probably a mistake, and the peer's version applies it at once".to_owned(),
-            );
-        }
-    }
-    Ok(preview)
-}
-
 /// Completes "This would …". The counts are this peer's, and other members may hold more.
-fn describe(change: &Change, preview: &RegisterChangePreview, is_exact: bool, removals: &[String]) -> String {
+fn describe(change: &Change, preview: &RegisterChangePreview, removals: &[String]) -> String {
     let name = &preview.name;
     let added = join_names(&preview.added_members);
     let lost = count(preview.lost_transactions, "transaction");
@@ -163,8 +110,7 @@ fn describe(change: &Change, preview: &RegisterChangePreview, is_exact: bool, re
             format!("keep the transactions of register {name} for ever")
         }
         Change::Retention(request) => format!(
-            "delete {}{lost} of register {name} at this peer, and make its {} delete every transaction that is older than {}",
-            if is_exact { "" } else { "up to " },
+            "delete {lost} of register {name} at this peer, and make its {} delete every transaction that is older than {}",
             count(preview.members.into(), "member"),
             format_duration(Duration::from_millis(request.age_ms))
         ),

@@ -95,7 +95,7 @@ pub(crate) async fn list(
     let registers = client.answer(node.list_registers(ListRegistersRequest::default())).await?.registers;
     let mut all = AllRegisters { registers, open: None };
     if !args.private {
-        // A peer of an earlier version still lists its private registers.
+        // The private registers are worth listing even if the search for open ones fails.
         match client.answer(node.list_open_registers(request)).await {
             Ok(open) => all.open = Some(open),
             Err(failure) => {

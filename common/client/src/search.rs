@@ -10,9 +10,8 @@ use indicatif::ProgressBar;
 use sorcha_cli::{Console, Failure, Format, Tone, escape, progress, text};
 use sorcha_proto::v1::{SearchMatch, SearchRequest, SearchResponse};
 use sorcha_text::peer_name;
-use tonic::Code;
 
-use crate::client::{Client, PeerConnector};
+use crate::client::PeerConnector;
 use crate::headers;
 use crate::period::{check_period, parse_time};
 use crate::tail_warnings::{ScriptWarning, warn_of_empty_registers, warn_of_unknown_registers};
@@ -91,7 +90,9 @@ pub async fn search(
     let mut bar = ProgressBar::hidden();
     loop {
         request.limit = wanted.saturating_sub(totals.matches).min(MATCHES_MAX) as u32;
-        let step = run_step(&client, request.clone()).await?;
+        let mut node = client.node();
+        let searching = node.search_transactions(request.clone());
+        let step = client.answer_within(client.timeout(), searching).await?.into_inner();
         totals.matches += step.matches.len() as u64;
         totals.searched += step.searched;
         is_warned |= !step.warnings.is_empty();
@@ -124,18 +125,6 @@ pub async fn search(
     }
     let stopped = if request.start == 0 { "" } else { "; stopped at --count" };
     Ok(writeln!(console.err, "{}, {seconds:.1} s{stopped}", totals.describe())?)
-}
-
-async fn run_step(client: &Client, request: SearchRequest) -> Result<SearchResponse, Failure> {
-    let mut node = client.node();
-    match tokio::time::timeout(client.timeout(), node.search_transactions(request)).await {
-        Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            Err(Failure::Refused("this peer is too old for `search`: upgrade it to 0.4.0".to_owned()))
-        }
-        Ok(Err(status)) => Err(client.failure(&status)),
-        Err(_) => Err(client.late()),
-    }
 }
 
 fn print_step(

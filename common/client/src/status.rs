@@ -157,11 +157,8 @@ fn compaction(console: &Console<'_>, status: &Status) -> String {
 
 /// The backup locations, each with its verdict on further lines.
 fn backups(console: &Console<'_>, status: &Status) -> String {
-    // A peer before 0.3.0 has only `backup`.
-    let reports =
-        if status.backups.is_empty() { status.backup.as_slice() } else { status.backups.as_slice() };
     let mut lines = Vec::new();
-    for report in reports {
+    for report in &status.backups {
         lines.push(backup(console, report));
         lines.extend(findings("not whole", &report.problems).map(|line| toned(console, Tone::Bad, &line)));
         lines.extend(findings("warning", &report.warnings).map(|line| toned(console, Tone::Warning, &line)));

@@ -22,7 +22,7 @@ use sorcha_text::peer_name;
 use tokio::time::Instant;
 
 use crate::client::{Client, PeerConnector};
-use crate::patterns::{accepts_patterns, check_patterns, refuse_old_peer, refuse_stray_words};
+use crate::patterns::{check_patterns, refuse_stray_words};
 use crate::tail_start::check_start;
 use crate::tail_subscription::{PrintedTransactions, Subscription};
 use crate::tail_warnings::{
@@ -217,7 +217,7 @@ async fn start_at_cursor(
     }
     let mut args = TailArgs { cursor: String::new(), from: after(cursor.position), ..args.clone() };
     if args.registers.is_empty() && args.register_patterns.is_empty() {
-        let filter = cursor_effects::select_filter(client, &cursor).await;
+        let filter = cursor_effects::select_filter(&cursor);
         args.registers = filter.registers;
         args.register_patterns = filter.register_patterns;
         if !cursor.all_registers && args.registers.is_empty() && args.register_patterns.is_empty() {
@@ -265,12 +265,6 @@ async fn print_transactions(
             Err(failure) if tail.is_broken && tail.named && !args.no_reconnect => {
                 let reopened = reopen(connector, args, end, &failure, console).await?;
                 tail = reopened.ok_or_else(|| too_few(printed.count, args.count))?;
-            }
-            // The words in which peers before 0.3.0 refuse `Start::Last`.
-            Err(Failure::Refused(why)) if why.starts_with("start 5 is not known") => {
-                let advice =
-                    "this peer is too old for --lines: upgrade it, or give a time, such as --from 15m";
-                return Err(Failure::Refused(advice.to_owned()));
             }
             Err(failure) => return Err(failure),
         }
@@ -409,18 +403,10 @@ async fn reopen(
         }
         tokio::time::sleep_until(at).await;
         // Resolves the address again, which may have changed.
-        if let Ok(client) = connector.connect().await {
-            // The peer may have returned with an earlier version.
-            let accepts =
-                if args.register_patterns.is_empty() { Ok(true) } else { accepts_patterns(&client).await };
-            let opened = match accepts {
-                Ok(true) => Subscription::open(client, args.to_request(), console.out_kind, end).await.ok(),
-                Ok(false) => return Err(refuse_old_peer()),
-                Err(_) => None,
-            };
-            if opened.is_some() {
-                return Ok(opened);
-            }
+        if let Ok(client) = connector.connect().await
+            && let Ok(opened) = Subscription::open(client, args.to_request(), console.out_kind, end).await
+        {
+            return Ok(Some(opened));
         }
         pause = (2 * pause).min(AGAIN_MAX);
     }

@@ -44,7 +44,7 @@ pub async fn warn_of_mistyped_registers(
 }
 
 /// Warns of names that may be mistyped, or meant as patterns. A failed call is left to the subscription,
-/// because peers before 0.2.0 lack it. Returns whether there was a warning.
+/// which fails for the same cause. Returns whether there was a warning.
 pub(crate) async fn warn_of_unknown_registers(
     client: &Client,
     registers: &[String],
@@ -53,7 +53,7 @@ pub(crate) async fn warn_of_unknown_registers(
     if registers.is_empty() {
         return Ok(false);
     }
-    // `doubt_name` warns of a `*`, also at peers of earlier versions.
+    // `doubt_name` warns of a `*`, in the words of the command line.
     let names = registers.iter().filter(|name| !name.contains('*')).cloned().collect();
     let request = CheckLabelsRequest { registers: names, ..CheckLabelsRequest::default() };
     let checked = client.answer_within(client.timeout(), client.node().check_labels(request)).await;

@@ -153,10 +153,7 @@ pub(crate) async fn read_trace(client: &Client, id: Bytes, wait: Duration) -> Re
     let request = TraceRequest { id, wait_ms: wait.min(WAIT_MAX).as_millis() as u32 };
     let answer =
         client.answer_within(client.timeout() + wait, client.node().trace_transaction(request)).await?;
-    let mut trace = answer.into_inner();
-    // Earlier versions return the position beside the header only.
-    trace.transaction.get_or_insert_default().position = trace.position;
-    Ok(trace)
+    Ok(answer.into_inner())
 }
 
 fn header(trace: &Trace) -> Transaction {

@@ -86,7 +86,7 @@ impl PeerConnector for PeerConnection {
         });
         let endpoint = Endpoint::from_static("http://localhost");
         let channel = self.within(endpoint.connect_with_connector(connector)).await?;
-        Ok(Client::over(channel, self.peer.clone(), self.timeout_or_default()))
+        Client::over(channel, self.peer.clone(), self.timeout_or_default()).check_version().await
     }
 }
 

@@ -9,7 +9,7 @@ use sorcha_proto::v1::{
     BackupRecords, BackupSource, DescribeSourceRequest, ReadRecordsRequest, ReadTransactionsRequest,
     TransactionBatch,
 };
-use tonic::{Code, Response, Status};
+use tonic::{Response, Status};
 
 /// A call may read a large body from a busy disk, or the numbers of a cursor's whole history. Guess.
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -40,14 +40,7 @@ pub(crate) async fn answer<T>(
     client: &Client,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Failure> {
-    match tokio::time::timeout(CALL_TIMEOUT.max(client.timeout()), call).await {
-        Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Err(Failure::Refused(
-            "the peer's version has no backups: upgrade it to 0.2.0 or later".to_owned(),
-        )),
-        Ok(Err(status)) => Err(client.failure(&status)),
-        Err(_) => Err(client.late()),
-    }
+    client.answer_within(CALL_TIMEOUT.max(client.timeout()), call).await.map(Response::into_inner)
 }
 
 /// Asks the peer what it holds, and whether its store has assigned this position.

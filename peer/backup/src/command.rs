@@ -7,7 +7,6 @@ use sorcha_cli::confirm::ConfirmArgs;
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_client::PeerConnector;
 use sorcha_proto::v1::BackupLocationRequest;
-use tonic::Code;
 
 use crate::accept::accept_loss;
 use crate::encryption::generate_key;
@@ -137,14 +136,8 @@ async fn retire(
 ) -> Result<(), Failure> {
     let client = connector.connect().await?;
     let request = BackupLocationRequest { location: location.to_owned() };
-    let answer = tokio::time::timeout(client.timeout(), client.backup().retire_location(request)).await;
-    let report = answer.map_err(|_| client.late())?.map_err(|status| match status.code() {
-        Code::Unimplemented => Failure::Refused(
-            "a peer before 0.4.0 cannot retire a location: restart the peer, which then forgets all locations".to_owned(),
-        ),
-        _ => client.failure(&status),
-    })?;
-    let location = escape::text(&report.get_ref().location);
+    let report = client.answer(client.backup().retire_location(request)).await?;
+    let location = escape::text(&report.location);
     Ok(writeln!(
         console.out,
         "The peer no longer expects backups in {location}, unless a writer reports it again. Nothing was deleted there."

@@ -13,7 +13,6 @@ use sorcha_proto::v1::{BackupLocationRequest, BackupReport};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::calls::describe;
 use crate::clock::Clock;
 use crate::location::{Address, Volume, VolumeWatch};
 use crate::objects::compute;
@@ -202,18 +201,8 @@ impl<'a, A: PeerConnector> Session<'a, A> {
         let Ok(client) = self.connect().await else { return };
         // This report replaces the earlier one.
         self.read_earlier_report(&client).await;
-        let mut report = prepare_report(&self.report, &Clock::default());
-        let sending = async {
-            // A peer before 0.3.0 shows no problems, but only the fault.
-            if report.fault.is_empty()
-                && let Some(problem) = report.problems.first().map(describe_finding)
-                && describe(&client, 0).await.is_ok_and(|source| source.behind_for_ms.is_none())
-            {
-                report.fault = problem;
-            }
-            client.backup().report(report).await
-        };
-        let _lost = timeout(client.timeout(), sending).await;
+        let report = prepare_report(&self.report, &Clock::default());
+        let _lost = timeout(client.timeout(), client.backup().report(report)).await;
     }
 
     async fn keep_reporting(&self) {

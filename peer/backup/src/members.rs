@@ -12,7 +12,7 @@ use sorcha_roster::Roster;
 
 use crate::calls::answer;
 
-const PEER_WITHOUT_ROSTER: &str = "The members in the backup are not restored, because the peer is older than 0.3.0 or not in a \
+const PEER_WITHOUT_ROSTER: &str = "The members in the backup are not restored, because the peer is not in a \
     network that `init` created. The peer may accept machines that were removed.";
 const BACKUP_WITHOUT_ROSTER: &str = "The backup has no list of this network's members, so it cannot tell which machines were added or \
     removed. Check `sorcha-peer members`, and remove every machine that must stay out.";

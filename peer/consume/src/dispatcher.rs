@@ -61,7 +61,7 @@ impl<'a> Dispatcher<'a> {
 
     async fn send_next(&mut self) -> Result<(), RequestError> {
         let batches = &self.worker.batches;
-        self.must_resume &= !batches.borrow().is_empty() && self.client.knows_workers();
+        self.must_resume &= !batches.borrow().is_empty();
         if self.must_resume {
             return self.resume().await;
         }
@@ -126,7 +126,7 @@ impl<'a> Dispatcher<'a> {
 
     /// Plans to resume a batch that the peer does not know, or gives the batch up.
     fn regain(&mut self, batch: &str, may_resume: bool) {
-        if may_resume && self.client.knows_workers() {
+        if may_resume {
             self.must_resume = true;
         } else {
             self.worker.batches.borrow_mut().remove(batch);
@@ -157,14 +157,11 @@ impl<'a> Dispatcher<'a> {
     /// Prepares the next attempt, or stops the worker if no attempt can succeed.
     async fn recover(&mut self, error: RequestError) {
         let worker = self.worker;
-        if self.client.note_older_peer(&error) {
-            return;
-        }
         let message = error.to_string();
         let is_busy = error.status() == Some(429);
         // Only `resume` can tell whether a refusal concerns a batch or the worker.
         let concerns_batch = error.is_refusal() && self.client.was_last_request_about_batch();
-        if concerns_batch && self.client.knows_workers() {
+        if concerns_batch {
             self.must_resume = true;
             tokio::time::sleep(BUSY_WAIT).await;
             return;

@@ -236,7 +236,7 @@ fn add_token(args: &TokenArgs, console: &mut Console<'_>) -> Result<(), Failure>
     Ok(writeln!(
         console.out,
         "application '{name}' now has two tokens. To finish the replacement:\n\n\
-         1. Copy {} to each serving peer. Upgrade peers of version 0.2.0 first, because they would refuse all applications.\n\
+         1. Copy {} to each serving peer.\n\
          2. Give the application the new token, which is in {}.\n\
          3. Run this command with `retire-token` in place of `add-token`.",
         list_path.display(),

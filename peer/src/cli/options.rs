@@ -188,7 +188,7 @@ impl PeerConnector for GlobalOptions {
         let timeout = self.timeout.unwrap_or(TIMEOUT_DEFAULT);
         let address = self.api_address()?;
         let token_file = self.token_file_for(&address.to_string());
-        Client::connect(&address, token_file.as_deref(), timeout).await.map_err(|failure| {
+        let client = Client::connect(&address, token_file.as_deref(), timeout).await.map_err(|failure| {
             let advice = match (&failure, &self.peer, &self.api) {
                 (Failure::Unreachable(_), Some(_), _) => {
                     "check that `sorcha-operator local` is running; its output says why a peer has stopped"
@@ -198,6 +198,7 @@ impl PeerConnector for GlobalOptions {
                 _ => return failure,
             };
             Failure::Unreachable(format!("no peer answers at {address}: {advice}"))
-        })
+        })?;
+        client.check_version().await
     }
 }

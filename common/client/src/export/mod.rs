@@ -130,10 +130,6 @@ async fn export_transactions(
             Some(reconnected) => client = reconnected,
             None => break Err(failure),
         }
-        // The peer may have returned with an earlier version, which ignores patterns.
-        if let Err(failure) = check_patterns(&client, &args.register_patterns).await {
-            break Err(failure);
-        }
     };
     drop(meter);
 

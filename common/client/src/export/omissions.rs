@@ -8,7 +8,7 @@ use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, Su
 use sorcha_registers::wildcard::matches_pattern;
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, is_before_0_3_0};
+use crate::client::Client;
 use crate::lag::{Lag, POLL_INTERVAL, find_lag};
 use crate::register_list::LIST_BYTES_MAX;
 
@@ -27,9 +27,7 @@ pub(super) async fn list_doubts(
     loop {
         let status = client.status().await?;
         let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
-        // Peers before 0.2.0 lack the method, and have no private registers.
-        let listed = client.answer(node.list_registers(ListRegistersRequest::default())).await;
-        let private = listed.unwrap_or_default().registers;
+        let private = client.answer(node.list_registers(ListRegistersRequest::default())).await?.registers;
         let lag = find_lag(&status, private.iter().filter(|register| is_requested(&register.name, request)));
         let is_catching_up = matches!(lag, Some(Lag::OpenRegisters | Lag::PrivateRegister(_)));
         if !may_wait || !is_catching_up || Instant::now() >= deadline {
@@ -57,12 +55,6 @@ fn describe_doubts(status: &Status, private: &[RegisterInfo], request: &Subscrib
         doubts.push(format!(
             "the peer is no longer a member of {}, so the export may lack its transactions: export at a member",
             register.name
-        ));
-    }
-    if is_before_0_3_0(&status.version) {
-        doubts.push(format!(
-            "the export has no headers, because the peer runs version {}: upgrade the peer",
-            status.version
         ));
     }
     doubts

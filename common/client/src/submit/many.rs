@@ -24,8 +24,7 @@ use super::readers::{confirm_readers, doubt_new_label};
 use super::records::RecordReader;
 use super::second_copy::Samples;
 use super::upload::{Upload, UploadCounts, UploadPlan};
-use crate::client::{Client, PeerConnector, is_before_0_3_0};
-use crate::headers;
+use crate::client::{Client, PeerConnector};
 use crate::meter::Meter;
 use crate::reconnect::reword;
 use crate::register_list::{LIST_BYTES_MAX, quote_name};
@@ -42,7 +41,6 @@ struct Survey {
     erased_lines: HashSet<u64>,
     /// The doubt about the first private line that would reach peers outside its original register.
     wider_audience: Option<String>,
-    has_headers: bool,
     /// Whether a line lacks the id of an exported transaction, so that equal input may be new data.
     has_line_without_id: bool,
     has_several_registers: bool,
@@ -75,9 +73,6 @@ pub(super) async fn submit_lines(
     let survey = check_file(&client, &mut input, args, console.progress).await;
     let survey =
         survey.map_err(|failure| reword(failure, |cause| format!("{cause}\nNothing was submitted.")))?;
-    if survey.has_headers {
-        headers::check_support(&client).await?;
-    }
     let erased = survey.erased_lines.len();
     if erased > 0 {
         let transactions = count(erased as u64, "transaction");
@@ -102,7 +97,6 @@ pub(super) async fn submit_lines(
         // A file with open and private lines needs the ordinary stream. The check has found its private
         // registers, and a peer never treats the name of one as open.
         is_private: survey.private > 0 && survey.private == survey.transactions,
-        keeps_order: !is_before_0_3_0(&status.version),
         peer_uri: status.uri,
     };
     let meter = Meter::start(console.progress, "lines submitted", Some(survey.transactions));
@@ -196,7 +190,6 @@ async fn check_file(
         }
         survey.transactions += 1;
         survey.private += u64::from(private_original.is_some() || args.private);
-        survey.has_headers |= !record.headers.is_empty();
         survey.has_line_without_id |= record.exported.as_ref().is_none_or(|exported| exported.id.is_empty());
         survey.samples.note(&record);
         match &survey.first_register {
@@ -224,18 +217,8 @@ fn doubt_wider_audience(
 /// The members of each private register that the caller may know of, by its full name.
 async fn list_private_members(client: &Client) -> Result<BTreeMap<String, Vec<String>>, Failure> {
     let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
-    let listing = node.list_registers(ListRegistersRequest::default());
-    match client.while_progressing(client.timeout(), listing).await? {
-        Ok(listed) => Ok(listed
-            .into_inner()
-            .registers
-            .into_iter()
-            .map(|register| (register.name, register.members))
-            .collect()),
-        // Peers before 0.2.0 have no private registers.
-        Err(status) if status.code() == Code::Unimplemented => Ok(BTreeMap::new()),
-        Err(status) => Err(client.failure(&status)),
-    }
+    let listed = client.transfer(node.list_registers(ListRegistersRequest::default())).await?;
+    Ok(listed.registers.into_iter().map(|register| (register.name, register.members)).collect())
 }
 
 /// The ids of the erased transactions of a private register, as far as the caller may know them.
@@ -246,11 +229,7 @@ async fn list_erased_ids(client: &Client, register: &str) -> Result<Vec<String>,
         Ok(listed) => {
             Ok(listed.into_inner().erasures.into_iter().flat_map(|erasure| erasure.transactions).collect())
         }
-        Err(status)
-            if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied | Code::NotFound) =>
-        {
-            Ok(Vec::new())
-        }
+        Err(status) if matches!(status.code(), Code::PermissionDenied | Code::NotFound) => Ok(Vec::new()),
         Err(status) => Err(client.failure(&status)),
     }
 }

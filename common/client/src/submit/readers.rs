@@ -84,16 +84,12 @@ fn find_stem(name: &str) -> &str {
     name.rsplit_once(['-', '.', '_']).map_or_else(without_number, |(stem, _)| stem)
 }
 
-/// The private registers with this name in any trust domain. Only a timeout is an error, because peers of
-/// earlier versions do not know the request.
+/// The private registers with this name in any trust domain.
 async fn list_private_registers(client: &Client, short_name: &str) -> Result<Vec<RegisterInfo>, Failure> {
     if short_name.is_empty() {
         return Ok(Vec::new());
     }
     let request = ListRegistersRequest { short_name: short_name.to_owned() };
-    match client.answer_within(client.timeout(), client.node().list_registers(request)).await {
-        Ok(answer) => Ok(answer.into_inner().registers),
-        Err(failure @ Failure::TimedOut(_)) => Err(failure),
-        Err(_) => Ok(Vec::new()),
-    }
+    let listed = client.answer_within(client.timeout(), client.node().list_registers(request)).await?;
+    Ok(listed.into_inner().registers)
 }

@@ -16,7 +16,6 @@ use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt, BufReader};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
 
 use super::args::SubmitArgs;
 use super::call::{PART_BYTES, answer_timeout, check_copies};
@@ -62,9 +61,6 @@ pub(super) async fn submit_one(
     let headers = headers::parse(&args.headers)?;
     let mut source = open(args).await?;
     let client = connector.connect().await?;
-    if !headers.is_empty() {
-        headers::check_support(&client).await?;
-    }
     let register = args.register_name();
     let doubts = doubt_body(&client, &mut source).await?.into_iter().collect();
     if confirm_readers(&client, args, register, "1 transaction", doubts, console).await?.is_dry_run() {
@@ -111,10 +107,6 @@ pub(super) async fn submit_one(
         console.value(connector.output(), &submitted)?;
     }
     console.out.flush()?;
-    // Behind a load balancer, the submission may have reached another peer than the check.
-    if !args.headers.is_empty() && !submitted.headers_accepted {
-        return Err(Failure::Failed(format!("{id} is accepted, but without its headers: upgrade the peer")));
-    }
     check_copies(&submitted, args.outside(), &id, || {
         let verb = console.verb(&connector.options(), &format!("holders {id}"));
         format!("replication continues, and {verb} shows its progress")
@@ -223,17 +215,7 @@ async fn answer(
     let parts = ReceiverStream::new(parts);
     let answers =
         if is_private { node.submit_private_stream(parts).await } else { node.submit_stream(parts).await };
-    let failure = |status: Status| {
-        // A peer that lacks the method takes it for an administrative one if the caller is an application.
-        let is_unknown = status.code() == Code::Unimplemented
-            || status.code() == Code::PermissionDenied && status.message().contains("SubmitPrivateStream");
-        if is_private && is_unknown {
-            let message = "nothing was submitted: the peer is older than 0.2.0 and cannot promise that a transaction stays private; upgrade it";
-            return Failure::Refused(message.to_owned());
-        }
-        client.failure(&status)
-    };
-    match answers.map_err(failure)?.into_inner().message().await {
+    match answers.map_err(|status| client.failure(&status))?.into_inner().message().await {
         Ok(Some(answer)) => Ok(answer),
         Ok(None) => Err(Failure::Failed("the peer ended the call without an answer".to_owned())),
         Err(status) => Err(client.failure(&status)),

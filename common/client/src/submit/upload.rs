@@ -12,7 +12,7 @@ use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Request, Streaming};
 
 use super::args::SubmitArgs;
 use super::call::{PART_BYTES, answer_timeout, check_copies};
@@ -44,9 +44,6 @@ pub(super) struct UploadPlan<'a> {
     pub(super) erased_lines: HashSet<u64>,
     /// Whether the peer must refuse every record whose register is not private.
     pub(super) is_private: bool,
-    /// Whether the peer keeps the order of records in flight. Earlier versions number each record when they
-    /// have looked up its key, so they get one record at a time.
-    pub(super) keeps_order: bool,
     /// The peer that knows the idempotency keys. Other peers do not.
     pub(super) peer_uri: String,
 }
@@ -221,7 +218,7 @@ impl<'a> Upload<'a> {
                     // While the file repeats an earlier run, the next record may differ from that run's. No
                     // later record must be stored before the peer has refused that one.
                     let may_differ = answer.duplicate && self.plan.args.idempotency_key.is_some();
-                    window = if self.plan.keeps_order && !may_differ { self.window } else { 1 };
+                    window = if may_differ { 1 } else { self.window };
                 }
                 Some(Ok(_)) => {
                     return Err(StreamError::Broken(Failure::failed(
@@ -277,12 +274,6 @@ impl<'a> Upload<'a> {
             self.counts.has_other_content = true;
             return Err(describe_other_line(line, self.plan.args));
         }
-        // The peer may have returned from a restart with an earlier version.
-        if !record.headers.is_empty() && !answer.headers_accepted {
-            return Err(Failure::Failed(format!(
-                "line {line} is accepted, but without its headers: upgrade the peer"
-            )));
-        }
         let advice = || "check the links with `status`, or give a longer --wait".to_owned();
         check_copies(answer, self.plan.args.outside(), &format_args!("line {line}"), advice)?;
         self.counts.transactions += 1;
@@ -334,13 +325,6 @@ async fn open_stream(
     let opening = async {
         if is_private { node.submit_private_stream(request).await } else { node.submit_stream(request).await }
     };
-    let to_error = |status: Status| {
-        if is_private && status.code() == Code::Unimplemented {
-            let message = "the peer is older than 0.2.0 and cannot promise that a transaction stays private: upgrade it";
-            return StreamError::Final(Failure::Refused(message.to_owned()));
-        }
-        StreamError::from_status(client, &status)
-    };
     let opened = client.while_progressing(client.timeout(), opening).await.map_err(StreamError::Broken)?;
-    Ok(opened.map_err(to_error)?.into_inner())
+    Ok(opened.map_err(|status| StreamError::from_status(client, &status))?.into_inner())
 }

@@ -1,7 +1,7 @@
 //! The restore with which `backup write --restore` begins. The operator runs it, and follows it through the
 //! peer's backup report.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -91,8 +91,6 @@ pub(crate) struct InitialRestore<'a> {
     from: LocationArgs,
     /// The network's other peers, each with the directory of the certificate for its port.
     other_peers: Vec<(&'a PeerPort, &'a Path)>,
-    /// The last restore, which a peer before 0.3.0 does not remember.
-    last: RefCell<Option<FinishedRestore>>,
     /// The last attempt ended because the peer lacks roots.
     awaits_roots: Cell<bool>,
 }
@@ -124,7 +122,7 @@ impl<'a> InitialRestore<'a> {
             key_file: args.restore_key_file.clone().or(key_file),
         };
         let other_peers = peers.iter().skip(1).filter_map(|peer| Some((peer, certificates?))).collect();
-        Self { args, from, other_peers, last: RefCell::new(None), awaits_roots: Cell::new(false) }
+        Self { args, from, other_peers, awaits_roots: Cell::new(false) }
     }
 
     /// Whether an attempt since the last call has ended because the peer lacks roots.
@@ -143,7 +141,7 @@ impl<'a> InitialRestore<'a> {
             return Ok(());
         }
         let options = format!("{} {}", self.from.address, self.describe_options());
-        let known = [client.read_restore_state().await?.finished, self.last.borrow().clone()];
+        let known = [client.read_restore_state().await?.finished];
         let finished = if let Some(finished) = find_finished(client, known, &options).await? {
             finished
         } else {
@@ -155,8 +153,7 @@ impl<'a> InitialRestore<'a> {
             finished
         };
         report.send_modify(|report| report.restore_incomplete = finished.incomplete);
-        report_phase(report, "done", finished.message.clone());
-        self.last.replace(Some(finished));
+        report_phase(report, "done", finished.message);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use sorcha_proto::v1::{
     RestoreResult, RestoreState, TransactionBatch,
 };
 use sorcha_registers::RegisterId;
-use tonic::{Code, Response, Status};
+use tonic::Code;
 
 use super::definitions::merge_definitions;
 use crate::calls::{Peer as _, answer, describe};
@@ -77,20 +77,10 @@ impl RestoreTarget for Client {
     }
 
     async fn read_restore_state(&self) -> Result<RestoreState, Failure> {
-        answer(self, call_if_supported(self.backup().read_restore_state(ReadRestoreStateRequest {}))).await
+        answer(self, self.backup().read_restore_state(ReadRestoreStateRequest {})).await
     }
 
     async fn save_restore_state(&self, state: RestoreState) -> Result<(), Failure> {
-        answer(self, call_if_supported(self.backup().save_restore_state(state))).await.map(drop)
-    }
-}
-
-/// Makes a call that peers before 0.3.0 do not know. Their answer counts as empty.
-async fn call_if_supported<T: Default>(
-    call: impl Future<Output = Result<Response<T>, Status>>,
-) -> Result<Response<T>, Status> {
-    match call.await {
-        Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(T::default())),
-        result => result,
+        answer(self, self.backup().save_restore_state(state)).await.map(drop)
     }
 }

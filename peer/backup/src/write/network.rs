@@ -38,11 +38,9 @@ fn hash_root(der: &[u8]) -> Bytes {
 impl NetworkIdentity {
     /// The identity that the peer and `--network-instance` give now.
     pub(super) fn new(source: &BackupSource, instance: Option<&str>) -> Self {
-        // A peer before 0.3.0 does not say which of its roots are current.
-        let roots = if source.current_roots.is_empty() { &source.roots } else { &source.current_roots };
         Self {
             peer: source.uri.parse().ok(),
-            roots: roots.iter().map(|root| hash_root(root)).collect(),
+            roots: source.current_roots.iter().map(|root| hash_root(root)).collect(),
             instances: instance.filter(|id| !id.is_empty()).map(str::to_owned).into_iter().collect(),
         }
     }

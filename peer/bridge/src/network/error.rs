@@ -23,7 +23,6 @@ impl From<Status> for PeerError {
             Code::Aborted => Self::SecondBridge,
             Code::Unavailable if cause.is_some() => Self::Unreachable(format!("start it ({message})")),
             Code::Unavailable => Self::Unreachable(message),
-            Code::Unimplemented => Self::Refused("it is too old for private sharing: upgrade it".to_owned()),
             // Only the status of a broken connection has a source.
             _ if cause.is_some() => Self::Ended,
             _ => Self::Refused(message),

@@ -74,10 +74,11 @@ impl PeerApi {
         };
         let connect = || async move {
             let (address, token_file) = self.choose_target(Path::new(MACHINE_TOKEN_FILE));
-            Client::connect_with(&address, token_file, CONNECT_TIMEOUT, windows).await
+            Client::connect_with(&address, token_file, CONNECT_TIMEOUT, windows).await?.check_version().await
         };
         self.client.get_or_try_init(connect).await.map_err(|failure| match failure {
             sorcha_cli::Failure::Usage(problem) => PeerError::Unreachable(problem),
+            sorcha_cli::Failure::Refused(reason) => PeerError::Refused(reason),
             _ => PeerError::Unreachable(format!("start it, or correct peer.api ({})", self.address)),
         })
     }

@@ -8,7 +8,6 @@ use sorcha_proto::v1::{
     BanEntry, GetStatusRequest, ListBansRequest, ListPeersRequest, ListRegistersRequest, PeerInfo,
     RegisterInfo, Status,
 };
-use tonic::Code;
 
 use super::channel::{Channel, Topic, peer_uri, register_in};
 use super::error::PeerError;
@@ -80,11 +79,7 @@ impl PeerView {
     pub(crate) async fn read(client: &Client) -> Result<Self, PeerError> {
         let mut node = client.node();
         let status = node.get_status(GetStatusRequest {}).await?.into_inner();
-        let registers = match node.list_registers(ListRegistersRequest::default()).await {
-            // Release 780105f has no private registers.
-            Err(status) if status.code() == Code::Unimplemented => Vec::new(),
-            answer => answer?.into_inner().registers,
-        };
+        let registers = node.list_registers(ListRegistersRequest::default()).await?.into_inner().registers;
         Ok(Self {
             error: None,
             catch_up: CatchUp::of(&status),

@@ -50,7 +50,7 @@ impl WorkQueue {
         lease: Duration,
         backoff: Duration,
     ) -> Self {
-        // Both fail for a new cursor and at an older peer, where leases end by themselves.
+        // Both fail for a new cursor.
         drop(client.node().release_leases(ReleaseLeasesRequest { cursor: cursor.clone() }).await);
         drop(client.node().retry_parked(ParkedIds { cursor: cursor.clone(), ids: Vec::new() }).await);
         let open = SubscribeOpen {

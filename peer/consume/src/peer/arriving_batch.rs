@@ -59,8 +59,6 @@ fn parse_batch_name(beginning: &[u8]) -> Option<String> {
     (!name.is_empty()).then(|| name.to_owned())
 }
 
-/// Peers refuse a lease without a unit unless it is whole seconds, and those of 0.1.0 know no units.
 pub(super) fn format_lease(lease: Duration) -> String {
-    let unit = if lease.subsec_millis() == 0 { "" } else { "ms" };
-    format!("{}{unit}", lease.as_millis())
+    format!("{}ms", lease.as_millis())
 }

@@ -8,7 +8,6 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 
 use super::arriving_batch::{ArrivingBatch, format_lease};
 use super::channel::PeerRequest;
@@ -22,10 +21,6 @@ use crate::random::random_number;
 
 /// Events of a batch. The peer gives fewer, by the speed of this worker and the number of others.
 const BATCH_MAX: u32 = 1_000;
-/// Events of a batch from a peer before 0.4.0, unless the worker has many slots.
-const OLDER_PEER_BATCH: u32 = 32;
-/// After this time a peer that does not know workers is asked again, because it may have been upgraded.
-const OLDER_PEER_RETRY: Duration = Duration::from_secs(60);
 /// What the peer keeps of a reason or a problem.
 const TEXT_CHARS_MAX: usize = 200;
 /// Characters of the machine's name in the worker's name, which may have 100.
@@ -77,15 +72,6 @@ struct ResumeAnswer {
     lost: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum RequestKind {
-    /// Asks for events.
-    Take,
-    /// Only extends or ends a batch.
-    Report,
-    Resume,
-}
-
 /// One worker's client of one cursor.
 pub(crate) struct CursorClient {
     pub(crate) connection: Connection,
@@ -96,9 +82,7 @@ pub(crate) struct CursorClient {
     lease: Duration,
     worker_name: String,
     slots: u32,
-    /// The address of a peer before 0.4.0, and when it has refused the worker's name.
-    older_peer: Option<(String, Instant)>,
-    last_request: RequestKind,
+    was_last_request_about_batch: bool,
 }
 
 impl CursorClient {
@@ -106,7 +90,6 @@ impl CursorClient {
         let mut subscription = vec![
             ("from", args.from.clone()),
             ("lease", format_lease(args.lease)),
-            // Also sent if it is false, so that a peer before 0.3.0 refuses the worker before any work.
             ("ordered", args.is_ordered().to_string()),
             ("erasures", args.on_erasure.is_some().to_string()),
         ];
@@ -124,32 +107,13 @@ impl CursorClient {
             lease: args.lease,
             worker_name: format!("{host}-{}-{:06x}", std::process::id(), random_number() >> 40),
             slots: args.concurrency,
-            older_peer: None,
-            last_request: RequestKind::Take,
+            was_last_request_about_batch: false,
         }
-    }
-
-    /// `false` if the peer is known to be older than 0.4.0. It then cannot resume a lease.
-    pub(crate) fn knows_workers(&self) -> bool {
-        self.older_peer.as_ref().is_none_or(|(address, refused_at)| {
-            address != self.connection.address() || refused_at.elapsed() > OLDER_PEER_RETRY
-        })
-    }
-
-    /// Returns whether this error of the last request shows a peer that does not know workers.
-    pub(crate) fn note_older_peer(&mut self, error: &RequestError) -> bool {
-        let lacks_route =
-            self.last_request == RequestKind::Resume && matches!(error.status(), Some(404 | 405));
-        let is_older = lacks_route || error.unknown_parameter() == Some("worker");
-        if is_older {
-            self.older_peer = Some((self.connection.address().to_owned(), Instant::now()));
-        }
-        is_older
     }
 
     /// Whether the last request has only extended or ended a batch.
     pub(crate) fn was_last_request_about_batch(&self) -> bool {
-        self.last_request == RequestKind::Report
+        self.was_last_request_about_batch
     }
 
     pub(crate) async fn take(
@@ -157,18 +121,13 @@ impl CursorClient {
         load: &WorkerLoad,
         take: Take<'_>,
     ) -> Result<TakeAnswer, RequestError> {
-        let size = if self.knows_workers() {
-            BATCH_MAX
-        } else {
-            (2 * self.slots).clamp(OLDER_PEER_BATCH, BATCH_MAX)
-        };
         let wait = take.wait.unwrap_or_default();
         let mut parameters = self.describe_worker(load);
-        parameters.extend([("max", take.wait.map_or(0, |_| size).to_string()), ("wait", millis(wait))]);
+        parameters.extend([("max", take.wait.map_or(0, |_| BATCH_MAX).to_string()), ("wait", millis(wait))]);
         if let Some(report) = take.done {
             parameters.extend(describe_results("done", report));
         }
-        self.last_request = if take.wait.is_some() { RequestKind::Take } else { RequestKind::Report };
+        self.was_last_request_about_batch = take.wait.is_none();
         let (listener, beginning) = oneshot::channel();
         let request = PeerRequest { beginning: Some(listener), ..self.build_request("take", &parameters) };
         let arriving = ArrivingBatch {
@@ -187,7 +146,7 @@ impl CursorClient {
     pub(crate) async fn extend(&mut self, report: &Report) -> Result<bool, RequestError> {
         let mut parameters = describe_results("batch", report);
         parameters.push(("lease", format_lease(self.lease)));
-        self.last_request = RequestKind::Report;
+        self.was_last_request_about_batch = true;
         let request = self.build_request("extend", &parameters);
         Ok(self.connection.call::<ExtendAnswer>(request, Duration::ZERO).await?.extended)
     }
@@ -198,7 +157,7 @@ impl CursorClient {
         load: &WorkerLoad,
         begun: &[BegunEvents],
     ) -> Result<Vec<String>, RequestError> {
-        self.last_request = RequestKind::Resume;
+        self.was_last_request_about_batch = false;
         let mut request = self.build_request("resume", &self.describe_worker(load));
         request.body = json!({ "batches": begun }).to_string().into();
         Ok(self.connection.call::<ResumeAnswer>(request, Duration::ZERO).await?.lost)
@@ -209,17 +168,14 @@ impl CursorClient {
         if self.connection.takes_over() {
             parameters.push(("takeOver", true.to_string()));
         }
-        if self.knows_workers() {
-            // An older peer names the first parameter that it does not know.
-            parameters.extend([
-                ("worker", self.worker_name.clone()),
-                ("slots", self.slots.to_string()),
-                ("free", load.free.to_string()),
-                ("held", load.held.len().to_string()),
-            ]);
-            parameters
-                .extend(load.problem.as_deref().map(|problem| ("problem", shorten(problem, TEXT_CHARS_MAX))));
-        }
+        parameters.extend([
+            ("worker", self.worker_name.clone()),
+            ("slots", self.slots.to_string()),
+            ("free", load.free.to_string()),
+            ("held", load.held.len().to_string()),
+        ]);
+        parameters
+            .extend(load.problem.as_deref().map(|problem| ("problem", shorten(problem, TEXT_CHARS_MAX))));
         parameters
     }
 

@@ -53,7 +53,7 @@ impl RequestError {
     }
 
     /// The query parameter that the peer is too old for. Released peers name it only in their message.
-    pub(super) fn unknown_parameter(&self) -> Option<&str> {
+    fn unknown_parameter(&self) -> Option<&str> {
         let Self::Answered { status: 400, problem, .. } = self else { return None };
         Some(problem.detail.strip_prefix("parameter '")?.split_once("' is not known")?.0)
     }
@@ -71,7 +71,7 @@ impl RequestError {
     pub(crate) fn into_failure(self) -> Failure {
         if let Some(parameter) = self.unknown_parameter() {
             return Failure::Refused(format!(
-                "the peer is too old for the parameter '{parameter}': upgrade it"
+                "the peer is too old for the parameter '{parameter}': upgrade it to 0.4.0 first"
             ));
         }
         match self {

@@ -173,10 +173,7 @@ pub(super) async fn of_peer(config: &Config) -> Result<Vec<String>, Failure> {
 /// Whether the address of the link to this peer works for other machines too. That of a link over the LAN or
 /// through NATs does not, and a relayed link has only a label, such as `via office`.
 fn can_newcomer_dial(peer: &PeerInfo) -> bool {
-    peer.linked
-        && peer.dialled
-        && !["local", "nat"].contains(&peer.path.as_str())
-        && parse(&peer.address).is_ok()
+    peer.linked && peer.dialled && peer.path == "direct"
 }
 
 #[cfg(test)]
@@ -194,8 +191,6 @@ mod tests {
         assert!(!is_named("relayed", "via shop"));
         assert!(!is_named("nat", "198.51.100.4:40123"));
         assert!(!is_named("local", "192.168.1.12:7450"));
-        // A running peer before 0.3.0 reports no path.
-        assert!(is_named("", "192.0.2.7:7450") && !is_named("", "via shop"));
     }
 
     #[tokio::test]
