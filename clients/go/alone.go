@@ -100,7 +100,7 @@ func probeAll(ctx context.Context, client *Client, lone string) *connection {
 func probe(ctx context.Context, client *Client, index int) *connection {
 	connection := newConnection(client)
 	connection.index = index
-	body, err := connection.send(ctx, request{method: http.MethodGet, path: "/v1/status"})
+	body, err := connection.exchange(ctx, request{method: http.MethodGet, path: "/v1/status"})
 	if err == nil {
 		_, err = io.Copy(io.Discard, body)
 		body.Close()

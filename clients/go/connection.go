@@ -36,8 +36,6 @@ const (
 	takeOverAfter = 4 * time.Second
 	// standbyPause lies between the attempts of a consumer whose cursor is in use at a peer that it cannot reach.
 	standbyPause = time.Second
-	// upgradePause is how long a connection remembers that its peer lacks a feature. Guess.
-	upgradePause = time.Minute
 	// defaultPatience is how long a single call tries a peer that is busy or away.
 	defaultPatience = time.Minute
 	warnAfter       = 5 * time.Second
@@ -63,9 +61,7 @@ type connection struct {
 	isEstablished bool
 	// hasLostAnswer says that a request may have taken effect without an answer that says so. A submission resets it when it begins.
 	hasLostAnswer bool
-	// lacking says when the peer refused a parameter or route as unknown.
-	lacking map[string]time.Time
-	last    attemptResult
+	last          attemptResult
 	// afterMove, unless it is nil, runs before an attempt if hasMoved says that the attempt may reach another peer.
 	afterMove func() error
 	hasMoved  bool
@@ -151,33 +147,53 @@ func (connection *connection) address() string {
 // close makes the next request connect again.
 func (connection *connection) close() {
 	connection.http.CloseIdleConnections()
-	connection.lacking, connection.last.isAlone = nil, false
+	connection.last.isAlone = false
 	connection.hasMoved = true
-}
-
-// lacks says that the peer is too old for a parameter or route.
-func (connection *connection) lacks(feature string) bool {
-	return time.Since(connection.lacking[feature]) < upgradePause
-}
-
-func (connection *connection) noteLack(feature string) {
-	if connection.lacking == nil {
-		connection.lacking = map[string]time.Time{}
-	}
-	connection.lacking[feature] = time.Now()
-}
-
-// learnLack returns whether an error is the first refusal of a parameter as unknown. The caller then asks without it.
-func (connection *connection) learnLack(err error, parameter string) bool {
-	if !isUnknownParameter(err, parameter) || connection.lacks(parameter) {
-		return false
-	}
-	connection.noteLack(parameter)
-	return true
 }
 
 // send makes one attempt, and returns the body of the answer if the peer accepts the request. It must be closed.
 func (connection *connection) send(ctx context.Context, what request) (io.ReadCloser, error) {
+	if err := connection.checkPeer(ctx); err != nil {
+		return nil, err
+	}
+	return connection.exchange(ctx, what)
+}
+
+// checkPeer reads the version of the peer, unless the client has accepted that of its address before.
+func (connection *connection) checkPeer(ctx context.Context) error {
+	address := connection.address()
+	if _, isChecked := connection.client.checkedAddresses.Load(address); isChecked {
+		return nil
+	}
+	status, err := connection.readStatus(ctx)
+	if err = cmp.Or(err, checkVersion(address, status)); err != nil {
+		return err
+	}
+	connection.client.checkedAddresses.Store(address, true)
+	return nil
+}
+
+// readStatus returns nothing if the request is refused for another reason than its token, as by a proxy.
+func (connection *connection) readStatus(ctx context.Context) ([]byte, error) {
+	// This request stores nothing, even if its answer is lost.
+	hasLostAnswer := connection.hasLostAnswer
+	body, err := connection.exchange(ctx, request{method: http.MethodGet, path: "/v1/status"})
+	connection.hasLostAnswer = hasLostAnswer
+	if refused := refusalOf(err); refused.Status != 0 && refused.Status != http.StatusUnauthorized {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	status, err := io.ReadAll(body)
+	if err != nil {
+		return nil, cmp.Or(contextError(ctx), connection.explain(err))
+	}
+	return status, nil
+}
+
+func (connection *connection) exchange(ctx context.Context, what request) (io.ReadCloser, error) {
 	connection.last = attemptResult{}
 	token, err := connection.client.readToken()
 	if err = cmp.Or(connection.client.invalid, err); err != nil {

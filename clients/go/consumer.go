@@ -83,7 +83,7 @@ func (consumer *consumer) take(ctx context.Context, deadline time.Time) (*lease,
 		}
 		conflictSince = cmp.Or(conflictSince, time.Now())
 		if !isFilterConflict(err) || consumer.worker == nil && time.Since(conflictSince) > conflictPatience {
-			return nil, explainOldPeer(err)
+			return nil, err
 		}
 		// The finished batches stay, because a take for no events may succeed where one for events is refused.
 		consumer.giveUp(false)
@@ -216,7 +216,7 @@ func (consumer *consumer) attempt(ctx context.Context, wanted takeRequest) (_ *l
 
 // resume tells the peer which transactions the worker has begun, so that no other worker gets them.
 func (consumer *consumer) resume(ctx context.Context) error {
-	if consumer.mustResume && consumer.canResume() {
+	if consumer.mustResume && consumer.worker != nil {
 		lost, err := consumer.sendResume(ctx, consumer.listClaimed(nil))
 		if err != nil {
 			return err
@@ -283,7 +283,7 @@ func (consumer *consumer) finishAll() {
 // noteRefusal is called when the peer does not know a batch.
 func (consumer *consumer) noteRefusal(lease *lease) {
 	lease.refusals++
-	if consumer.canResume() && lease.refusals <= resumptionsMax && !lease.isReported {
+	if consumer.worker != nil && lease.refusals <= resumptionsMax && !lease.isReported {
 		consumer.mustResume = true
 	} else {
 		consumer.lose(lease)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 )
 
@@ -44,11 +43,7 @@ func (client *Client) Cursor(ctx context.Context, name string) (Cursor, error) {
 // MoveCursor moves a cursor back or forward to Earliest, Latest or At a time, and ends its leases. ConsumeTx and Batch.Once still
 // skip what they have recorded.
 func (client *Client) MoveCursor(ctx context.Context, name, to string) (Cursor, error) {
-	cursor, err := client.requestCursor(ctx, http.MethodPost, cursorPath(name)+"/move?to="+url.QueryEscape(to))
-	if refused := refusalOf(err); refused.Status == http.StatusNotFound && strings.HasPrefix(refused.Reason, "there is no route") {
-		refused.Reason = "this peer is of version 0.2.0 or older and cannot move a cursor: upgrade the peer"
-	}
-	return cursor, err
+	return client.requestCursor(ctx, http.MethodPost, cursorPath(name)+"/move?to="+url.QueryEscape(to))
 }
 
 func (client *Client) requestCursor(ctx context.Context, method, path string) (Cursor, error) {

@@ -31,8 +31,6 @@ type cursorClient struct {
 	worker *worker
 	// query has the parameters that all these requests share.
 	query string
-	// repeats counts the events that come again because the peer could not take a result for each.
-	repeats int
 }
 
 type takeRequest struct {
@@ -71,11 +69,6 @@ func newCursorClient(connection *connection, cursor string, options SubscribeOpt
 	return &cursorClient{connection: connection, cursor: cursor, options: options, worker: worker, query: query.Encode()}
 }
 
-// canResume is false for an anonymous consumer, and at a peer before 0.4.0.
-func (client *cursorClient) canResume() bool {
-	return client.worker != nil && !client.connection.lacks("worker")
-}
-
 func (client *cursorClient) sendTake(ctx context.Context, what takeRequest) (*taken, error) {
 	connection, wait := client.connection, client.chooseWait(what)
 	if what.done != nil && what.done.hasSeveralReasons() {
@@ -84,26 +77,15 @@ func (client *cursorClient) sendTake(ctx context.Context, what takeRequest) (*ta
 			return nil, err
 		}
 	}
-	if client.repeats > 0 && what.size > 0 && client.worker.isConcurrent() {
-		// At a peer up to 0.2.0, a failing transaction would otherwise bring the rest of its batch back every time.
-		what.size, client.repeats = 1, client.repeats-1
-	}
 	path := client.formatPath("take", len(what.others), what.size > 0) + "&wait=" + milliseconds(wait) + "&max=" + strconv.Itoa(what.size)
 	if what.done != nil {
-		parameters, isComplete := what.done.formatDone()
-		if path += parameters; !isComplete {
-			client.repeats += len(what.done.Events)
-			connection.client.warnRarely("this peer is of version 0.2.0 or older and takes acknowledgements only from the start of a batch, " +
-				"so processed transactions come again: upgrade the peer")
-		}
+		path += what.done.formatDone()
 	}
 	downloading, endDownload := context.WithCancel(ctx)
 	defer endDownload()
 	observer := &arrivingBatch{ctx: downloading, client: client, others: what.others}
 	var answer taken
 	switch err := connection.call(ctx, request{method: http.MethodPost, path: path, wait: wait, observer: observer}, &answer); {
-	case connection.learnLack(err, "worker"), connection.learnLack(err, "ordered"), connection.learnLack(err, "results"):
-		return client.sendTake(ctx, what)
 	case err != nil:
 		return nil, cmp.Or(contextError(ctx), err)
 	case answer.Events == nil:
@@ -152,9 +134,6 @@ func (client *cursorClient) sendResume(ctx context.Context, leases []*lease) ([]
 	var answer struct{ Lost []string }
 	err = client.connection.call(ctx, request{method: http.MethodPost, path: path, contentType: "application/json", body: bytes.NewReader(body)}, &answer)
 	switch refused := refusalOf(err); {
-	case refused.Status == http.StatusNotFound && refused.field != "register", refused.Status == http.StatusMethodNotAllowed:
-		// The peer is older than 0.4.0.
-		client.connection.noteLack("worker")
 	case refused.Status == http.StatusBadRequest, refused.Status == http.StatusRequestEntityTooLarge:
 		// The worker holds more than the peer resumes.
 	case err != nil:
@@ -165,20 +144,15 @@ func (client *cursorClient) sendResume(ctx context.Context, leases []*lease) ([]
 	return slices.DeleteFunc(leases, func(lease *lease) bool { return !slices.Contains(answer.Lost, lease.Batch) }), nil
 }
 
-// formatPath leaves out the parameters that the peer lacks.
 func (client *cursorClient) formatPath(route string, held int, wantsEvents bool) string {
-	connection := client.connection
 	path := fmt.Sprintf("%s/%s?%s", cursorPath(client.cursor), route, client.query)
 	if worker := client.worker; worker != nil {
-		// An older peer names the first parameter that it does not know, so these come before ordered.
-		if description := worker.describe(held); !connection.lacks("worker") {
-			path += description
-		}
-		if wantsEvents && !worker.isConcurrent() && client.options.ParkAfter == 0 && !connection.lacks("ordered") {
+		path += worker.describe(held)
+		if wantsEvents && !worker.isConcurrent() && client.options.ParkAfter == 0 {
 			path += "&ordered=true"
 		}
 	}
-	if wantsEvents && connection.takesOver {
+	if wantsEvents && client.connection.takesOver {
 		path += "&takeOver=true"
 	}
 	return path
@@ -187,12 +161,4 @@ func (client *cursorClient) formatPath(route string, held int, wantsEvents bool)
 // formatExtension returns the path of an extension without results.
 func (client *cursorClient) formatExtension(batch string) string {
 	return cursorPath(client.cursor) + "/extend?batch=" + batch + "&lease=" + milliseconds(client.options.Lease)
-}
-
-// explainOldPeer asks for an upgrade if the peer is too old for an option. It returns any other error as it is.
-func explainOldPeer(err error) error {
-	if isUnknownParameter(err, "registerPattern") {
-		refusalOf(err).Reason = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer"
-	}
-	return err
 }

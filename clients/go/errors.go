@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 )
 
@@ -34,15 +33,10 @@ func refusalOf(err error) *RefusedError {
 	return &RefusedError{}
 }
 
-func isUnknownParameter(err error, name string) bool {
-	refused := refusalOf(err)
-	return refused.Status == http.StatusBadRequest && strings.Contains(refused.Reason, "parameter '"+name+"'") && refused.field != name
-}
-
-// isFilterConflict says that other consumers of the cursor ask for other registers. Peers up to 0.2.0 name no field.
+// isFilterConflict says that other consumers of the cursor ask for other registers.
 func isFilterConflict(err error) bool {
 	refused := refusalOf(err)
-	return refused.Status == http.StatusConflict && (refused.field == "cursor" || strings.HasPrefix(refused.Reason, "the other consumers"))
+	return refused.Status == http.StatusConflict && refused.field == "cursor"
 }
 
 // UnavailableError says that the peer cannot answer now.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +27,7 @@ type lease struct {
 
 	// These fields belong to the goroutine that has the connection.
 	extensionDue time.Time
-	// isRenewed ends when the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions.
+	// isRenewed ends when the lease is lost, or the work makes no progress.
 	isRenewed bool
 	// refusals counts how often in a row a peer has not known the batch.
 	refusals int
@@ -161,9 +160,8 @@ func (lease *lease) extend(ctx context.Context) (isHeld bool, err error) {
 	began := time.Now()
 	isHeld, err = lease.sendProgress(ctx)
 	if status := refusalOf(err).Status; status != 0 {
-		// After a 401, the token may be renewed. A peer before 0.2.0 answers 404, and lets the lease run to its end.
-		lease.isRenewed = lease.isRenewed && status != http.StatusNotFound
-		return status == http.StatusUnauthorized || status == http.StatusNotFound, nil
+		// The token may be renewed before the next extension.
+		return status == http.StatusUnauthorized, nil
 	}
 	if isHeld {
 		lease.mutex.Lock()
@@ -179,21 +177,18 @@ func (lease *lease) sendProgress(ctx context.Context) (isExtended bool, err erro
 	for {
 		report := lease.results.report(false)
 		path := lease.client.formatExtension(lease.Batch)
-		hasOutcomes := report.needsOutcomes && !connection.lacks("results")
-		if hasOutcomes {
+		if report.needsOutcomes {
 			path += "&results=" + report.outcomes + report.reasonParameter()
 		} else {
 			path += fmt.Sprintf("&processed=%d", report.processed)
 		}
 		var answer struct{ Extended *bool }
 		switch err := connection.call(ctx, request{method: http.MethodPost, path: path}, &answer); {
-		case connection.learnLack(err, "results"):
-			continue
 		case err != nil:
 			return false, err
 		case answer.Extended == nil:
 			return false, &UnavailableError{Reason: "the answer has no extended: check that the address is that of a peer"}
-		case !*answer.Extended || !hasOutcomes:
+		case !*answer.Extended || !report.needsOutcomes:
 			return *answer.Extended, nil
 		}
 		if lease.results.noteSent(report); !report.isPartial {
@@ -213,19 +208,15 @@ func (lease *lease) reportLoss() {
 	lease.isReported = true
 }
 
-// formatDone returns the parameters of a take that end the batch, and whether they tell all results.
-func (lease *lease) formatDone() (string, bool) {
+// formatDone returns the parameters of a take that end the batch.
+func (lease *lease) formatDone() string {
 	report := lease.results.report(true)
-	if report.needsOutcomes && !lease.client.connection.lacks("results") {
-		return "&done=" + lease.Batch + "&results=" + report.outcomes + report.reasonParameter(), true
+	if report.needsOutcomes {
+		return "&done=" + lease.Batch + "&results=" + report.outcomes + report.reasonParameter()
 	}
-	parameters := fmt.Sprintf("&done=%s&processed=%d", lease.Batch, report.processed)
-	// Peers before 0.2.0 count no attempts, and refuse failed and reason.
-	if slices.ContainsFunc(lease.Events, func(each event) bool { return each.Attempt > 0 }) {
-		parameters += fmt.Sprintf("&failed=%d", report.failed)
-		if report.failed > 0 {
-			parameters += report.reasonParameter()
-		}
+	parameters := fmt.Sprintf("&done=%s&processed=%d&failed=%d", lease.Batch, report.processed, report.failed)
+	if report.failed > 0 {
+		parameters += report.reasonParameter()
 	}
-	return parameters, report.processed+report.failed == len(report.outcomes)
+	return parameters
 }

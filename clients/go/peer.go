@@ -57,6 +57,8 @@ type Client struct {
 	connectTimeout connectTimeout
 	// lines has a *line for each address.
 	lines sync.Map
+	// checkedAddresses has the addresses whose version the client has accepted, as its keys.
+	checkedAddresses sync.Map
 
 	mutex     sync.Mutex
 	idle      []*connection

@@ -150,7 +150,7 @@ func (results *batchResults) noteSent(report resultsReport) {
 	}
 }
 
-// resultsReport has the results of a batch in two forms: an outcome for each event, and the counts that peers up to 0.2.0 take.
+// resultsReport has the results of a batch in two forms: an outcome for each event, and counts, with which several events can fail together.
 type resultsReport struct {
 	outcomes, reason string
 	// processed counts the acknowledged events at the start, and failed the failures directly after them.

@@ -15,9 +15,6 @@ import (
 	"time"
 )
 
-// privateRoute is a route of its own, because older peers would ignore a parameter and publish the transaction.
-const privateRoute = "/v1/private-transactions"
-
 // defaultWait is how long a submission waits for other peers to hold it.
 const defaultWait = 30 * time.Second
 
@@ -79,7 +76,7 @@ func (options SubmitOptions) holdersQuery(wait time.Duration) url.Values {
 type Receipt struct {
 	// ID has 64 hexadecimal digits, and is the same at every peer.
 	ID string
-	// Private says whether only the members of its register get it. Nil: the peer is older than 0.2.0 and does not say.
+	// Private says whether only the members of its register get it. It is nil only if ID is empty.
 	Private *bool
 	// Duplicate says that the key was used before, and ID is that of the earlier transaction.
 	Duplicate bool
@@ -123,7 +120,7 @@ type submitted struct {
 
 // result returns what the answer means to the caller. earlier is from the previous answer to the same submission, if any.
 func (answer submitted) result(earlier Receipt, options SubmitOptions) (Receipt, error) {
-	// A peer before 0.5.0 reports a reused key in an answer that looks like a success.
+	// A peer of 0.4.0 reports a reused key in an answer that looks like a success.
 	if answer.OtherBody || answer.OtherRegister != nil {
 		reason := fmt.Sprintf("the idempotency key '%s' belongs to transaction %s, which has another body or register: "+
 			"give each transaction its own key", options.Key, answer.ID)
@@ -179,7 +176,7 @@ func (connection *connection) submitBody(ctx context.Context, body io.Reader, op
 	for left := cmp.Or(max(options.Wait, 0), defaultWait); ; {
 		wait := left
 		if connection.client.tls != nil && source.canRepeat() {
-			// A long wait would hide a silent peer. An older peer may need the body for each repetition, so a MiB adds a second.
+			// A long wait would hide a silent peer. Each MiB adds a second for the peer to store it.
 			wait = min(left, failoverWait+time.Duration(source.size>>20)*time.Second)
 		}
 		connection.leaveLonePeer(ctx, nil)
@@ -225,7 +222,7 @@ func (connection *connection) submit(ctx context.Context, source *source, stored
 		method: http.MethodPost, path: "/v1/transactions?" + query.Encode(), key: options.Key, contentType: "application/octet-stream", wait: wait,
 	}
 	if options.Private {
-		post.path = privateRoute + "?" + query.Encode()
+		post.path = "/v1/private-transactions?" + query.Encode()
 	}
 	var answer submitted
 	var final error
@@ -242,19 +239,9 @@ func (connection *connection) submit(ctx context.Context, source *source, stored
 			return err
 		}
 		answer = submitted{}
-		hadLostAnswer := connection.hasLostAnswer
 		if err = connection.call(ctx, post, &answer); err == nil && answer.ID == "" {
 			connection.hasLostAnswer = true
 			err = &UnavailableError{Reason: "the answer has no id: check that the address is that of a peer"}
-		}
-		if isUnknownParameter(err, "header") {
-			refusalOf(err).Reason = "this peer is of version 0.2.0 or older and cannot publish headers (parameter 'header'): upgrade the peer"
-		}
-		// Every peer with TLS has the route.
-		if options.Private && err != nil && connection.client.tls == nil {
-			if err = connection.explainPrivateFailure(ctx, err); refusalOf(err).Status != 0 {
-				connection.hasLostAnswer = hadLostAnswer
-			}
 		}
 		if isReusable, unreadable := source.detach(); err != nil && (unreadable != nil || !isReusable) {
 			final = cmp.Or(unreadable, err)
@@ -263,21 +250,4 @@ func (connection *connection) submit(ctx context.Context, source *source, stored
 		return err
 	})
 	return answer, cmp.Or(final, err)
-}
-
-// explainPrivateFailure returns the error of a private submission, or a better one if the peer lacks the route.
-func (connection *connection) explainPrivateFailure(ctx context.Context, err error) error {
-	refused := refusalOf(err)
-	lacksRoute := refused.Status == http.StatusNotFound || refused.Status == http.StatusMethodNotAllowed
-	if _, ok := errors.AsType[*UnavailableError](err); ok {
-		// The refusal is lost when an old peer closes the connection during a large body.
-		asked := connection.call(ctx, request{method: http.MethodGet, path: privateRoute}, &struct{}{})
-		refused = refusalOf(asked)
-		lacksRoute = refused.Status == http.StatusNotFound
-	}
-	if !lacksRoute {
-		return err
-	}
-	refused.Reason = "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it"
-	return refused
 }

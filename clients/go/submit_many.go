@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	submissionsRoute = "/v1/submissions"
 	// groupItemsMax is the peer's limit for one request.
 	groupItemsMax = 1000
 	// groupBytesMax is a quarter of the peer's limit, so that a retry repeats little.
@@ -203,11 +202,7 @@ func (sender *groupSender) flush(ctx context.Context) {
 	connection.hasLostAnswer = false
 	defer func() { sender.group, sender.groupBytes = nil, 0 }()
 	for left := cmp.Or(max(sender.options.Wait, 0), defaultWait); left > 0 && len(sender.group) > 0; {
-		if sender.outage != nil || connection.lacks(submissionsRoute) || sender.group[0].encoded == nil {
-			if len(sender.group) > 1 && left > noWait {
-				sender.sendEach(ctx, noWait)
-				sender.group = selectPending(sender.group)
-			}
+		if sender.outage != nil || sender.group[0].encoded == nil {
 			sender.sendEach(ctx, left)
 			return
 		}
@@ -225,9 +220,7 @@ func (sender *groupSender) flush(ctx context.Context) {
 		if err != nil {
 			sender.giveUp(err)
 		}
-		if !connection.lacks(submissionsRoute) {
-			left -= wait
-		}
+		left -= wait
 	}
 }
 
@@ -240,9 +233,6 @@ func (sender *groupSender) sendEach(ctx context.Context, wait time.Duration) {
 		item.options.Wait = wait
 		if sender.sendAlone(ctx, item); item.result.ID == "" && isPending(earlier.Err) {
 			*item.result = earlier
-		}
-		if isPending(item.result.Err) {
-			wait = min(wait, briefWait)
 		}
 		connection.hasLostAnswer = hasLostAnswer
 		item.result.Err = connection.qualifyRefusal(item.result.Err)
@@ -264,7 +254,7 @@ func (sender *groupSender) giveUp(err error) {
 	})
 }
 
-// send makes one attempt. It returns nil without results if the peer lacks the route.
+// send makes one attempt.
 func (sender *groupSender) send(ctx context.Context, wait time.Duration) error {
 	stored := make([]Receipt, len(sender.group))
 	for index, item := range sender.group {
@@ -286,14 +276,11 @@ func (sender *groupSender) send(ctx context.Context, wait time.Duration) error {
 	body = append(body[:len(body)-1], "]}"...)
 	var answer struct{ Results []itemAnswer }
 	err := sender.connection.call(ctx, request{
-		method: http.MethodPost, path: submissionsRoute + "?" + sender.options.holdersQuery(wait).Encode(),
+		method: http.MethodPost, path: "/v1/submissions?" + sender.options.holdersQuery(wait).Encode(),
 		contentType: "application/json", body: bytes.NewReader(body), wait: wait,
 	}, &answer)
 	lacksID := func(each itemAnswer) bool { return each.Status < http.StatusBadRequest && each.ID == "" }
 	switch {
-	case err != nil && sender.isRouteMissing(ctx, len(body)):
-		sender.connection.noteLack(submissionsRoute)
-		return nil
 	case err != nil:
 		return err
 	case len(answer.Results) != len(sender.group) || slices.ContainsFunc(answer.Results, lacksID):
@@ -301,18 +288,6 @@ func (sender *groupSender) send(ctx context.Context, wait time.Duration) error {
 		return &UnavailableError{Reason: "the answer has no result for each submission: check that the address is that of a peer"}
 	}
 	return sender.storeResults(answer.Results)
-}
-
-// isRouteMissing says that the last request has failed because the peer is of version 0.2.0 or older.
-func (sender *groupSender) isRouteMissing(ctx context.Context, size int) bool {
-	connection, last := sender.connection, sender.connection.last
-	if last.status != 0 || last.hasTimedOut || size < smallBodyMax {
-		return last.status == http.StatusNotFound
-	}
-	// The refusal is lost when the peer closes the connection during a large body.
-	err := connection.call(ctx, request{method: http.MethodGet, path: submissionsRoute}, &struct{}{})
-	connection.last = last
-	return refusalOf(err).Status == http.StatusNotFound
 }
 
 // storeResults keeps the submissions that are worth sending again, and returns the error that decides where and when.

@@ -11,9 +11,9 @@ import (
 
 func TestAReusedKeyIsRefusedAlsoAfterAnUncertainAttempt(t *testing.T) {
 	var attempts atomic.Int32
-	server := httptest.NewServer(http.HandlerFunc(func(answer http.ResponseWriter, _ *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(answer http.ResponseWriter, request *http.Request) {
 		status := http.StatusUnprocessableEntity
-		if attempts.Add(1) == 1 {
+		if request.Method == http.MethodPost && attempts.Add(1) == 1 {
 			status = http.StatusServiceUnavailable
 		}
 		answer.Header().Set("Content-Type", "application/problem+json")

@@ -33,7 +33,7 @@ type Transaction struct {
 	Size int64
 	// Late says that it comes after later ones of its origin.
 	Late bool
-	// Attempt is 1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count.
+	// Attempt is 1 and the number of earlier attempts that have failed.
 	Attempt int
 	// Headers are those of its submission, with names in lower case. An erasure cannot remove them.
 	Headers Headers

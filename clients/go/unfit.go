@@ -3,27 +3,19 @@ package peer
 import (
 	"errors"
 	"net/http"
-	"regexp"
-	"strings"
 )
 
 // serviceConnections is how many connections to a single address are tried, because each may lead to another peer. With one
 // unfit peer of three behind a Service, all of them lead there once in 243 times.
 const serviceConnections = 5
 
-var aboutRegister = regexp.MustCompile(`\b(register|member)\b`)
-
 // isUnfit says that another peer may accept what this one has refused: it may have another certificate, tokens, registers or version.
 func isUnfit(err error) bool {
 	switch refused := refusalOf(err); refused.Status {
-	case http.StatusBadRequest:
-		return isUnknownParameter(err, "registerPattern")
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound:
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusUpgradeRequired:
 		return true
 	case http.StatusConflict:
-		// A cursor that was deleted must end its consumer, and may have any name.
-		return refused.field == "register" ||
-			refused.field == "" && aboutRegister.MatchString(refused.Reason) && !strings.Contains(refused.Reason, "cursor '")
+		return refused.field == "register"
 	}
 	_, isUntrusted := errors.AsType[*CertificateError](err)
 	return isUntrusted
@@ -40,8 +32,7 @@ type refusalRound struct {
 }
 
 func (round *refusalRound) noteRefusal(connection *connection, err error) bool {
-	// A peer checks in the order of the statuses: certificate (none), token (401), rights (403), register (404, 409).
-	// The refusal of a peer that is too old (400) says less than that of a peer which may know patterns.
+	// A higher status says more: certificate (none), token (401), rights (403), register (404, 409), version (426).
 	if round.best == nil || refusalOf(err).Status > refusalOf(round.best).Status {
 		round.best = err
 	}

@@ -20,8 +20,7 @@ const (
 // password matches one in a URL or a connection string, which a driver's error may quote. The groups are the text around it.
 var password = regexp.MustCompile(`(?i)(://[^\s:/]*:)\S*(@)|((?:password|pwd)\s*=\s*)(?:(?:'(?:\\.|[^'\\])*'|"[^"]*"|\{[^}]*\})+|\S+)`)
 
-// worker is what one call of Consume tells the peer about itself. The peer divides the work among its workers, and lets them resume
-// batches that it does not know, as after a failover.
+// worker is what one call of Consume tells the peer about itself.
 type worker struct {
 	name string
 	// slots has an element for each handler that runs.

@@ -19,17 +19,15 @@ public sealed class RefusedException(int status, string reason) : PeerException(
     /// <summary>The parameter at fault, if the peer names one.</summary>
     internal string? Field { get; init; }
 
-    /// <summary>Other consumers of the cursor use another filter. Peers before 0.3.0 name no field.</summary>
-    internal bool IsFilterConflict => Status == 409 && (Field == "cursor" || Mentions("the other consumers of cursor"));
-
-    internal bool IsUnknownParameter(string name) => Status == 400 && Field != name && Mentions($"parameter '{name}'");
-
-    internal bool Mentions(string text) => Message.Contains(text, StringComparison.Ordinal);
+    /// <summary>Other consumers of the cursor use another filter.</summary>
+    internal bool IsFilterConflict => Status == 409 && Field == "cursor";
 }
 
 /// <summary>The peer cannot answer now.</summary>
 public class UnavailableException(string reason, Exception? cause = null) : PeerException(reason, cause)
 {
+    private bool isUnsent;
+
     /// <summary>The peer's advice when to try again, or zero.</summary>
     public TimeSpan RetryAfter { get; init; }
 
@@ -45,10 +43,17 @@ public class UnavailableException(string reason, Exception? cause = null) : Peer
     internal bool IsSilent { get; init; }
 
     /// <summary>The request was sent, and no readable answer came.</summary>
-    internal bool IsAnswerLost { get; init; }
+    internal bool IsAnswerLost { get; set; }
 
     /// <summary>The answer was lost on the way or at a proxy, or the peer has failed or stopped during a write.</summary>
-    internal bool MayHaveTakenEffect => IsAnswerLost || Status is 502 or 503 or 504;
+    internal bool MayHaveTakenEffect => !isUnsent && (IsAnswerLost || Status is 502 or 503 or 504);
+
+    /// <summary>Notes that the outage has hit the check of the peer's version, so the caller's own request has not been sent.</summary>
+    internal void MarkUnsent()
+    {
+        isUnsent = true;
+        IsAnswerLost = false;
+    }
 }
 
 /// <summary>The connection ended before the body did. What was read is not the whole body: open it again.</summary>

@@ -137,11 +137,12 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
                     each.ack()
         return transactions
 
-    async def connect_to_mock(self, answer):
+    async def connect_to_mock(self, answer, status=b'HTTP/1.1 200 OK\r\n\r\n{"version":"0.4.0"}'):
         async def serve(reader, writer):
             with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
                 head = await reader.readuntil(b"\r\n\r\n")
-                writer.write(answer(await reader.readexactly(int(head.split(b"Content-Length:")[1].split()[0]))))
+                body = await reader.readexactly(int(head.split(b"Content-Length:")[1].split()[0]))
+                writer.write(status if head.startswith(b"GET /v1/status ") else answer(body))
 
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
         self.addCleanup(server.close)
@@ -293,7 +294,7 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             (b"HTTP/1.1 400 Bad Request\r\n\r\nthis port speaks TLS: use https://\n", "expects TLS"),
             (b"\x15\x03\x03\x00\x02\x02\x32", "expects TLS"),
         ]:
-            peer = await self.connect_to_mock(lambda _, answer=answer: answer)
+            peer = await self.connect_to_mock(lambda _, answer=answer: answer, status=answer)
             with self.assertRaisesRegex(Refused, text):
                 await peer.submit("x", private=True)
 
@@ -396,8 +397,9 @@ class AsyncioTest(unittest.IsolatedAsyncioTestCase):
             async with AsyncPeer(f"http://{host}/shop/sorcha/") as peer:
                 with self.assertRaises(Refused):
                     await peer.consume("billing", handler=print)
-        self.assertRegex(requests[0], r"^POST /shop/sorcha/v1/cursors/billing/take\?.*&wait=10000ms&")
-        self.assertIn(f"Host: {host}\r\n", requests[0])
+        self.assertRegex(requests[0], r"^GET /shop/sorcha/v1/status ")
+        self.assertRegex(requests[1], r"^POST /shop/sorcha/v1/cursors/billing/take\?.*&wait=10000ms&")
+        self.assertIn(f"Host: {host}\r\n", requests[1])
 
     async def test_concurrent_handlers_take_turns_at_sqlite(self):
         handled = []

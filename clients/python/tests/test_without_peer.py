@@ -10,6 +10,10 @@ from sorcha.callbacks import check_callback
 
 
 class UncertainThenRefusing(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response_only(404)
+        self.end_headers()
+
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
         status = next(self.server.statuses, 422)

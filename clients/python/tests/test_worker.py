@@ -1,4 +1,4 @@
-"""The requests of `consume` to a scripted peer, for what a real one does only on a slow line or in an older version."""
+"""The requests of `consume` to a scripted peer, for what a real one does only on a slow line."""
 
 import asyncio
 import contextlib
@@ -34,7 +34,9 @@ class WorkerTest(unittest.IsolatedAsyncioTestCase):
             with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):
                 target = urllib.parse.urlsplit((await reader.readuntil(b"\r\n\r\n")).decode().split()[1])
                 query = dict(urllib.parse.parse_qsl(target.query))
-                if target.path.endswith("/extend"):
+                if target.path == "/v1/status":
+                    writer.write(OK + b'{"version":"0.4.0"}')
+                elif target.path.endswith("/extend"):
                     self.extended.put_nowait(query["batch"])
                     writer.write(OK + b'{"extended":true}')
                 elif query["max"] == "0" or self.finished.is_set():
@@ -50,31 +52,6 @@ class WorkerTest(unittest.IsolatedAsyncioTestCase):
                 finally:
                     self.finished.set()
             await consuming
-
-    async def list_sizes_at_older_peer(self, count, **options):
-        """The sizes of the first batches from a peer that knows no workers."""
-        sizes = []
-
-        async def answer_take(query, writer):
-            if "worker" in query:
-                writer.write(b"""HTTP/1.1 400 Bad Request\r\n\r\n{"detail":"there is no parameter 'worker'"}""")
-                return
-            sizes.append(int(query["max"]))
-            writer.write(OK + encode_batch(f"1-{len(sizes)}", sizes[-1]))
-            if len(sizes) == count or sizes[-1] == options.get("size"):
-                self.finished.set()
-
-        await self.consume(answer_take, **options)
-        return sizes
-
-    async def test_a_quick_handler_gets_batches_of_size_from_an_older_peer(self):
-        sizes = await self.list_sizes_at_older_peer(50, handler=lambda _: None, concurrency=4, size=100)
-        self.assertEqual((sizes[0], sizes[-1]), (32, 100))
-
-    async def test_a_slow_handler_leaves_transactions_of_an_older_peer_to_other_workers(self):
-        first, second = await self.list_sizes_at_older_peer(2, handler=lambda _: asyncio.sleep(0.05))
-        self.assertEqual(first, 32)
-        self.assertLessEqual(second, 20)
 
     async def test_a_running_batch_keeps_its_lease_while_the_next_one_arrives(self):
         numbers = itertools.count(1)

@@ -2,11 +2,12 @@
 
 import type { Agent } from "node:http";
 import type { Endpoint } from "./endpoint.js";
-import { CertificateError, messageOf, Refused, refusesParameter, Unavailable } from "./errors.js";
+import { CertificateError, messageOf, Refused, Unavailable } from "./errors.js";
 import { type Answer, exchange, type Request, Silent, Unreadable, Untrusted } from "./exchange.js";
 import { saysAlone } from "./linked-peer.js";
 import { pause } from "./signals.js";
 import { isUnfit, UnfitPeers } from "./unfit.js";
+import { checkVersion } from "./version.js";
 
 // clients/README.md explains these times, which are the same in all client libraries.
 /** How long a peer may be silent beyond the time for which it was asked to wait. */
@@ -27,14 +28,10 @@ export const PATIENCE_MS = 60_000;
 const STANDBY_PAUSE_MS = 1_000;
 /** The shortest time between two moves to a linked peer, which may send the client back. Guess. */
 const MOVE_PAUSE_MS = 1_000;
-/** Parameters that older peers refuse, and without which a request still works. `worker` came with 0.4.0, the others with 0.3.0. */
-const OPTIONAL_PARAMETERS = ["ordered", "results", "worker"] as const;
 /** The peer is busy, stops, or has no room at the moment: a later try may succeed. */
 const TEMPORARY = new Set([408, 429, 502, 503, 504, 507]);
 /** The request may have taken effect: a proxy has lost the answer, or the peer has failed or stopped during a write. */
 const UNCERTAIN = new Set([502, 503, 504]);
-
-type OptionalParameter = (typeof OPTIONAL_PARAMETERS)[number];
 
 /** The body of an error response. */
 export interface Problem {
@@ -66,8 +63,6 @@ export class Connection {
   takesOver = false;
   /** The cursor has live consumers at a peer that this client cannot reach. */
   isStandby = false;
-  /** Whether the peer knows a parameter, as far as it has shown that. */
-  readonly parameters = new Map<OptionalParameter, boolean>();
   /** Runs before an attempt that may reach another peer than the last successful one did. */
   afterMove: (() => Promise<void>) | undefined;
   /** Set by a worker. Says whether it has a batch to resume. */
@@ -109,16 +104,6 @@ export class Connection {
     this.#agent.destroy();
     this.#hasMoved = true;
     this.#isAlone = false;
-    this.parameters.clear();
-  }
-
-  mayUse(parameter: OptionalParameter): boolean {
-    return this.parameters.get(parameter) !== false;
-  }
-
-  /** Whether the peer is known to accept acknowledgements of events that follow a failed one. */
-  get acceptsResults(): boolean {
-    return this.mayUse("worker") || this.parameters.get("results") === true;
   }
 
   /** Whether the peer has refused the last request only because the application sends too many. */
@@ -152,16 +137,33 @@ export class Connection {
     }
   }
 
-  /** Whether the peer is too old to have a route for POST. A peer that has the route answers GET with 405. */
-  async lacksRoute(path: string, signal: AbortSignal | undefined): Promise<boolean> {
-    const last = this.#last;
-    const error = await this.json("id", { method: "GET", path, signal }).catch((each: unknown) => each);
-    this.#last = last;
-    return error instanceof Refused && error.status === 404;
-  }
-
   /** Makes one attempt, and returns the answer if the peer accepts the request. */
   async send(request: Request): Promise<Answer> {
+    const { address } = this;
+    if (!this.endpoint.checkedAddresses.has(address)) {
+      checkVersion(address, await this.#readStatus(request.signal));
+      this.endpoint.checkedAddresses.add(address);
+    }
+    return this.#exchange(request);
+  }
+
+  /** Empty if the request is refused for another reason than its token, as by a proxy. */
+  async #readStatus(signal: AbortSignal | undefined): Promise<string> {
+    try {
+      const answer = await this.#exchange({ method: "GET", path: "/v1/status", signal });
+      return await answer.text().catch((error: unknown) => Promise.reject(this.#explain(error)));
+    } catch (error) {
+      if (error instanceof Refused && error.status !== 401) {
+        return "";
+      }
+      throw error;
+    } finally {
+      // The caller's own request has not been sent yet.
+      this.#last.isSent = false;
+    }
+  }
+
+  async #exchange(request: Request): Promise<Answer> {
     const token = this.endpoint.readToken();
     const credentials = token ? { Authorization: `Bearer ${token}` } : {};
     // Lets consumers recognise a retry at another peer even if a peer's clock is wrong.
@@ -253,7 +255,7 @@ export class Connection {
         return result;
       } catch (error) {
         signal?.throwIfAborted();
-        if (this.#adaptRequest(error) && canRepeat?.() !== false) {
+        if (this.#hasNewToken() && canRepeat?.() !== false) {
           continue;
         }
         let pauseMs = 0;
@@ -295,13 +297,9 @@ export class Connection {
     return isSent && (status < 400 || UNCERTAIN.has(status));
   }
 
-  /** Whether the same peer may accept the next attempt, which has a new token or lacks a parameter. */
-  #adaptRequest(error: unknown): boolean {
-    const unknown = OPTIONAL_PARAMETERS.find((name) => this.mayUse(name) && refusesParameter(error, name));
-    if (unknown) {
-      this.parameters.set(unknown, false);
-    }
-    return !!unknown || (this.#last.status === 401 && this.endpoint.readToken() !== this.#last.token);
+  /** Whether the peer has refused a token that has been replaced since. */
+  #hasNewToken(): boolean {
+    return this.#last.status === 401 && this.endpoint.readToken() !== this.#last.token;
   }
 
   /** Counts a failure at an address, or without `index` after a redirect. Returns whether an address is left to try. */
@@ -328,8 +326,6 @@ export class Connection {
     if (error instanceof Untrusted && !this.#redirect) {
       return new CertificateError(this.address, error);
     }
-    // The peer may return with a newer version.
-    this.parameters.clear();
     const reason = `the peer does not answer: ${this.address}: ${messageOf(error)}`;
     return Object.assign(new Unavailable(reason, 0), { cause: error });
   }

@@ -136,7 +136,7 @@ export class Dispatcher<Source extends DatabaseSource | undefined> {
       this.endpoint.warnRarely(`the database fails, and is tried again: ${outcome.reason}`);
       await pause(backoffMs, this.#stop.signal);
     } else {
-      lease.isClosed ||= this.#worker.isOrdered || !lease.connection.acceptsResults;
+      lease.isClosed ||= this.#worker.isOrdered;
       warnOfFailure(this.cursor, [transaction], outcome.reason);
       if (!parkAfter) {
         // Without parking, the peer repeats a transaction as soon as it learns of the failure.

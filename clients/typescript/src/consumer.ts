@@ -2,7 +2,7 @@
 
 import { setImmediate } from "node:timers/promises";
 import { FAILOVER_PERIOD_MS } from "./connection.js";
-import { type CursorClient, explainOldPeer, isFilterConflict, type Take } from "./cursor-client.js";
+import { type CursorClient, isFilterConflict, type Take } from "./cursor-client.js";
 import { Unavailable } from "./errors.js";
 import { Keeper } from "./keeper.js";
 import type { Lease } from "./lease.js";
@@ -108,7 +108,7 @@ export class Consumer {
           !isFilterConflict(error) ||
           (!worker && performance.now() - conflictSinceMs > CONFLICT_PATIENCE_MS)
         ) {
-          throw explainOldPeer(error);
+          throw error;
         }
         // The finished batches stay, because a take for no events may succeed where one for events is refused.
         this.#giveUp(false);
@@ -187,7 +187,7 @@ export class Consumer {
 
   /** Tells the peer which transactions the worker has begun, so that no other worker gets them. */
   async #resume(signal: AbortSignal | undefined): Promise<void> {
-    if (this.#mustResume && this.client.canResume) {
+    if (this.#mustResume) {
       for (const lost of await this.client.resume(this.#listClaimed(), signal)) {
         this.#lose(lost);
       }
@@ -241,7 +241,7 @@ export class Consumer {
   /** The peer does not know the batch. */
   #noteRefusal(lease: Lease): void {
     lease.refusals += 1;
-    if (this.client.canResume && lease.refusals <= RESUMPTIONS_MAX && !lease.isReported) {
+    if (this.client.worker && lease.refusals <= RESUMPTIONS_MAX && !lease.isReported) {
       this.#mustResume = true;
     } else {
       this.#lose(lease);

@@ -3,7 +3,7 @@
 import { ArrivingBatch } from "./arriving-batch.js";
 import { type Connection, FAILOVER_WAIT_MS } from "./connection.js";
 import { cursorPath } from "./cursor.js";
-import { Refused, refusesParameter } from "./errors.js";
+import { Refused } from "./errors.js";
 import type { EventCallbacks, EventFields } from "./events.js";
 import type { Request } from "./exchange.js";
 import { Lease } from "./lease.js";
@@ -17,10 +17,7 @@ export const BATCH_SIZE = 100;
 const TAKE_WAIT_MS = 10_000;
 /** The longest wait of a take while other batches need the connection for their results. Guess. */
 const SHARED_WAIT_MS = 200;
-/** The answers to a resumption that is too large, and those of a peer before 0.4.0. */
-const NO_RESUMPTION = new Set([400, 413, 404, 405]);
 const WORK_MAX_MS = 3_600_000;
-const NO_PATTERNS = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer";
 
 export interface SubscribeOptions extends EventCallbacks {
   /** Selects registers by name. Without `register` and `registerPatterns`, all are read. */
@@ -56,7 +53,7 @@ export interface Take {
   signal?: AbortSignal | undefined;
 }
 
-/** The answer to a take. Peers of version 0.1.0 leave out what is optional. */
+/** The answer to a take. */
 interface TakeAnswer {
   batch: string;
   acknowledged: boolean;
@@ -68,18 +65,9 @@ interface TakeAnswer {
   events: EventFields[];
 }
 
-/** Peers before 0.3.0 name no field. */
+/** Whether other consumers use the cursor with another filter. */
 export function isFilterConflict(error: unknown): error is Refused {
-  return (
-    error instanceof Refused &&
-    error.status === 409 &&
-    (error.field === "cursor" || error.message.startsWith("the other consumers"))
-  );
-}
-
-/** Asks for an upgrade if the peer is too old for an option. Returns any other error as it is. */
-export function explainOldPeer(error: unknown): unknown {
-  return refusesParameter(error, "registerPattern") ? new Refused(400, NO_PATTERNS) : error;
+  return error instanceof Refused && error.status === 409 && error.field === "cursor";
 }
 
 /** Sends the takes and resumptions of one consumer. Each method makes one attempt. */
@@ -111,11 +99,6 @@ export class CursorClient {
     if (options.onErasure) {
       this.#query.set("erasures", "true");
     }
-  }
-
-  /** False for an anonymous consumer, and at a peer before 0.4.0. */
-  get canResume(): boolean {
-    return !!this.worker && this.connection.mayUse("worker");
   }
 
   /** Ends the batch `done`, while the consumer goes on holding `others`. */
@@ -164,13 +147,11 @@ export class CursorClient {
       const { lost } = await this.connection.json<{ lost: string[] }>("lost", request);
       return leases.filter(({ terms }) => lost.includes(terms.batch));
     } catch (error) {
-      if (!(error instanceof Refused) || error.field === "register" || !NO_RESUMPTION.has(error.status)) {
-        throw error;
+      if (error instanceof Refused && [400, 413].includes(error.status)) {
+        // The worker holds more than the peer resumes.
+        return [];
       }
-      if (error.status === 404 || error.status === 405) {
-        this.connection.parameters.set("worker", false);
-      }
-      return [];
+      throw error;
     }
   }
 
@@ -184,15 +165,12 @@ export class CursorClient {
     return Math.ceil(Math.min(Math.max(untilMs - performance.now(), 0), longestMs));
   }
 
-  /** Leaves out the parameters that the peer lacks. */
   #formatPath(route: string, held: number, wantsEvents: boolean): string {
     const { connection, worker } = this;
-    const description = worker?.describe(held);
     const parameters = [
       this.#query,
-      // An older peer names the first parameter that it does not know, so `worker` comes before `ordered`.
-      this.canResume && description,
-      wantsEvents && worker?.isOrdered && connection.mayUse("ordered") && "ordered=true",
+      worker?.describe(held),
+      wantsEvents && worker?.isOrdered && "ordered=true",
       wantsEvents && connection.takesOver && "takeOver=true",
     ];
     return `${cursorPath(this.cursor)}/${route}?${parameters.filter(Boolean).join("&")}`;

@@ -1,7 +1,6 @@
 /** Reads and moves a cursor, and lists what it can deliver. */
 
 import { type CallOptions, type Connection, PATIENCE_MS } from "./connection.js";
-import { Refused } from "./errors.js";
 import type { Request } from "./exchange.js";
 
 /** The ids of a page become parameters of a statement, and old versions of SQLite accept 999. */
@@ -35,12 +34,7 @@ export async function readCursor(
   name: string,
   options: CallOptions,
 ): Promise<CursorInfo> {
-  try {
-    return toInfo(await call(connection, "name", { method: "GET", path: cursorPath(name) }, options));
-  } catch (error) {
-    const isOld = error instanceof Refused && error.status === 405;
-    throw isOld ? new Refused(405, "this peer is too old to describe a cursor: upgrade the peer") : error;
-  }
+  return toInfo(await call(connection, "name", { method: "GET", path: cursorPath(name) }, options));
 }
 
 export async function moveCursor(
@@ -51,18 +45,7 @@ export async function moveCursor(
 ): Promise<CursorInfo> {
   const query = new URLSearchParams({ to: to instanceof Date ? to.toISOString() : to });
   const path = `${cursorPath(name)}/move?${query}`;
-  try {
-    return toInfo(await call(connection, "name", { method: "POST", path }, options));
-  } catch (error) {
-    if (
-      error instanceof Refused &&
-      error.status === 404 &&
-      (await connection.lacksRoute(path, options.signal))
-    ) {
-      throw new Refused(404, "this peer is older than 0.3.0 and cannot move a cursor: upgrade the peer");
-    }
-    throw error;
-  }
+  return toInfo(await call(connection, "name", { method: "POST", path }, options));
 }
 
 /** The name under which `once` records a cursor, and the time within which it drops duplicates. */

@@ -39,6 +39,8 @@ export class Endpoint {
   preferred = 0;
   /** When a peer failed last. Connections that were idle then probably lead to it. */
   failedAtMs = 0;
+  /** The addresses whose version the client has accepted. */
+  readonly checkedAddresses = new Set<string>();
   readonly connectTimeout = new ConnectTimeout();
   readonly search: LinkedPeerSearch = new LinkedPeerSearch(this);
   readonly #options: PeerOptions;

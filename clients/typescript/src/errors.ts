@@ -35,16 +35,6 @@ export class CertificateError extends Error {
   }
 }
 
-/** Whether the peer is too old to know a query parameter. */
-export function refusesParameter(error: unknown, name: string): boolean {
-  return (
-    error instanceof Refused &&
-    error.status === 400 &&
-    error.message.includes(`parameter '${name}'`) &&
-    !error.message.includes("' is given")
-  );
-}
-
 /** Throws unless an option is a whole number above 0. */
 export function checkCount(name: string, value: number): void {
   if (!Number.isInteger(value) || value < 1) {

@@ -4,9 +4,6 @@ import type { Connection } from "./connection.js";
 import { Refused } from "./errors.js";
 import type { Receipt } from "./receipt.js";
 
-/** Peers have it since 0.4.0. */
-export const HOLDERS_ROUTE = "/v1/holders";
-
 interface HolderCount {
   holders: number;
   pending: boolean;
@@ -41,32 +38,9 @@ async function countHolders(
   ids: string[],
   { ack, waitMs, signal }: Question,
 ): Promise<HolderCount[]> {
-  type Counts = { results: HolderCount[] };
-  if (ids.length > 1) {
-    // An older peer would close the connection during a long list of ids.
-    await connection
-      .json<Counts>("results", { method: "GET", path: HOLDERS_ROUTE, signal })
-      .catch((error: unknown) => (error instanceof Refused && error.status === 405) || Promise.reject(error));
-  }
-  try {
-    const path = `${HOLDERS_ROUTE}?wait=${waitMs}ms${ack === undefined ? "" : `&ack=${ack}`}`;
-    const headers = { "Content-Type": "application/json" };
-    const body = Buffer.from(JSON.stringify({ ids }));
-    return (await connection.json<Counts>("results", { method: "POST", path, headers, body, waitMs, signal }))
-      .results;
-  } catch (error) {
-    const wanted = Number(ack ?? 1);
-    if (!(error instanceof Refused && error.status === 404 && !error.field && ids.length === 1 && wanted)) {
-      throw error;
-    }
-    // A peer before 0.4.0 counts the holders of one transaction, if the application may read it.
-    const path = `/v1/transactions/${ids[0]}/holders?wanted=${wanted}&wait=${waitMs}ms`;
-    const { holders } = await connection.json<HolderCount>("holders", {
-      method: "GET",
-      path,
-      waitMs,
-      signal,
-    });
-    return [{ holders, pending: holders < wanted }];
-  }
+  const path = `/v1/holders?wait=${waitMs}ms${ack === undefined ? "" : `&ack=${ack}`}`;
+  const headers = { "Content-Type": "application/json" };
+  const body = Buffer.from(JSON.stringify({ ids }));
+  const request = { method: "POST", path, headers, body, waitMs, signal } as const;
+  return (await connection.json<{ results: HolderCount[] }>("results", request)).results;
 }

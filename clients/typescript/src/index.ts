@@ -12,6 +12,6 @@ export type { FetchedBatch, FetchOptions } from "./fetch.js";
 export { Peer } from "./peer.js";
 export { Pending, type Receipt } from "./receipt.js";
 export type { AsyncSqlDatabase, SqlDatabase } from "./sql.js";
-export type { AckOptions, SubmitOptions } from "./submission.js";
-export type { Submission, SubmissionResult } from "./submit-many.js";
+export type { AckOptions, Submission, SubmitOptions } from "./submission.js";
+export type { SubmissionResult } from "./submit-many.js";
 export { type Batch, type Erasure, type Gap, Missed, Transaction } from "./transaction.js";

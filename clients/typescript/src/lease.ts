@@ -2,7 +2,7 @@
 
 import type { Connection } from "./connection.js";
 import { cursorPath } from "./cursor.js";
-import { Refused, refusesParameter } from "./errors.js";
+import { Refused } from "./errors.js";
 import type { EventFields } from "./events.js";
 import { Results } from "./results.js";
 import { StallWatch } from "./stall-watch.js";
@@ -34,10 +34,10 @@ export class Lease {
   readonly #extendPauseMs: number;
   readonly #stallWatch: StallWatch;
   #isLost = false;
-  /** False once the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions. */
+  /** False once the lease is lost, or the work makes no progress. */
   #isRenewed = true;
   /** Once an extension has used `results`, all later requests for this batch do. */
-  #prefersCharacters = false;
+  #usesCharacters = false;
   #extendedMs = performance.now();
   /** When the last extension ended, with or without success. */
   #attemptedMs = performance.now();
@@ -91,7 +91,7 @@ export class Lease {
 
   /** A take carries only one reason, so an extension must send failures with different reasons first. */
   get hasSeveralReasons(): boolean {
-    return this.results.unsentReasons.length > 1 && this.connection.mayUse("results");
+    return this.results.unsentReasons.length > 1;
   }
 
   /**
@@ -117,19 +117,8 @@ export class Lease {
   /** The parameters of a take that end the batch. */
   done(): string {
     const { results } = this;
-    let parameters: Record<string, string>;
-    if (this.connection.mayUse("results") && (this.#prefersCharacters || !results.fitsCounts)) {
-      parameters = results.toCharacters();
-    } else {
-      // Peers before 0.2.0 count no attempts, and refuse `failed` and `reason`.
-      const countsAttempts = this.events.some((event) => "attempt" in event);
-      parameters = countsAttempts ? results.toCounts() : { processed: `${results.processed}` };
-      if (results.hasLaterAcknowledgements) {
-        this.connection.endpoint.warnRarely(
-          "processed transactions come again, because peers before 0.3.0 acknowledge only the beginning of a batch: upgrade the peer",
-        );
-      }
-    }
+    const parameters =
+      this.#usesCharacters || !results.fitsCounts ? results.toCharacters() : results.toCounts();
     return `&${new URLSearchParams({ done: this.terms.batch, ...parameters })}`;
   }
 
@@ -162,16 +151,11 @@ export class Lease {
       this.#extendedMs = isExtended ? beganMs : Number.NEGATIVE_INFINITY;
       return isExtended;
     } catch (error) {
-      if (this.connection.mayUse("results") && refusesParameter(error, "results")) {
-        this.connection.parameters.set("results", false);
-        return await this.extend(signal);
-      }
       if (!(error instanceof Refused)) {
         throw error;
       }
-      // After a 401, the token may be renewed. A peer before 0.2.0 answers 404, and lets the lease run to its end.
-      this.#isRenewed &&= error.status !== 404;
-      return error.status === 401 || error.status === 404;
+      // The token may be renewed before the next extension.
+      return error.status === 401;
     } finally {
       this.#attemptedMs = performance.now();
     }
@@ -179,10 +163,11 @@ export class Lease {
 
   async #sendExtension(signal: AbortSignal | undefined): Promise<boolean> {
     const { connection, results, terms } = this;
-    this.#prefersCharacters ||= !results.isPrefix;
-    const usesCharacters = this.#prefersCharacters && connection.mayUse("results");
+    this.#usesCharacters ||= !results.isPrefix;
     const [reason, ...otherReasons] = results.unsentReasons;
-    const progress = usesCharacters ? results.toCharacters(reason) : { processed: `${results.processed}` };
+    const progress = this.#usesCharacters
+      ? results.toCharacters(reason)
+      : { processed: `${results.processed}` };
     const query = new URLSearchParams({ batch: terms.batch, lease: `${terms.leaseMs}ms`, ...progress });
     const path = `${cursorPath(terms.cursor)}/extend?${query}`;
     const { extended } = await connection.json<{ extended: boolean }>("extended", {
@@ -193,7 +178,6 @@ export class Lease {
     if (!extended || !("results" in progress)) {
       return extended;
     }
-    connection.parameters.set("results", true);
     results.noteSent(progress.results);
     return otherReasons.length === 0 || this.#sendExtension(signal);
   }

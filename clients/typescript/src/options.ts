@@ -5,8 +5,7 @@ import type { ConsumeOptions } from "./consume.js";
 import type { SubscribeOptions } from "./cursor-client.js";
 import type { PeerOptions } from "./endpoint.js";
 import type { FetchOptions } from "./fetch.js";
-import type { AckOptions, SubmitOptions, TransactionOptions } from "./submission.js";
-import type { Submission } from "./submit-many.js";
+import type { AckOptions, Submission, SubmitOptions, TransactionOptions } from "./submission.js";
 
 /** The `measureLikeness` from which an option is suggested. Guess. */
 const LIKENESS_MIN = 1.15;

@@ -14,8 +14,8 @@ import { Pool } from "./pool.js";
 import { prune } from "./prune.js";
 import type { Receipt } from "./receipt.js";
 import { combineSignals, LinkedController } from "./signals.js";
-import { type AckOptions, type SubmitOptions, submit, toDraft } from "./submission.js";
-import { type Submission, type SubmissionResult, submitMany } from "./submit-many.js";
+import { type AckOptions, type Submission, type SubmitOptions, submit, toDraft } from "./submission.js";
+import { type SubmissionResult, submitMany } from "./submit-many.js";
 import { readRuns, restartable } from "./subscription.js";
 import type { Batch, Transaction } from "./transaction.js";
 

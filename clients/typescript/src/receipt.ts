@@ -4,8 +4,8 @@
 export interface Receipt {
   /** 64 hexadecimal digits, the same at every peer. */
   id: string;
-  /** Whether only the members of its register get it. Undefined: the peer is older than 0.2.0 and does not say. */
-  private: boolean | undefined;
+  /** Whether only the members of its register get it. */
+  private: boolean;
   /** The key was used before, and `id` is that of the earlier transaction. */
   duplicate: boolean;
   /** Other peers that are known to hold it; counted only with `ack`. */

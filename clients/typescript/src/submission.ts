@@ -4,17 +4,13 @@ import { randomUUID } from "node:crypto";
 import { type CallOptions, type Connection, FAILOVER_WAIT_MS, PATIENCE_MS } from "./connection.js";
 import { type Content, toBody } from "./content.js";
 import { isHeaderValue } from "./endpoint.js";
-import { CertificateError, Refused, refusesParameter, Unavailable } from "./errors.js";
+import { CertificateError, Refused, Unavailable } from "./errors.js";
 import type { Request } from "./exchange.js";
 import { askHolders } from "./holders.js";
 import { Pending, type Receipt } from "./receipt.js";
 
 /** The longest wait for holders that a peer accepts. */
 const WAIT_MS_MAX = 3_600_000;
-/** A route of its own, because older peers would ignore a parameter and publish the transaction. */
-const PRIVATE_ROUTE = "/v1/private-transactions";
-/** Peers have it since 0.3.0, as they have headers. */
-export const MANY_ROUTE = "/v1/submissions";
 /** A token of RFC 9110, section 5.6.2. */
 const HEADER_NAME = /^[\w!#$%&'*+.^`|~-]+$/;
 
@@ -30,6 +26,11 @@ export interface TransactionOptions {
   headers?: Record<string, string>;
   /** Makes the peer refuse the transaction unless `register` is a private register. */
   private?: boolean;
+}
+
+/** One of the transactions of `submitMany`. */
+export interface Submission extends TransactionOptions {
+  body: Content;
 }
 
 /** What a submission waits for. */
@@ -108,7 +109,7 @@ function toPairs(headers: object): [string, string][] {
 /** The waits for holders that follow each other. `bytes` is the size of a request that can be repeated at another peer. */
 export function* sliceWait({ waitMs }: AckOptions, bytes: number | undefined): Generator<number> {
   let leftMs = Math.min(Math.max(Math.round(waitMs ?? 30_000), 1), WAIT_MS_MAX);
-  // A long wait would hide a silent peer. An older peer may need the body each time, so a MiB adds a second.
+  // A long wait would hide a silent peer. Each MiB adds a second for the peer to store it.
   const longestMs = bytes === undefined ? leftMs : FAILOVER_WAIT_MS + 1000 * (bytes >>> 20);
   do {
     yield Math.min(leftMs, longestMs);
@@ -127,7 +128,7 @@ export function readAnswer(
 ): Receipt | Pending | Refused {
   const { key, receipt: earlier } = draft;
   const { id, holders } = answer;
-  // A peer before 0.5.0 reports a reused key in an answer that looks like a success.
+  // A peer of 0.4.0 reports a reused key in an answer that looks like a success.
   if (answer.otherBody || typeof answer.otherRegister === "string") {
     const owner = `the idempotency key '${key}' belongs to transaction ${id}, which has another body or register`;
     return new Refused(422, `${owner}: give each transaction its own key`, "idempotencyKey");
@@ -136,7 +137,7 @@ export function readAnswer(
     process.emitWarning(answer.warning);
   }
   const { duplicate } = earlier?.id === id ? earlier : answer;
-  draft.receipt = { id, private: answer.private ?? undefined, duplicate, holders };
+  draft.receipt = { id, private: answer.private, duplicate, holders };
   return answer.pending ? new Pending(draft.receipt, ack ?? 1, key) : draft.receipt;
 }
 
@@ -156,11 +157,6 @@ export function qualifyRefusal<T>(draft: Draft, error: T, { ack }: AckOptions): 
   return new Unavailable(`${doubt}, and the retry has failed: ${error.message}`, 0);
 }
 
-/** Whether the peer has closed the connection. If it does so during a large body, its refusal is lost. */
-export function isReset(error: unknown): boolean {
-  return error instanceof Unavailable && ["EPIPE", "ECONNRESET"].includes(Object(error.cause).code);
-}
-
 export async function submit(connection: Connection, draft: Draft, options: AckOptions): Promise<Receipt> {
   const { patienceMs = PATIENCE_MS, signal } = options;
   const { register, key, body } = draft;
@@ -174,7 +170,7 @@ export async function submit(connection: Connection, draft: Draft, options: AckO
     for (const [name, value] of draft.headers) {
       query.append("header", `${name}:${value}`);
     }
-    const path = `${draft.isPrivate ? PRIVATE_ROUTE : "/v1/transactions"}?${query}`;
+    const path = `${draft.isPrivate ? "/v1/private-transactions" : "/v1/transactions"}?${query}`;
     const request: Request = { method: "POST", path, headers, body, waitMs, signal };
     const attempt = async () => {
       const { receipt } = draft;
@@ -199,33 +195,11 @@ export async function submit(connection: Connection, draft: Draft, options: AckO
   throw result;
 }
 
-/** Makes one attempt, and explains the refusal of a peer that is too old. */
+/** Makes one attempt, and notes if its answer is lost. */
 async function post(connection: Connection, draft: Draft, request: Request): Promise<SubmitAnswer> {
   try {
     return await connection.json<SubmitAnswer>("id", request);
   } catch (error) {
-    const lacks = (route: string) => connection.lacksRoute(route, request.signal);
-    if (draft.isPrivate) {
-      const reason =
-        "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it";
-      if (error instanceof Refused && [404, 405].includes(error.status) && error.field !== "register") {
-        throw new Refused(error.status, reason);
-      }
-      // The refusal is lost when an old peer closes the connection during a large body. Every peer with TLS has the route.
-      if (error instanceof Unavailable && !connection.endpoint.tls && (await lacks(PRIVATE_ROUTE))) {
-        throw new Refused(404, reason);
-      }
-    }
-    if (
-      refusesParameter(error, "header") ||
-      (draft.headers.length > 0 && isReset(error) && (await lacks(MANY_ROUTE)))
-    ) {
-      throw new Refused(
-        400,
-        "this peer is older than 0.3.0 and accepts no headers: upgrade the peer",
-        "header",
-      );
-    }
     draft.mayBeStored ||= connection.mayHaveTakenEffect();
     throw error;
   }

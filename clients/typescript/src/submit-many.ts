@@ -1,9 +1,8 @@
 /** Sends many transactions in order, with as few requests as possible. */
 
 import { type Connection, PATIENCE_MS, type Problem } from "./connection.js";
-import type { Content } from "./content.js";
 import { Refused, Unavailable } from "./errors.js";
-import { askHolders, HOLDERS_ROUTE } from "./holders.js";
+import { askHolders } from "./holders.js";
 import { checkOptions } from "./options.js";
 import { Pending, type Receipt } from "./receipt.js";
 import { pause } from "./signals.js";
@@ -11,14 +10,12 @@ import {
   type AckOptions,
   chooseKey,
   type Draft,
-  isReset,
-  MANY_ROUTE,
   qualifyRefusal,
   readAnswer,
+  type Submission,
   type SubmitAnswer,
   sliceWait,
   submit,
-  type TransactionOptions,
   toDraft,
   toWaitParameters,
 } from "./submission.js";
@@ -34,11 +31,6 @@ const BODY_BYTES_MAX = 256 * 1024;
 const BUSY_PAUSE_MS = 50;
 /** The wait for holders of each further request once the wait of one has run out. Guess. */
 const BRIEF_WAIT_MS = 250;
-
-/** One of the transactions of `submitMany`. */
-export interface Submission extends TransactionOptions {
-  body: Content;
-}
 
 /** What `submitWithReceipt` would have returned or thrown. Submitting again with `key` is safe. */
 export type SubmissionResult =
@@ -105,7 +97,8 @@ function encode({ register, key, headers, isPrivate, body }: Draft): string | un
 
 /** Gives each item its result. Its methods throw if no later item may be sent, because that could change the order. */
 class GroupSender {
-  #hasRoute = true;
+  /** False once a proxy has refused the size of a group. */
+  #mayGroup = true;
   /** The requests whose items lack holders, in order. All items are stored before the first one waits. */
   readonly #stored: { items: Item[]; resume: (options: AckOptions) => Promise<void> }[] = [];
 
@@ -126,13 +119,13 @@ class GroupSender {
         continue;
       }
       item.draft = draft;
-      const json = this.#hasRoute ? encode(draft) : undefined;
+      const json = this.#mayGroup ? encode(draft) : undefined;
       const size = Buffer.byteLength(json ?? "");
       if (!json || group.length === GROUP_ITEMS_MAX || bytes + size > GROUP_BYTES_MAX) {
         await this.#storeGroup(group.splice(0), false);
         bytes = 0;
       }
-      if (json && this.#hasRoute) {
+      if (json && this.#mayGroup) {
         group.push({ item, draft, json });
         bytes += size;
       } else {
@@ -146,11 +139,7 @@ class GroupSender {
 
   async #storeAlone(item: Item, draft: Draft, isLast: boolean): Promise<void> {
     const resume = (options: AckOptions) => this.#sendAlone(item, draft, options);
-    // An older peer may need the body for a later wait, and a stream gives it only once.
-    const mustWait =
-      !(draft.body instanceof Uint8Array) &&
-      (await this.connection.lacksRoute(HOLDERS_ROUTE, this.options.signal));
-    if (mustWait || (isLast && this.#stored.length === 0)) {
+    if (isLast && this.#stored.length === 0) {
       return resume(this.options);
     }
     await resume({ ...this.options, waitMs: 0 });
@@ -205,11 +194,11 @@ class GroupSender {
       }
       return true;
     } catch (error) {
-      // The peer is older than 0.3.0, or the request as a whole is refused because of one item or its size.
-      if (!(error instanceof Refused && [400, 404, 405, 413].includes(error.status))) {
+      // The request as a whole is refused because of one item or its size.
+      if (!(error instanceof Refused && [400, 413].includes(error.status))) {
         throw error;
       }
-      this.#hasRoute = error.status === 400;
+      this.#mayGroup = error.status !== 413;
       return false;
     }
   }
@@ -276,16 +265,13 @@ class GroupSender {
 
   async #post(items: EncodedItem[], waitMs: number): Promise<ItemAnswer[]> {
     const { signal } = this.options;
-    const path = `${MANY_ROUTE}?${new URLSearchParams(toWaitParameters(this.options, waitMs))}`;
+    const path = `/v1/submissions?${new URLSearchParams(toWaitParameters(this.options, waitMs))}`;
     const body = Buffer.from(`{"submissions":[${items.map(({ json }) => json).join(",")}]}`);
     const headers = { "Content-Type": "application/json" };
     try {
       const request = { method: "POST", path, headers, body, waitMs, signal } as const;
       return (await this.connection.json<{ results: ItemAnswer[] }>("results", request)).results;
     } catch (error) {
-      if (isReset(error) && (await this.connection.lacksRoute(MANY_ROUTE, signal))) {
-        throw new Refused(404, "this peer is older than 0.3.0");
-      }
       this.#noteLostAnswer(items);
       throw error;
     }

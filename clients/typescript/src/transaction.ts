@@ -11,7 +11,6 @@ import type { AsyncSqlDatabase, SqlDatabase } from "./sql.js";
 export interface TransactionFields {
   id: string;
   register: string;
-  /** Peers of version 0.1.0 leave it out. */
   private?: boolean;
   origin: string;
   publishedUnixMs: number;
@@ -110,7 +109,7 @@ export class Transaction {
     return this.#delivery.cursor;
   }
 
-  /** 1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count. */
+  /** 1 and the number of earlier attempts that have failed. */
   get attempt(): number {
     return this.#fields.attempt ?? 0;
   }

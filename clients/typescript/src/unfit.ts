@@ -1,7 +1,8 @@
 /** Decides when a request that one peer refuses has been tried at enough other peers. */
 
-import { CertificateError, Refused, refusesParameter } from "./errors.js";
+import { CertificateError, Refused } from "./errors.js";
 import { CONNECTIONS_PER_SERVICE } from "./linked-peer.js";
+import { UPGRADE_REQUIRED } from "./version.js";
 
 /** An address that does not answer gets a second attempt, because the first timeout for connecting is short. */
 const ATTEMPTS_PER_ADDRESS = 2;
@@ -11,11 +12,10 @@ export function isUnfit(error: unknown): error is Refused | CertificateError {
   if (!(error instanceof Refused)) {
     return error instanceof CertificateError;
   }
-  if (refusesParameter(error, "registerPattern")) {
-    return true;
-  }
   const { status, field } = error;
-  return [401, 403].includes(status) || ([404, 409].includes(status) && field === "register");
+  return (
+    [401, 403, UPGRADE_REQUIRED].includes(status) || ([404, 409].includes(status) && field === "register")
+  );
 }
 
 /** The attempts of one request since a peer first refused it. */

@@ -1,7 +1,4 @@
-/**
- * What one call of `consume` tells the peer about itself. The peer divides the work among its workers, and lets them resume
- * batches that it does not know, as after a failover.
- */
+/** What one call of `consume` tells the peer about itself. */
 
 import { randomBytes } from "node:crypto";
 import { hostname } from "node:os";

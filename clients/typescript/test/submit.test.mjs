@@ -6,8 +6,8 @@ import { Peer } from "sorcha";
 
 test("a reused key is refused also after an uncertain attempt", async (context) => {
   const statuses = [503];
-  await using server = createServer((_, answer) => {
-    const status = statuses.pop() ?? 422;
+  await using server = createServer((request, answer) => {
+    const status = request.method === "GET" ? 404 : (statuses.pop() ?? 422);
     answer.writeHead(status, { "content-type": "application/problem+json" });
     answer.end(JSON.stringify({ status, detail: "refused by the test" }));
   });

@@ -3,7 +3,7 @@ using System.Diagnostics;
 namespace Sorcha.PeerNetwork;
 
 /// <summary>The result of each event of a batch, and their form in a request. The first result of an event counts. Threads can share it.</summary>
-internal sealed class BatchResults(int size, bool countsAttempts)
+internal sealed class BatchResults(int size)
 {
     /// <summary>What the peer keeps of a reason.</summary>
     private const int ReasonCharsMax = 200;
@@ -82,12 +82,12 @@ internal sealed class BatchResults(int size, bool countsAttempts)
     public void FailOpen(int end, int? culprit, string reason) => group = (end, culprit, reason);
 
     /// <summary>Returns the parameters of an extension, and the failures that it reports for the first time.</summary>
-    public (string Query, int[] Failures) FormatProgress(bool isOldPeer, bool separatesReasons)
+    public (string Query, int[] Failures) FormatProgress(bool separatesReasons)
     {
         lock (guard)
         {
             var processed = CountRun(0, Acknowledged);
-            if (isOldPeer || !countsAttempts || IsOpenFrom(processed))
+            if (IsOpenFrom(processed))
             {
                 return ($"&processed={processed}", []);
             }
@@ -107,21 +107,16 @@ internal sealed class BatchResults(int size, bool countsAttempts)
         }
     }
 
-    /// <summary>The parameters that end the batch. An old peer learns only of the first successes and of the failures that follow them.</summary>
-    public string FormatFinal(bool isOldPeer)
+    /// <summary>The parameters that end the batch.</summary>
+    public string FormatFinal()
     {
         lock (guard)
         {
             var processed = CountRun(0, Acknowledged);
-            // Peers before 0.2.0 count no attempts, and refuse the other parameters.
-            if (!countsAttempts)
-            {
-                return $"&processed={processed}";
-            }
             var (alone, together) = (CountRun(processed, Failed), Math.Max((group?.End ?? 0) - processed, 0));
             var reason = together > 0 ? group?.Reason : unsent.Values.FirstOrDefault();
             // With `failed` above 1, the peer does not know which transaction is at fault.
-            if (isOldPeer || (!hasSentMarks && alone <= 1 && IsOpenFrom(processed + alone)))
+            if (!hasSentMarks && alone <= 1 && IsOpenFrom(processed + alone))
             {
                 return $"&processed={processed}&failed={alone + together}{FormatReason(alone + together > 0 ? reason : null)}";
             }

@@ -129,10 +129,6 @@ internal sealed class Consumer
                 Connection.Endpoint.WarnRarely($"this consumer waits for its cursor: {refused.Message}");
                 await Task.Delay(Route.StandbyPause, pauses).ConfigureAwait(false);
             }
-            catch (RefusedException refused) when (CursorClient.ExplainOldPeer(refused) is { } explained)
-            {
-                throw explained;
-            }
         }
     }
 
@@ -184,7 +180,7 @@ internal sealed class Consumer
     {
         try
         {
-            if (mustResume && client.CanResume && held.FindAll(lease => lease.IsClaimed) is [_, ..] claimed)
+            if (mustResume && held.FindAll(lease => lease.IsClaimed) is [_, ..] claimed)
             {
                 (await client.ResumeAsync(claimed, cancellation).ConfigureAwait(false)).ForEach(Lose);
             }
@@ -255,7 +251,7 @@ internal sealed class Consumer
     /// <summary>The peer does not know the batch.</summary>
     private void NoteRefusal(Lease lease)
     {
-        if (client.CanResume && ++lease.Refusals <= ResumptionsMax && !lease.IsReported)
+        if (IsWorker && ++lease.Refusals <= ResumptionsMax && !lease.IsReported)
         {
             mustResume = true;
         }

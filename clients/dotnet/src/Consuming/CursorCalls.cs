@@ -9,21 +9,7 @@ internal sealed class CursorCalls(Connection connection, string cursor, Cancella
 
     public Task<CursorInfo> GetAsync() => ReadInfoAsync(HttpMethod.Get, "");
 
-    public async Task<CursorInfo> MoveAsync(string to)
-    {
-        try
-        {
-            return await ReadInfoAsync(HttpMethod.Post, $"/move?to={Uri.EscapeDataString(to)}").ConfigureAwait(false);
-        }
-        catch (RefusedException refused) when (refused.Status == 404)
-        {
-            if (await connection.LacksRouteAsync($"{FormatPath(cursor)}/move", cancellation).ConfigureAwait(false))
-            {
-                throw new RefusedException(refused.Status, "a peer before 0.3.0 cannot move a cursor: upgrade the peer");
-            }
-            throw;
-        }
-    }
+    public Task<CursorInfo> MoveAsync(string to) => ReadInfoAsync(HttpMethod.Post, $"/move?to={Uri.EscapeDataString(to)}");
 
     /// <summary>The answer has the stored name and the duplicate window. The request changes neither the cursor nor its filter.</summary>
     public Task<Taken> TakeNothingAsync() => CallAsync(HttpMethod.Post, "/take?max=0", Answers.Default.Taken);

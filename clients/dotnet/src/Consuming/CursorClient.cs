@@ -9,8 +9,6 @@ internal sealed record Take(int Size = 0, TimeSpan WaitMax = default, Lease? Don
 /// <summary>Sends the takes and resumptions of one consumer, which is anonymous without a worker. Each method makes one attempt.</summary>
 internal sealed class CursorClient(Connection connection, string cursor, SubscribeOptions options, Worker? worker = null)
 {
-    private const string NoPatterns = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer";
-
     /// <summary>How long a peer without failover waits for the first transaction of a batch. Some proxies give up after 15 s.</summary>
     private static readonly TimeSpan TakeWait = TimeSpan.FromSeconds(10);
 
@@ -28,16 +26,6 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
 
     public Worker? Worker => worker;
 
-    /// <summary>False for an anonymous consumer, and at a peer before 0.4.0.</summary>
-    public bool CanResume => worker is not null && !connection.Link.LacksWorkers;
-
-    /// <summary>Gets the id of each processed transaction that comes again, because its peer accepts results only in order.</summary>
-    public Action<string>? OnUnreported { get; init; }
-
-    /// <summary>Asks for an upgrade if the peer is too old for an option. Returns null for any other refusal.</summary>
-    public static RefusedException? ExplainOldPeer(RefusedException refused) =>
-        refused.IsUnknownParameter("registerPattern") ? new(refused.Status, NoPatterns) : null;
-
     /// <summary>The consumer goes on holding <paramref name="others"/>.</summary>
     public async Task<Taken> TakeAsync(Take take, List<Lease> others, CancellationToken cancellation)
     {
@@ -47,32 +35,15 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
             await take.Done.ExtendAsync(cancellation).ConfigureAwait(false);
         }
         var waitMs = ChooseWaitMs(take, others.Count);
-        var isOld = connection.Link.IsOld;
-        var path = $"{FormatPath("take", others.Count, take.Size > 0)}&wait={waitMs}ms&max={take.Size}{take.Done?.FormatDone(isOld)}";
-        if (isOld)
+        var path = $"{FormatPath("take", others.Count, take.Size > 0)}&wait={waitMs}ms&max={take.Size}{take.Done?.FormatDone()}";
+        var request = new Request(HttpMethod.Post, path, TimeSpan.FromMilliseconds(waitMs));
+        using var batch = new ArrivingBatch(connection, cursor, options.Lease, [.. others.Select(lease => lease.Name)]);
+        var taken = await connection.CallAsync(request, Answers.Default.Taken, cancellation, batch.NotePart).ConfigureAwait(false);
+        if (!string.IsNullOrEmpty(taken.Warning))
         {
-            NoteUnreported(take.Done);
+            connection.Endpoint.WarnRarely(taken.Warning);
         }
-        try
-        {
-            var request = new Request(HttpMethod.Post, path, TimeSpan.FromMilliseconds(waitMs));
-            using var batch = new ArrivingBatch(connection, cursor, options.Lease, [.. others.Select(lease => lease.Name)]);
-            var taken = await connection.CallAsync(request, Answers.Default.Taken, cancellation, batch.NotePart).ConfigureAwait(false);
-            if (!string.IsNullOrEmpty(taken.Warning))
-            {
-                connection.Endpoint.WarnRarely(taken.Warning);
-            }
-            return taken;
-        }
-        catch (RefusedException refused) when (CanResume && refused.IsUnknownParameter("worker"))
-        {
-            connection.Link.MarkWithoutWorkers();
-        }
-        catch (RefusedException refused) when (!isOld && (refused.IsUnknownParameter("ordered") || refused.IsUnknownParameter("results")))
-        {
-            connection.Link.MarkOld();
-        }
-        return await TakeAsync(take, others, cancellation).ConfigureAwait(false);
+        return taken;
     }
 
     public Lease ToLease(Taken taken) => new(connection, cursor, taken, options);
@@ -88,15 +59,11 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
             var answer = await connection.CallAsync(post, Answers.Default.Resumption, cancellation).ConfigureAwait(false);
             return leases.FindAll(lease => answer.Lost.Contains(lease.Name));
         }
-        catch (RefusedException refused) when (refused is { Status: 404 or 405, Field: not "register" })
-        {
-            connection.Link.MarkWithoutWorkers();
-        }
         catch (RefusedException refused) when (refused.Status is 400 or 413)
         {
             // The worker holds more than the peer resumes.
+            return [];
         }
-        return [];
     }
 
     private long ChooseWaitMs(Take take, int heldCount)
@@ -111,23 +78,8 @@ internal sealed class CursorClient(Connection connection, string cursor, Subscri
         return (long)Math.Ceiling(Math.Clamp(take.WaitMax.TotalMilliseconds, 0, longestMs));
     }
 
-    /// <summary>Leaves out the parameters that the peer lacks.</summary>
-    private string FormatPath(string route, int heldCount, bool wantsEvents)
-    {
-        var description = worker?.Describe(heldCount);
-        // An older peer names the first parameter that it does not know, so `worker` comes before `ordered`.
-        return $"{CursorCalls.FormatPath(cursor)}/{route}?{query}{(CanResume ? description : "")}"
-            + (wantsEvents && worker is { IsOrdered: true } && !connection.Link.IsOld ? "&ordered=true" : "")
-            + (wantsEvents && connection.Route.TakesOver ? "&takeOver=true" : "");
-    }
-
-    private void NoteUnreported(Lease? done)
-    {
-        foreach (var id in done?.ListUnreportable() ?? [])
-        {
-            OnUnreported?.Invoke(id);
-            connection.Endpoint.WarnRarely(
-                $"processed transactions come again, because a peer before 0.3.0 accepts results only in order: upgrade the peer of cursor {cursor}");
-        }
-    }
+    private string FormatPath(string route, int heldCount, bool wantsEvents) =>
+        $"{CursorCalls.FormatPath(cursor)}/{route}?{query}{worker?.Describe(heldCount)}"
+        + (wantsEvents && worker is { IsOrdered: true } ? "&ordered=true" : "")
+        + (wantsEvents && connection.Route.TakesOver ? "&takeOver=true" : "");
 }

@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using System.Runtime.ExceptionServices;
 
 namespace Sorcha.PeerNetwork;
@@ -9,9 +8,6 @@ internal delegate Task Handler(Transaction transaction, HandlerDelivery delivery
 /// <summary>Runs the handlers of one call of ConsumeAsync. With concurrency it takes a further batch while handlers of earlier ones still run.</summary>
 internal sealed class Dispatcher : IDisposable
 {
-    /// <summary>As many transactions as a peer lets the consumers of a cursor work on.</summary>
-    private const int UnreportedMax = 4_000;
-
     private readonly string cursor;
     private readonly Handler handler;
     private readonly ConsumeOptions options;
@@ -24,9 +20,6 @@ internal sealed class Dispatcher : IDisposable
 
     /// <summary>A task for each batch whose concurrent handlers may still run. These tasks never throw.</summary>
     private readonly List<Task> finishing = [];
-
-    /// <summary>The ids of processed transactions that a peer before 0.3.0 delivers again.</summary>
-    private readonly ConcurrentDictionary<string, bool> unreported = new();
     private ExceptionDispatchInfo? fatal;
 
     public Dispatcher(Endpoint endpoint, string cursor, Handler handler, ConsumeOptions options, CancellationTokenSource stopping)
@@ -40,7 +33,7 @@ internal sealed class Dispatcher : IDisposable
         notices = new Notices(endpoint, subscription);
         slots = new SemaphoreSlim(options.Concurrency);
         worker = new Worker(options, () => slots.CurrentCount);
-        consumer = new Consumer(new CursorClient(connection, cursor, subscription, worker) { OnUnreported = RememberUnreported });
+        consumer = new Consumer(new CursorClient(connection, cursor, subscription, worker));
     }
 
     public void Dispose()
@@ -114,10 +107,6 @@ internal sealed class Dispatcher : IDisposable
             if (!fields.IsTransaction)
             {
                 await notices.NotifyAsync(lease, index, stopping.Token).ConfigureAwait(false);
-            }
-            else if (unreported.TryRemove(fields.Id, out _))
-            {
-                lease.Results.Ack(index);
             }
             else
             {
@@ -199,15 +188,5 @@ internal sealed class Dispatcher : IDisposable
         {
             consumer.Wake();
         }
-    }
-
-    private void RememberUnreported(string id)
-    {
-        // Ids stay behind when other consumers get their transactions. Forgetting one only repeats its handler.
-        if (unreported.Count >= UnreportedMax)
-        {
-            unreported.Clear();
-        }
-        unreported[id] = true;
     }
 }

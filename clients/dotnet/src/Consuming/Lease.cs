@@ -16,7 +16,7 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
     private volatile bool isFinished;
     private bool isLost;
 
-    /// <summary>False once the lease is lost, the work makes no progress, or the peer turns out to be too old for extensions.</summary>
+    /// <summary>False once the lease is lost, or the work makes no progress.</summary>
     private bool isRenewed = true;
     private long extended = Stopwatch.GetTimestamp();
 
@@ -38,7 +38,7 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
 
     public TakenEvent[] Events => taken.Events;
 
-    public BatchResults Results { get; } = new(taken.Events.Length, countsAttempts: taken.Events.Any(each => each.Attempt > 0));
+    public BatchResults Results { get; } = new(taken.Events.Length);
 
     /// <summary>No event runs or will begin, so the results can be reported.</summary>
     public bool IsFinished => isFinished;
@@ -56,7 +56,7 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
     public TimeSpan TimeToRequest => IsFinished ? TimeSpan.Zero : isRenewed ? ExtendPause - Stopwatch.GetElapsedTime(attempted) : TimeSpan.MaxValue;
 
     /// <summary>A request has room for one reason, and each parked transaction must get its own. An extension sends them all.</summary>
-    public bool HasSeveralReasons => options.ParkAfter > 0 && !connection.Link.IsOld && Results.HasSeveralReasons;
+    public bool HasSeveralReasons => options.ParkAfter > 0 && Results.HasSeveralReasons;
 
     private TimeSpan ExtendPause => ChooseExtendPause(options.Lease);
 
@@ -103,12 +103,7 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
     }
 
     /// <summary>The parameters of a take that end the batch.</summary>
-    public string FormatDone(bool isOldPeer) => $"&done={taken.Batch}{Results.FormatFinal(isOldPeer)}";
-
-    /// <summary>The ids of the processed transactions that follow an unprocessed event, which a count cannot express.</summary>
-    public IEnumerable<string> ListUnreportable() =>
-        Enumerable.Range(0, Events.Length).SkipWhile(Results.IsAcknowledged)
-            .Where(index => Results.IsAcknowledged(index) && Events[index].IsTransaction).Select(index => Events[index].Id);
+    public string FormatDone() => $"&done={taken.Batch}{Results.FormatFinal()}";
 
     public void WarnOfFailure(IReadOnlyList<Transaction> failed, string reason)
     {
@@ -152,9 +147,8 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
         }
         catch (RefusedException refused)
         {
-            // After a 401, the token may be renewed. A peer before 0.2.0 answers 404, and lets the lease run to its end.
-            isRenewed &= refused.Status != 404;
-            return refused.Status is 401 or 404;
+            // The token may be renewed before the next extension.
+            return refused.Status == 401;
         }
         finally
         {
@@ -164,21 +158,12 @@ internal sealed class Lease(Connection connection, string cursor, Taken taken, S
 
     private async Task<bool> SendProgressAsync(CancellationToken cancellation)
     {
-        var isOld = connection.Link.IsOld;
         var needsMore = HasSeveralReasons;
-        var (progress, failures) = Results.FormatProgress(isOld, separatesReasons: options.ParkAfter > 0);
+        var (progress, failures) = Results.FormatProgress(separatesReasons: options.ParkAfter > 0);
         var query = $"batch={taken.Batch}&lease={(long)options.Lease.TotalMilliseconds}ms{progress}";
         var request = new Request(HttpMethod.Post, $"{CursorCalls.FormatPath(cursor)}/extend?{query}");
-        try
-        {
-            var answer = await connection.CallAsync(request, Answers.Default.Extension, cancellation).ConfigureAwait(false);
-            Results.MarkSent(answer.Extended ? failures : []);
-            return answer.Extended && (!needsMore || failures.Length == 0 || await SendProgressAsync(cancellation).ConfigureAwait(false));
-        }
-        catch (RefusedException refused) when (!isOld && refused.IsUnknownParameter("results"))
-        {
-            connection.Link.MarkOld();
-            return await SendProgressAsync(cancellation).ConfigureAwait(false);
-        }
+        var answer = await connection.CallAsync(request, Answers.Default.Extension, cancellation).ConfigureAwait(false);
+        Results.MarkSent(answer.Extended ? failures : []);
+        return answer.Extended && (!needsMore || failures.Length == 0 || await SendProgressAsync(cancellation).ConfigureAwait(false));
     }
 }

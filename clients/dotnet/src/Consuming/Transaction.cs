@@ -40,7 +40,7 @@ public sealed class Transaction
     /// <summary>The cursor that delivered it; with the token of an application, <c>application:cursor</c>.</summary>
     public string Cursor => delivery.Cursor;
 
-    /// <summary>1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count.</summary>
+    /// <summary>1 and the number of earlier attempts that have failed.</summary>
     public int Attempt => fields.Attempt;
 
     /// <summary>The text pairs that its publisher gave it. Names are in lower case, and are looked up in any case.</summary>

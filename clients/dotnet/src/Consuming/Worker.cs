@@ -4,10 +4,7 @@ using System.Text.RegularExpressions;
 
 namespace Sorcha.PeerNetwork;
 
-/// <summary>
-/// What one call of ConsumeAsync tells the peer about itself. The peer divides the work among its workers, and lets them resume batches
-/// that it does not know, as after a failover.
-/// </summary>
+/// <summary>What one call of ConsumeAsync tells the peer about itself.</summary>
 internal sealed partial class Worker(ConsumeOptions options, Func<int> countFreeSlots)
 {
     // The peer's limits for the parameters `worker`, `slots` and `problem`.

@@ -22,6 +22,9 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
     /// <summary>Once it is set, nothing more is sent, so that the caller can submit the rest again in order.</summary>
     private PeerException? outage;
 
+    /// <summary>False once a proxy has refused the size of a chunk.</summary>
+    private bool maySendWhole = true;
+
     public async Task<IReadOnlyList<SubmitResult>> SendAsync(IEnumerable<Submission> submissions, CancellationToken cancellation)
     {
         List<Item> items = [.. submissions.Select(each => new Item(each.Body, new(each.Register, each.Key, each.Headers, each.Private)))];
@@ -129,7 +132,7 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
     }
 
     private async Task<bool> TrySendWholeAsync(List<Item> chunk, CancellationToken cancellation) =>
-        outage is null && !connection.Link.IsOld && chunk[0].JsonBytesMax <= ItemBytesMax
+        outage is null && maySendWhole && chunk[0].JsonBytesMax <= ItemBytesMax
         && await TrySendChunkAsync(chunk, cancellation).ConfigureAwait(false);
 
     private void NoteResult(Item item)
@@ -161,7 +164,7 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
         }
     }
 
-    /// <summary>Returns false if the peer, or a proxy before it, accepts only single submissions.</summary>
+    /// <summary>Returns false if the request is too large, as for a proxy before the peer.</summary>
     private async Task<bool> TrySendChunkAsync(List<Item> chunk, CancellationToken cancellation)
     {
         List<Item> open = [.. chunk];
@@ -176,9 +179,9 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
                         .ConfigureAwait(false);
                 }
             }
-            catch (RefusedException refused) when (refused.Status is 404 or 405 or 413 && !UnfitPeers.IsSymptom(refused))
+            catch (RefusedException refused) when (refused.Status == 413)
             {
-                connection.Link.MarkOld();
+                maySendWhole = false;
                 return false;
             }
             catch (PeerException error)
@@ -211,7 +214,7 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
             }
             return [];
         }
-        var request = new Request(HttpMethod.Post, $"{Submitter.BulkRoute}?{submitter.FormatAck(wait)}", wait, Encode(items));
+        var request = new Request(HttpMethod.Post, $"/v1/submissions?{submitter.FormatAck(wait)}", wait, Encode(items));
         var results = await CallAsync(items, request, cancellation).ConfigureAwait(false);
         if (results?.Length != items.Count || results.Any(result => result is null or { Status: < 400, Id: null }))
         {
@@ -249,10 +252,6 @@ internal sealed class BulkSubmitter(Connection connection, SubmitManyOptions opt
         }
         catch (UnavailableException error)
         {
-            if (await submitter.HidesOldPeerAsync(error, request, cancellation).ConfigureAwait(false))
-            {
-                throw new RefusedException(404, $"the peer has no route {Submitter.BulkRoute}");
-            }
             items.ForEach(item => item.State.MayBeStored |= error.MayHaveTakenEffect);
             throw;
         }

@@ -3,9 +3,11 @@ using System.Text.Json.Serialization;
 
 namespace Sorcha.PeerNetwork;
 
-// The JSON of the peer's answers. Peers before 0.2.0 leave some fields out; an answer without a required one is not a peer's.
+// The JSON of the peer's answers. An answer without a required field is not a peer's.
 
 internal sealed record Problem(string? Detail, string? Peer, string? Field, bool InUse);
+
+internal sealed record PeerStatus(string? Version);
 
 internal sealed record Extension([property: JsonRequired] bool Extended);
 
@@ -55,6 +57,7 @@ internal sealed record TakenEvent(
 
 [JsonSourceGenerationOptions(JsonSerializerDefaults.Web)]
 [JsonSerializable(typeof(Problem))]
+[JsonSerializable(typeof(PeerStatus))]
 [JsonSerializable(typeof(Extension))]
 [JsonSerializable(typeof(Submitted))]
 [JsonSerializable(typeof(SubmittedItems))]

@@ -28,8 +28,6 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
     /// <summary>Runs before an attempt that may reach another peer than the last successful one did.</summary>
     public Func<Task>? AfterMove { get; set; }
 
-    public PeerLink Link => link ??= new PeerLink(endpoint, Route.Address);
-
     /// <summary>The next request connects again.</summary>
     public void Dispose()
     {
@@ -39,8 +37,16 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
     }
 
     /// <summary>Makes one attempt, and returns the body of the answer if the peer accepts the request.</summary>
-    public Task<Answer> SendAsync(Request request, CancellationToken cancellation) =>
-        Link.SendAsync(request, token = endpoint.ReadToken(), Route.Silence + request.Wait, cancellation);
+    public async Task<Answer> SendAsync(Request request, CancellationToken cancellation)
+    {
+        var current = Route.Address;
+        if (!endpoint.CheckedAddresses.ContainsKey(current))
+        {
+            PeerVersion.Check(current, await ReadVersionAsync(cancellation).ConfigureAwait(false));
+            endpoint.CheckedAddresses[current] = true;
+        }
+        return await ExchangeAsync(request, cancellation).ConfigureAwait(false);
+    }
 
     /// <summary>Like <see cref="SendAsync"/>, and parses the answer. One that ends early or is not a peer's counts as no answer.</summary>
     public async Task<T> CallAsync<T>(Request request, JsonTypeInfo<T> type, CancellationToken cancellation, Action<ReadOnlyMemory<byte>>? onPart = null)
@@ -55,20 +61,6 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
         {
             var problem = error is IOException ? error.Message : "check that the address is that of a peer";
             throw new UnavailableException($"the peer's answer cannot be read: {problem}", error) { IsAnswerLost = true };
-        }
-    }
-
-    /// <summary>Whether the peer is too old for a route. A peer that has the route refuses only the method.</summary>
-    public async Task<bool> LacksRouteAsync(string path, CancellationToken cancellation)
-    {
-        try
-        {
-            using var answer = await SendAsync(new Request(HttpMethod.Get, path), cancellation).ConfigureAwait(false);
-            return false;
-        }
-        catch (PeerException error)
-        {
-            return error is RefusedException { Status: 404 };
         }
     }
 
@@ -167,6 +159,36 @@ internal sealed class Connection(Endpoint endpoint, string? address = null) : ID
     {
         await FindLinkedPeerAsync(cancellation).ConfigureAwait(false);
         MoveToLinkedPeer();
+    }
+
+    private Task<Answer> ExchangeAsync(Request request, CancellationToken cancellation)
+    {
+        link ??= new PeerLink(endpoint, Route.Address);
+        token = endpoint.ReadToken();
+        return link.SendAsync(request, token, Route.Silence + request.Wait, cancellation);
+    }
+
+    /// <summary>Null if the answer has no version, or the request is refused for another reason than its token, as by a proxy.</summary>
+    private async Task<string?> ReadVersionAsync(CancellationToken cancellation)
+    {
+        try
+        {
+            using var answer = await ExchangeAsync(new Request(HttpMethod.Get, "/v1/status"), cancellation).ConfigureAwait(false);
+            return (await JsonSerializer.DeserializeAsync(answer, Answers.Default.PeerStatus, cancellation).ConfigureAwait(false))?.Version;
+        }
+        catch (Exception error) when (error is JsonException or RefusedException { Status: not 401 })
+        {
+            return null;
+        }
+        catch (IOException error)
+        {
+            throw new UnavailableException($"the peer's answer cannot be read: {error.Message}", error);
+        }
+        catch (UnavailableException error)
+        {
+            error.MarkUnsent();
+            throw;
+        }
     }
 
     private void DiscardSearch()

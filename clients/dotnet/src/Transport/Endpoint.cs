@@ -71,6 +71,9 @@ internal sealed class Endpoint
     /// <summary>By address.</summary>
     public ConcurrentDictionary<string, Line> Lines { get; } = new();
 
+    /// <summary>Its keys are the addresses whose version the client has accepted.</summary>
+    public ConcurrentDictionary<string, bool> CheckedAddresses { get; } = new();
+
     public LinkedPeerFinder Finder { get; }
 
     public static bool IsHeaderValue(string text) => text.All(each => each is '\t' or (>= ' ' and <= '~'));

@@ -15,9 +15,6 @@ internal sealed record Request(HttpMethod Method, string Path, TimeSpan Wait = d
 /// </summary>
 internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
 {
-    /// <summary>How long a peer counts as old, because it may be upgraded. Guess.</summary>
-    private static readonly TimeSpan OldPeriod = TimeSpan.FromMinutes(1);
-
     /// <summary>An abandoned attempt to connect may go on beside the next request, and must not touch that request's watchdog.</summary>
     private static readonly HttpRequestOptionsKey<Watchdog> WatchdogKey = new(nameof(Watchdog));
 
@@ -28,23 +25,11 @@ internal sealed class PeerLink(Endpoint endpoint, string address) : IDisposable
     /// <summary>That of the last request.</summary>
     private Watchdog? current;
     private long began;
-    private long? foundOld;
-    private long? foundWithoutWorkers;
 
     public string Address => address;
 
     /// <summary>The last answer said that the peer has lost all other serving peers.</summary>
     public bool IsAlone { get; private set; }
-
-    /// <summary>The peer has recently refused a route or parameter of version 0.3.0.</summary>
-    public bool IsOld => foundOld is { } since && Stopwatch.GetElapsedTime(since) < OldPeriod;
-
-    /// <summary>The peer has recently shown that it is older than 0.4.0, and so knows no named workers.</summary>
-    public bool LacksWorkers => IsOld || (foundWithoutWorkers is { } since && Stopwatch.GetElapsedTime(since) < OldPeriod);
-
-    public void MarkOld() => foundOld = Stopwatch.GetTimestamp();
-
-    public void MarkWithoutWorkers() => foundWithoutWorkers = Stopwatch.GetTimestamp();
 
     /// <summary>The next request connects again.</summary>
     public void Dispose()

@@ -16,14 +16,10 @@ internal sealed class UnfitPeers(Endpoint endpoint, bool isEstablished, bool rep
     private bool hasServingPeerRefused;
     private long since;
 
-    public static bool IsSymptom(PeerException? error) => error switch
-    {
-        CertificateException or RefusedException { Status: 401 or 403 } or RefusedException { Status: 404 or 409, Field: "register" } => true,
-        RefusedException { Status: 404 or 409, Field: null, IsFilterConflict: false } refused =>
-            refused.Mentions(" member") || refused.Mentions("register '"),
-        RefusedException refused => refused.IsUnknownParameter("registerPattern"),
-        _ => false,
-    };
+    public static bool IsSymptom(PeerException? error) => error
+        is CertificateException
+        or RefusedException { Status: 401 or 403 or PeerVersion.UpgradeRequired }
+        or RefusedException { Status: 404 or 409, Field: "register" };
 
     /// <summary>Returns whether another peer is left to try.</summary>
     public bool NoteRefusal(PeerException error, Route route)
@@ -68,7 +64,7 @@ internal sealed class UnfitPeers(Endpoint endpoint, bool isEstablished, bool rep
     private static int Rank(PeerException error) => error switch
     {
         CertificateException => 0,
-        RefusedException { Status: 400 or 401 } => 1,
+        RefusedException { Status: 401 } => 1,
         _ => 2,
     };
 }

@@ -15,6 +15,7 @@ from sorcha.errors import CertificateError, Closed, Refused, Unavailable, WrongP
 from sorcha.probe import SEARCH_INTERVAL, Prober
 from sorcha.route import Rejection, Route, is_unfit
 from sorcha.runtime import Runtime, Stop, pause
+from sorcha.version import check_version
 
 # Seconds. clients/README.md explains these times, which are the same in all client libraries.
 # How long a peer may be silent beyond the time for which it was asked to wait.
@@ -23,7 +24,7 @@ SILENCE_MIN, SILENCE_MAX = 3.0, 30.0
 FAILOVER_WAIT = 2.0
 
 # A body that arrives in one packet with the head of its request.
-SMALL_BODY_BYTES = 1024
+_SMALL_BODY_BYTES = 1024
 
 # The peer is busy, stops, or has no room at the moment: a later try may succeed.
 TEMPORARY = frozenset({408, 429, 502, 503, 504, 507})
@@ -73,6 +74,30 @@ class Connection:
         is_long_poll: bool = False,
     ) -> Channel:
         """Makes one attempt at `METHOD /path`. Returns the channel from which to read the body of the answer."""
+        if (host := self.route.host) not in self.endpoint.checked_hosts:
+            check_version(f"{'https' if self.endpoint.tls else 'http'}://{host}", await self._read_status())
+            self.endpoint.checked_hosts.add(host)
+        return await self._exchange(target, headers, body, wait, is_long_poll)
+
+    async def _read_status(self) -> bytes:
+        """Empty if the request is refused for another reason than its token, as by a proxy."""
+        try:
+            channel = await self._exchange("GET /v1/status", "", b"", wait=0, is_long_poll=False)
+            return await channel.read()
+        except OSError as error:
+            self.close()
+            raise self._explain(error) from error
+        except Refused as refused:
+            if refused.status == 401:
+                raise
+            return b""
+        finally:
+            # The caller's own request has not been sent yet.
+            self.may_have_arrived = False
+
+    async def _exchange(
+        self, target: str, headers: str, body: bytes | Iterator[bytes], wait: float, is_long_poll: bool
+    ) -> Channel:
         self.may_have_arrived = False
         self._token, self._rejection, tls = self.endpoint.read_token(), None, self.endpoint.tls
         silence = min(SILENCE_MIN * 2**self._timeouts, SILENCE_MAX) if tls else SILENCE_MAX
@@ -94,7 +119,7 @@ class Connection:
             self.close()
             raise
         # The peer may not have read a large body. Behind a Service, a new socket may reach another peer.
-        if not isinstance(body, bytes) or len(body) > SMALL_BODY_BYTES:
+        if not isinstance(body, bytes) or len(body) > _SMALL_BODY_BYTES:
             self.close()
         seconds = channel.fields.get(b"retry-after", b"")
         raise self.convert_problem(channel.status, problem, float(seconds) if seconds.isdigit() else 0)

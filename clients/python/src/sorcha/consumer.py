@@ -12,7 +12,7 @@ from sorcha.arriving_batch import ArrivingBatch
 from sorcha.connection import FAILOVER_WAIT, Connection
 from sorcha.cursor import cursor_path
 from sorcha.duration import Duration, format_duration, to_seconds
-from sorcha.errors import REQUEST_ERRORS, CertificateError, Closed, Refused, Unavailable, is_unknown_parameter
+from sorcha.errors import REQUEST_ERRORS, CertificateError, Closed, Refused, Unavailable
 from sorcha.lease import Lease
 from sorcha.notices import Erasure, Gap
 from sorcha.route import STANDBY_PAUSE, is_filter_conflict
@@ -27,8 +27,6 @@ TAKE_WAIT = 10
 LEAVE_PATIENCE = 1
 # The peer counts consumers with another filter for 5 s after they have gone.
 CONFLICT_PATIENCE = 10
-_NO_PATTERNS = "this peer is older than 0.4.0 and has no register patterns: upgrade the peer"
-_NO_RESULTS = "this peer is older than 0.3.0, and repeats what follows an unacknowledged transaction: upgrade the peer"
 
 
 NOT_GIVEN = sentinel("NOT_GIVEN")
@@ -80,9 +78,6 @@ def _list_values(argument: str, values: Names) -> list[str]:
         return []
     if values is None:
         raise TypeError(f"{argument} is None: name one, or leave the argument out")
-    # A set has another order in each process, which peers before 0.3.0 take for another filter.
-    if isinstance(values, set | frozenset):
-        return sorted(values)
     return [values] if isinstance(values, str) else list(values)
 
 
@@ -102,8 +97,6 @@ class Consumer:
         self._conflict_since = 0.0
         #: Batches on which the work has ended, and whose results the peer has not confirmed.
         self.finished: list[Lease] = []
-        #: Gets the ids of processed transactions that an older peer will deliver again.
-        self.on_repeats: Callable[[list[str]], None] = lambda _: connection.endpoint.warn_rarely(_NO_RESULTS)
         query: dict[str, Any] = {
             "register": options.selection.registers,
             "registerPattern": options.selection.patterns,
@@ -126,8 +119,6 @@ class Consumer:
         try:
             answer = await self._request(size, patience, wait)
         except Refused as refused:
-            if is_unknown_parameter(refused, "registerPattern"):
-                raise Refused(refused.status, _NO_PATTERNS) from None
             self._conflict_since = self._conflict_since or time.monotonic()
             if not is_filter_conflict(refused) or time.monotonic() - self._conflict_since > self._conflict_patience:
                 raise
@@ -177,11 +168,8 @@ class Consumer:
             self._note_outage(error)
             return
         except (Refused, CertificateError) as error:
-            # The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
-            status = getattr(error, "status", 0)
-            is_kept = status in (401, 404)
-            if status == 404:
-                lease.extend_at = math.inf
+            # The token may be renewed before the next extension.
+            is_kept = isinstance(error, Refused) and error.status == 401
         if not is_kept:
             lease.note_loss()
 
@@ -190,15 +178,10 @@ class Consumer:
 
         async def attempt() -> bool:
             began = time.monotonic()
-            progress, failures = lease.encode_progress(self.supports("results"), reason)
+            progress, failures = lease.encode_progress(reason)
             query = {"batch": lease.batch, "lease": format_duration(self.options.lease), **progress}
             target = f"POST {cursor_path(self.options.cursor)}/extend?{urlencode(query, errors='replace')}"
-            try:
-                answer = await self.connection.json(target, "extended")
-            except Refused as refused:
-                if self._note_unsupported(refused, target):
-                    return await attempt()
-                raise
+            answer = await self.connection.json(target, "extended")
             if answer["extended"]:
                 for index in failures:
                     del lease.reasons[index]
@@ -211,7 +194,7 @@ class Consumer:
         """Sends all reasons but one ahead, so that a transaction is never parked with the reason of another."""
         try:
             for reason in list(dict.fromkeys(lease.reasons.values()))[1:]:
-                if not self.supports("results") or not await self._send_progress(lease, reason):
+                if not await self._send_progress(lease, reason):
                     return
         except REQUEST_ERRORS:
             return
@@ -231,32 +214,25 @@ class Consumer:
             self.finished.remove(lease)
             if not answer.get("acknowledged"):
                 lease.note_loss()
-            elif not self.supports("results") and (repeats := lease.list_acknowledged_after_hole()):
-                self.on_repeats(repeats)
         if answer.get("warning"):
             connection.endpoint.warn_rarely(answer["warning"])
         return answer
 
     async def _attempt(self, lease: Lease | None, size: int, wait: float) -> dict[str, Any]:
         target = self._take_target
-        if size and self.is_ordered and self.supports("ordered"):
+        if size and self.is_ordered:
             target += "&ordered=true"
         target += f"&wait={format_duration(wait)}{self._encode_demand(lease, size)}"
         if lease is not None:
-            target += "&" + urlencode(lease.encode_end(self.supports("results")), errors="replace")
+            target += "&" + urlencode(lease.encode_end(), errors="replace")
         if size and self.connection.route.takes_over:
             target += "&takeOver=true"
         held = [each.batch for each in self._list_held() if each is not lease]
         batch = ArrivingBatch(self.connection, self.options.cursor, self.options.lease, held)
-        try:
-            with contextlib.closing(batch):
-                return await self.connection.json(
-                    target, "events", wait=wait, is_long_poll=size > 0, on_part=batch.note_part
-                )
-        except Refused as refused:
-            if self._note_unsupported(refused, target):
-                return await self._attempt(lease, size, wait)
-            raise
+        with contextlib.closing(batch):
+            return await self.connection.json(
+                target, "events", wait=wait, is_long_poll=size > 0, on_part=batch.note_part
+            )
 
     def _encode_demand(self, ending: Lease | None, size: int) -> str:
         """The parameters from which the peer decides the size of the next batch."""
@@ -271,15 +247,4 @@ class Consumer:
 
     def _recovers(self, lease: Lease) -> bool:
         """The peer does not know this batch. Returns whether the consumer will ask for it back, as a `Worker` can."""
-        return False
-
-    def supports(self, parameter: str) -> bool:
-        return self.connection.endpoint.supports(self.connection.route.host, parameter)
-
-    def _note_unsupported(self, refused: Refused, target: str) -> bool:
-        """Returns whether the peer lacks a parameter without which the request can be made again."""
-        for parameter in ("ordered", "worker", "results"):
-            if is_unknown_parameter(refused, parameter) and f"&{parameter}=" in target:
-                self.connection.endpoint.note_unsupported(self.connection.route.host, parameter)
-                return True
         return False

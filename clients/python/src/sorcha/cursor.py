@@ -6,10 +6,7 @@ from typing import Any
 from urllib.parse import quote
 
 from sorcha.duration import Duration, to_seconds
-from sorcha.errors import Refused, is_unknown_route
 from sorcha.pool import Pool
-
-_NO_MOVE = "this peer is older than 0.3.0 and cannot move a cursor: upgrade the peer"
 
 
 @dataclass(frozen=True)
@@ -56,13 +53,7 @@ async def move_cursor(pool: Pool, name: str, to: str | datetime.datetime, patien
         to = to.astimezone(datetime.UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
     if not isinstance(to, str):
         raise TypeError(f"a cursor cannot move to {to!r}: give 'earliest', 'latest' or a datetime")
-    try:
-        return _parse(await request_json(pool, f"POST {cursor_path(name)}/move?to={quote(to)}", "name", patience))
-    except Refused as refused:
-        # The 404 for an unknown cursor quotes its name.
-        if is_unknown_route(refused) and "cursor '" not in str(refused):
-            raise Refused(refused.status, _NO_MOVE) from None
-        raise
+    return _parse(await request_json(pool, f"POST {cursor_path(name)}/move?to={quote(to)}", "name", patience))
 
 
 def _parse(answer: dict[str, Any]) -> CursorInfo:

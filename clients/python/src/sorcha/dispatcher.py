@@ -8,7 +8,6 @@ from sorcha.body import BodySource
 from sorcha.consumer import LEAVE_PATIENCE, Options
 from sorcha.delivery import Delivery
 from sorcha.errors import Unavailable
-from sorcha.lease import Lease
 from sorcha.pool import Pool
 from sorcha.runtime import TICK, Stop
 from sorcha.stall_watch import BackgroundStallWatch
@@ -17,8 +16,6 @@ from sorcha.worker import Worker
 
 # Seconds for which a take may occupy the connection while other leases need it.
 BUSY_WAIT = 0.2
-# As many as the peer leases or retries for one cursor.
-REPEATS_MAX = 4000
 
 
 class Dispatcher:
@@ -29,13 +26,10 @@ class Dispatcher:
         self._signal = pool.runtime.create_signal()
         self.queue = WorkQueue(concurrency, self._signal, stop)
         self.worker = Worker(pool.connect(), options, stop, self.queue)
-        self.worker.on_repeats = self._remember_processed
         self._watch = BackgroundStallWatch(self.worker)
         #: The first error that has ended the consumer.
         self.error: BaseException | None = None
         self._is_ended = False
-        #: Processed transactions that an older peer delivers again, oldest first.
-        self._processed: dict[str, None] = {}
 
     def abort(self, error: BaseException) -> None:
         self.error = self.error or error
@@ -80,7 +74,7 @@ class Dispatcher:
         needs_batch = self._collect()
         for lease in worker.running:
             # A failure beside a slow handler is sent early, so that its retry does not wait for that handler.
-            has_news = needs_batch and lease.reasons and lease.extend_at != math.inf and worker.supports("results")
+            has_news = needs_batch and lease.reasons and lease.extend_at != math.inf
             if (has_news or time.monotonic() >= lease.extend_at) and not self._is_ended and not worker.needs_resume:
                 await worker.extend(lease)
         with contextlib.suppress(Unavailable):
@@ -97,16 +91,5 @@ class Dispatcher:
         patience, wait = (LEAVE_PATIENCE, BUSY_WAIT) if self.worker.running else (math.inf, math.inf)
         if (lease := await self.worker.take(self._options.size, patience, wait)) is None:
             return
-        if self._processed:
-            self._skip_processed(lease)
         source = BodySource(self._pool, self.worker.connection.route.host)
         self.queue.add(QueuedBatch(lease, Delivery(source, lease.stored_cursor, lease.duplicate_window_ms)))
-
-    def _remember_processed(self, transactions: list[str]) -> None:
-        self._processed = dict.fromkeys([*self._processed, *transactions][-REPEATS_MAX:])
-
-    def _skip_processed(self, lease: Lease) -> None:
-        for index, event in enumerate(lease.events):
-            if event["event"] == "transaction" and event["id"] in self._processed:
-                del self._processed[event["id"]]
-                lease.acknowledge(index)

@@ -15,8 +15,6 @@ _log = logging.getLogger("sorcha")
 
 # Seconds before a warning is logged again.
 WARNING_PAUSE = 60
-# Seconds after which a peer that lacked a feature is asked again, because it may have been upgraded.
-FEATURE_RETRY = 60
 DEFAULT_ADDRESS = "127.0.0.1:7451"
 # A peer on a machine writes it, for root and the group `sorcha`.
 MACHINE_TOKEN_FILE = "/var/lib/sorcha/admin.token"
@@ -41,7 +39,6 @@ class Endpoint:
         self.settings = settings
         self._file_token = ""
         self._warned: dict[str, float] = {}
-        self._unsupported: dict[tuple[str, str], float] = {}
         #: Each is `HOST:PORT`, followed by a path if a reverse proxy serves the peer below one.
         self.hosts, is_secure = _parse_addresses(settings.address)
         if not is_secure and (settings.ca or settings.ca_file):
@@ -61,6 +58,8 @@ class Endpoint:
         #: When a peer failed last. Connections that were idle then probably lead to it.
         self.failed_at = 0.0
         self.connect_timeout = ConnectTimeout()
+        #: The hosts whose version the client has accepted.
+        self.checked_hosts: set[str] = set()
         #: By host.
         self.lines: dict[str, Line] = collections.defaultdict(Line)
         self.read_token()
@@ -96,14 +95,6 @@ class Endpoint:
             return
         self._warned = {known: at for known, at in warned.items() if now - at < WARNING_PAUSE} | {text: now}
         _log.warning("%s%s", text, detail)
-
-    def supports(self, host: str, feature: str) -> bool:
-        """False if the peer has recently refused this route or parameter as unknown."""
-        refused_at = self._unsupported.get((host, feature))
-        return refused_at is None or time.monotonic() - refused_at > FEATURE_RETRY
-
-    def note_unsupported(self, host: str, feature: str) -> None:
-        self._unsupported[host, feature] = time.monotonic()
 
 
 def is_header_value(text: str) -> bool:

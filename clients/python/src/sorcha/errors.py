@@ -45,13 +45,3 @@ class UsageError(TypeError):
 
 
 REQUEST_ERRORS = (Refused, Unavailable, CertificateError)
-
-
-def is_unknown_parameter(refused: Refused, name: str) -> bool:
-    """Whether the peer is too old for a query parameter."""
-    return refused.status == 400 and f"parameter '{name}'" in str(refused) and "is given" not in str(refused)
-
-
-def is_unknown_route(refused: Refused) -> bool:
-    """Whether the peer is too old for a route that has no 404 of its own."""
-    return refused.status in (404, 405) and not refused.field and not isinstance(refused, WrongPort)

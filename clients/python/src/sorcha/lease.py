@@ -15,7 +15,7 @@ REASON_CHARS_MAX = 200
 
 # The characters of the peer's parameter `results`.
 ACKNOWLEDGED, FAILED, UNSETTLED = b"af-"
-# The results that the older parameters `processed` and `failed` can express, and the rest.
+# The results that the parameters `processed` and `failed` can express, and the rest.
 _COUNTABLE = re.compile(r"(a*)(f*)(.*)")
 
 
@@ -83,35 +83,26 @@ class Lease:
         events = enumerate(self.events[: self.begun])
         return [each["id"] if each["event"] == "transaction" and is_listed(index) else "" for index, each in events]
 
-    def encode_progress(self, has_results: bool, reason: str | None) -> tuple[dict[str, object], list[int]]:
+    def encode_progress(self, reason: str | None) -> tuple[dict[str, object], list[int]]:
         """The parameters of an extension, and the failures in them. A request has room for one `reason`."""
         results = self.results.replace(b"f", b"-")
-        failures = [index for index, each in self.reasons.copy().items() if has_results and each == reason]
+        failures = [index for index, each in self.reasons.copy().items() if each == reason]
         for index in failures:
             results[index] = FAILED
         text = results.decode().rstrip("-")
-        if not has_results or not (self.uses_results or text.strip("a")):
+        if not (self.uses_results or text.strip("a")):
             return {"processed": len(text) - len(text.lstrip("a"))}, []
         self.uses_results = True
         return {"results": text, "reason": reason} if failures else {"results": text or "-"}, failures
 
-    def encode_end(self, has_results: bool) -> dict[str, object]:
-        """The parameters of a take that end the batch. Without `has_results`, events after the first hole return."""
+    def encode_end(self) -> dict[str, object]:
+        """The parameters of a take that end the batch."""
         text = self.results.decode().rstrip("-")
         processed, failed, rest = map(len, _COUNTABLE.findall(text)[0])
         if failed > 1 and not self.has_failed_together:
             failed, rest = 1, rest + failed - 1
         reasons = self.reasons.copy()
         reason = {"reason": reasons[min(reasons)]} if reasons else {}
-        if has_results and (rest or self.uses_results):
+        if rest or self.uses_results:
             return {"done": self.batch, "results": text or "-", **reason}
-        # Peers before 0.2.0 refuse `failed` and `reason`.
-        if not any("attempt" in event for event in self.events):
-            return {"done": self.batch, "processed": processed}
         return {"done": self.batch, "processed": processed, "failed": failed, **(reason if failed else {})}
-
-    def list_acknowledged_after_hole(self) -> list[str]:
-        """The ids of processed transactions that a peer without `results` delivers again."""
-        hole = len(self.results) - len(self.results.lstrip(b"a"))
-        rest = zip(self.events[hole:], self.results[hole:], strict=True)
-        return [event["id"] for event, result in rest if result == ACKNOWLEDGED and event["event"] == "transaction"]

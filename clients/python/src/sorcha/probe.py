@@ -1,4 +1,4 @@
-"""Looks for a linked peer while the peer in use is alone, which means that it reaches no other serving peer."""
+"""Looks for a linked peer while the peer in use is alone (see `Channel.is_alone`)."""
 
 import collections
 import contextlib

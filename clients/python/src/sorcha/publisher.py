@@ -8,15 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from sorcha.connection import FAILOVER_WAIT, UNCERTAIN, Connection
-from sorcha.errors import (
-    REQUEST_ERRORS,
-    CertificateError,
-    Closed,
-    Refused,
-    Unavailable,
-    is_unknown_parameter,
-    is_unknown_route,
-)
+from sorcha.errors import REQUEST_ERRORS, CertificateError, Closed, Refused, Unavailable
 from sorcha.holders import ask_holders, encode_ack
 from sorcha.pool import Pool
 from sorcha.receipt import Pending, Receipt
@@ -25,17 +17,12 @@ from sorcha.submission import CancelledUpload, Content, Submission, Upload
 
 _log = logging.getLogger("sorcha")
 
-# A route of its own, because older peers would ignore a parameter and publish the transaction.
-PRIVATE_ROUTE = "/v1/private-transactions"
-SHARED_ROUTE = "/v1/submissions"
 # The peer accepts 1,000 submissions and 4 MiB in one request.
 GROUP_MAX, GROUP_BYTES_MAX = 1000, 3 * 1024 * 1024
 # Seconds for which each further group waits for holders once the wait of one group has run out. Guess.
 BRIEF_WAIT = 0.25
 # The longest wait for holders that begins after a close. Guess: a round trip between two continents.
 CLOSING_WAIT = 0.5
-_NO_PRIVACY = "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it"
-_NO_HEADERS = "this peer is older than 0.3.0 and cannot publish headers: upgrade the peer"
 
 
 class SubmitOptions(NamedTuple):
@@ -85,8 +72,7 @@ class Publisher:
     async def finish(self, wait_max: float = math.inf) -> None:
         self._wait_left = min(self._wait_left, wait_max)
         while self.unfinished:
-            # A long wait would hide a peer that is silent or alone. An older peer may need the body in each round, so
-            # a MiB adds a second.
+            # A long wait would hide a peer that is silent or alone. Each MiB adds a second for the peer to store it.
             await self.send_round(
                 FAILOVER_WAIT + (self.unfinished[0].size >> 20) if self.connection.endpoint.tls else math.inf
             )
@@ -136,8 +122,7 @@ class Publisher:
             fail_upload(upload, error)
 
     def _shares_request(self) -> bool:
-        endpoint, route = self.connection.endpoint, self.connection.route
-        return len(self.unfinished) > 1 and self._may_share and endpoint.supports(route.host, SHARED_ROUTE)
+        return len(self.unfinished) > 1 and self._may_share
 
     async def _attempt(self) -> None:
         # The caller may have cancelled some meanwhile.
@@ -177,16 +162,16 @@ class Publisher:
         connection, uploads = self.connection, self._unanswered
         body = b'{"submissions":[%b]}' % b",".join([each.encode_item() for each in uploads])
         try:
-            target, headers = f"POST {SHARED_ROUTE}?{query}", f"{self._format_time()}Content-Type: application/json\r\n"
-            results = (await connection.json(target, "results", headers, body, wait))["results"]
+            headers = f"{self._format_time()}Content-Type: application/json\r\n"
+            results = (await connection.json(f"POST /v1/submissions?{query}", "results", headers, body, wait))[
+                "results"
+            ]
         except Unavailable:
             self._note_lost_answer(uploads)
             raise
         except Refused as refused:
-            if is_unknown_route(refused):
-                connection.endpoint.note_unsupported(connection.route.host, SHARED_ROUTE)
             # A proxy may limit the size of a request, and one bad submission must not fail the others.
-            elif refused.status not in (400, 413):
+            if refused.status not in (400, 413):
                 raise
             self._may_share = False
             return False
@@ -224,41 +209,23 @@ class Publisher:
         return f"Sorcha-Time: {round(time.time() * 1000)}\r\n" if self.connection.endpoint.tls else ""
 
     async def _send_alone(self, upload: Upload, query: str, wait: float) -> dict[str, Any]:
-        target = f"POST {PRIVATE_ROUTE if upload.private else '/v1/transactions'}?{upload.encode_query()}&{query}"
+        path = "/v1/private-transactions" if upload.private else "/v1/transactions"
+        target = f"POST {path}?{upload.encode_query()}&{query}"
         headers = f"Idempotency-Key: {upload.key}\r\n{self._format_time()}Content-Type: application/octet-stream\r\n"
         try:
             return await self.connection.json(target, "id", headers, upload.open_body(), wait)
-        except Refused as refused:
-            if upload.private and is_unknown_route(refused):
-                raise Refused(refused.status, _NO_PRIVACY) from None
-            if is_unknown_parameter(refused, "header"):
-                raise Refused(refused.status, _NO_HEADERS, "header") from None
-            raise
-        except Unavailable as error:
-            may_have_arrived = self.connection.may_have_arrived
-            # Every peer with TLS has the route.
-            if upload.private and not self.connection.endpoint.tls and not isinstance(error, Closed):
-                await self._check_private_route()
-            upload.may_be_stored |= may_have_arrived
+        except Unavailable:
+            self._note_lost_answer([upload])
             raise
 
     def _note_lost_answer(self, uploads: list[Upload]) -> None:
         for upload in uploads:
             upload.may_be_stored |= self.connection.may_have_arrived
 
-    async def _check_private_route(self) -> None:
-        """Raises the refusal that is lost when an old peer closes the connection during a large body."""
-        with contextlib.closing(self.connection), contextlib.suppress(Unavailable):
-            try:
-                await self.connection.send(f"GET {PRIVATE_ROUTE}")
-            except Refused as refused:
-                if refused.status == 404 and is_unknown_route(refused):
-                    raise Refused(404, _NO_PRIVACY) from None
-
     def _accept(self, upload: Upload, answer: dict[str, Any]) -> None:
         if upload.result is not None:
             return
-        # A peer before 0.5.0 reports a reused key in an answer that looks like a success.
+        # A peer of 0.4.0 reports a reused key in an answer that looks like a success.
         if answer.get("otherBody") or answer.get("otherRegister") is not None:
             owner = f"the idempotency key '{upload.key}' belongs to transaction {answer['id']}"
             reason = f"{owner}, which has another body or register: give each transaction its own key"
@@ -269,7 +236,7 @@ class Publisher:
             is_duplicate = upload.pending.duplicate
         elif answer.get("warning"):
             _log.warning("%s", answer["warning"])
-        receipt = Receipt(answer["id"], answer.get("private"), is_duplicate, answer.get("holders", 0))
+        receipt = Receipt(answer["id"], answer.get("private", False), is_duplicate, answer.get("holders", 0))
         if not answer.get("pending"):
             upload.result = receipt
         elif self._wait_left > 0:

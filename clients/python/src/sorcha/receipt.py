@@ -9,8 +9,8 @@ class Receipt:
 
     #: 64 hexadecimal digits, the same at every peer.
     id: str
-    #: Whether only the members of its register get it. `None`: the peer is older than 0.2.0 and does not say.
-    private: bool | None
+    #: Whether only the members of its register get it.
+    private: bool
     #: The key was used before, and `id` is that of the earlier transaction.
     duplicate: bool
     #: Other peers that are known to hold it; counted only with `ack`.

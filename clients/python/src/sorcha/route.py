@@ -1,13 +1,13 @@
 """Decides where a connection makes its next attempt after a failure, and after what pause."""
 
 import random
-import re
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from sorcha.endpoint import Endpoint
-from sorcha.errors import CertificateError, Refused, Unavailable, is_unknown_parameter
+from sorcha.errors import CertificateError, Refused, Unavailable
+from sorcha.version import UPGRADE_REQUIRED
 
 # Seconds. clients/README.md explains these times, which are the same in all client libraries.
 # The beginning of an outage, in which attempts follow each other quickly.
@@ -35,20 +35,15 @@ class Rejection:
 
 
 def is_filter_conflict(refused: Refused) -> bool:
-    """Whether other consumers use the cursor with another filter. Peers before 0.3.0 name no field."""
-    return refused.status == 409 and (refused.field == "cursor" or str(refused).startswith("the other consumers"))
+    """Whether other consumers use the cursor with another filter."""
+    return refused.status == 409 and refused.field == "cursor"
 
 
 def is_unfit(error: Refused | CertificateError) -> bool:
     """Whether the error may come from this peer's certificate, tokens, memberships or version, so another may fit."""
-    if isinstance(error, CertificateError) or error.status in (401, 403):
+    if isinstance(error, CertificateError) or error.status in (401, 403, UPGRADE_REQUIRED):
         return True
-    if is_unknown_parameter(error, "registerPattern"):
-        return True
-    if error.status not in (404, 409) or is_filter_conflict(error):
-        return False
-    topic = error.field or re.sub(r"'[^']*'", "", str(error))
-    return "register" in topic or "member" in topic
+    return error.status in (404, 409) and error.field == "register"
 
 
 class Route:
@@ -95,7 +90,7 @@ class Route:
 
     def leave_unfit_peer(self, error: Refused | CertificateError) -> None:
         """Goes to the next peer, or raises the most useful error once all were tried."""
-        # A refusal about a register says more than one about a right, token, version or certificate, in this order.
+        # A refusal about the version says more than one about a register, right, token or certificate, in this order.
         if self.refusal is None or getattr(error, "status", 0) > getattr(self.refusal, "status", 0):
             self.refusal = error
         if self.host == self.awaited_host and len(self._endpoint.hosts) > 1:

@@ -77,7 +77,7 @@ class Transaction:
 
     @property
     def attempt(self) -> int:
-        """1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count."""
+        """1 and the number of earlier attempts that have failed."""
         return int(self._fields.get("attempt", 0))
 
     @property

@@ -5,7 +5,7 @@ import threading
 import time
 
 from sorcha.delivery import Delivery
-from sorcha.lease import UNSETTLED, Lease
+from sorcha.lease import Lease
 from sorcha.runtime import Signal, Stop
 
 
@@ -15,7 +15,7 @@ class QueuedBatch:
     def __init__(self, lease: Lease, delivery: Delivery) -> None:
         self.lease, self.delivery = lease, delivery
         #: The indexes of the events that no worker has begun.
-        self.waiting = collections.deque(index for index, result in enumerate(lease.results) if result == UNSETTLED)
+        self.waiting = collections.deque(range(len(lease.events)))
         self.running = 0
 
 
@@ -30,8 +30,6 @@ class WorkQueue:
         self._idle: list[Signal] = []
         self._running = 0
         self._is_exclusive = False
-        #: The events whose handlers have ended.
-        self.finished_count = 0
 
     def add(self, batch: QueuedBatch) -> None:
         with self._lock:
@@ -92,7 +90,6 @@ class WorkQueue:
     def _end_event(self, batch: QueuedBatch) -> None:
         self._running -= 1
         batch.running -= 1
-        self.finished_count += 1
         if self._is_exclusive:
             self._is_exclusive = False
             self._wake_workers(self.concurrency)

@@ -1,8 +1,4 @@
-"""The consumer behind `consume`, which the peer knows by name.
-
-The peer divides the work among its named workers. If it does not know a batch, because the lease has expired or
-another peer has granted it, the worker resumes the batch: it lists the transactions that it has begun.
-"""
+"""The consumer behind `consume`, which the peer knows by name."""
 
 import json
 import math
@@ -14,11 +10,10 @@ import time
 from typing import Any
 from urllib.parse import urlencode
 
-from sorcha.batch_sizer import BatchSizer
 from sorcha.connection import Connection
 from sorcha.consumer import LEAVE_PATIENCE, Consumer, Options
 from sorcha.cursor import cursor_path
-from sorcha.errors import CertificateError, Closed, Refused, Unavailable, is_unknown_route
+from sorcha.errors import CertificateError, Closed, Refused, Unavailable
 from sorcha.lease import REASON_CHARS_MAX, Lease
 from sorcha.runtime import Stop
 from sorcha.work_queue import WorkQueue
@@ -38,13 +33,12 @@ _PASSWORD = re.compile(
 
 
 class Worker(Consumer):
-    """At a peer before 0.4.0 it works as an anonymous consumer."""
+    """Resumes a batch that the peer does not know, as after a failover, by listing the transactions it has begun."""
 
     def __init__(self, connection: Connection, options: Options, stop: Stop, queue: WorkQueue) -> None:
         is_ordered = queue.concurrency == 1 and not options.park_after
         super().__init__(connection, options, stop, is_ordered, conflict_patience=math.inf)
         self._queue = queue
-        self._sizer = BatchSizer(queue)
         self._name = f"{socket.gethostname()[:HOST_NAME_CHARS_MAX]}-{os.getpid()}-{secrets.token_hex(3)}"
         #: The batches on which handlers still work.
         self.running: list[Lease] = []
@@ -56,19 +50,15 @@ class Worker(Consumer):
 
     async def resume(self, patience: float) -> None:
         """Finds the peer that serves the cursor, and gets the leases of all held batches back."""
-        if (leases := self._list_held()) and self.supports("worker"):
+        if leases := self._list_held():
             # The events that no handler has begun come again from the peer.
             self._queue.drop_waiting()
             self.connection.stop = self.stop.for_cleanup()
             try:
                 await self.connection.retry(patience, lambda: self._attempt_resume(leases))
-            except (Refused, CertificateError) as error:
-                if isinstance(error, Refused) and is_unknown_route(error):
-                    # The next extension or result shows whether this older peer still knows a batch.
-                    self.connection.endpoint.note_unsupported(self.connection.route.host, "worker")
-                else:
-                    for lease in leases:
-                        lease.note_loss()
+            except Refused, CertificateError:
+                for lease in leases:
+                    lease.note_loss()
             self.finished = [lease for lease in self.finished if not lease.is_lost]
         self.needs_resume = False
 
@@ -103,17 +93,12 @@ class Worker(Consumer):
             self._note_outage(error)
             raise
         self.needs_resume |= bool(answer.get("resume"))
-        if answer["events"]:
-            self._sizer.note_batch()
         return answer
 
     def _encode_demand(self, ending: Lease | None, size: int) -> str:
-        if self.supports("worker"):
-            return f"{self._encode_worker(sum(lease is not ending for lease in self._list_held()))}&max={size}"
-        return f"&max={min(size, self._sizer.choose_size()) if size else 0}"
+        return f"{self._encode_worker(sum(lease is not ending for lease in self._list_held()))}&max={size}"
 
     def _encode_worker(self, held: int) -> str:
-        # An older peer names the first parameter that it does not know, so `worker` comes first.
         query = {
             "worker": self._name,
             "slots": min(self._queue.concurrency, SLOTS_MAX),
@@ -130,11 +115,11 @@ class Worker(Consumer):
         return renewed + [lease for lease in self.finished if not lease.is_lost]
 
     def _note_outage(self, error: Exception) -> None:
-        self.needs_resume |= self.supports("worker") and not isinstance(error, Closed)
+        self.needs_resume |= not isinstance(error, Closed)
 
     def _recovers(self, lease: Lease) -> bool:
         if lease in self.finished:
             lease.refusals += 1
-        is_recoverable = self.supports("worker") and lease.refusals <= RESUMES_MAX and not lease.is_loss_reported
+        is_recoverable = lease.refusals <= RESUMES_MAX and not lease.is_loss_reported
         self.needs_resume |= is_recoverable
         return is_recoverable

@@ -8,6 +8,7 @@ use std::sync::{LazyLock, Mutex};
 use anyhow::Context as _;
 use serde_json::Value;
 use sorcha_e2e::libraries::{CURRENT, Language, OrSkip, Sources};
+use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::wait;
 use sorcha_e2e::worker::Worker;
@@ -23,6 +24,8 @@ pub(crate) struct Client {
     /// The program and its first arguments.
     program: Vec<PathBuf>,
     variables: Vec<(&'static str, String)>,
+    /// Runs the peers of [`Self::prepare_peer`] instead of today's program.
+    peer_program: Option<PathBuf>,
 }
 
 /// The top of this clone.
@@ -70,7 +73,10 @@ impl Client {
                 ("NODE_EXTRA_CA_CERTS", String::new()),
             ];
             let program = sources.build(language, &directory, variant)?;
-            built.insert(variant, program.map(|program| Self { language, test, program, variables }));
+            built.insert(
+                variant,
+                program.map(|program| Self { language, test, program, variables, peer_program: None }),
+            );
         }
         Ok(built[variant].clone().map(|client| Self { test, ..client }))
     }
@@ -100,6 +106,20 @@ impl Client {
         let mut client = self.clone();
         client.variables.push((name, value.to_owned()));
         client
+    }
+
+    /// The same client, for cases that run their peer with another program.
+    pub(crate) fn against(&self, peer_program: &Path) -> Self {
+        Self { peer_program: Some(peer_program.to_owned()), ..self.clone() }
+    }
+
+    /// Prepares the peer of a case that also runs against the latest release.
+    pub(crate) fn prepare_peer(&self, name: &str) -> anyhow::Result<Solo> {
+        let peer = Solo::prepare(name)?;
+        Ok(match &self.peer_program {
+            Some(program) => peer.by(program),
+            None => peer,
+        })
     }
 
     /// Starts the job `work` on the cursor `main`.

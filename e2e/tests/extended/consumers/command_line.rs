@@ -8,7 +8,6 @@ use serde_json::json;
 use sorcha_e2e::client::{await_answer, submit};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
-use sorcha_e2e::released::Release;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{process, programs, released_programs};
 
@@ -62,8 +61,8 @@ fn a_gap_stops_the_command_unless_it_is_handled_or_skipped() -> anyhow::Result<(
 }
 
 #[test]
-fn the_command_works_with_a_peer_of_0_3_0() -> anyhow::Result<()> {
-    let released = released_programs!("the_command_works_with_a_peer_of_0_3_0", Release::Fourth);
+fn the_command_works_with_a_peer_of_0_4_0() -> anyhow::Result<()> {
+    let released = released_programs!("the_command_works_with_a_peer_of_0_4_0");
     let peer = Solo::prepare("old")?.by(&released.peer);
     let _running = peer.start()?;
     submit(&peer, "orders", b"first ")?;

@@ -14,7 +14,7 @@ use crate::consumers::mock::{Mock, answer};
 use crate::consumers::once::{administer, submit_events};
 
 pub(crate) fn a_cursor_is_moved_and_reports_its_lag(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
+    let peer = client.prepare_peer("office")?;
     let _running = peer.start()?;
     administer(&peer, "POST", "/v1/cursors/main/take?register=events", "")?;
     submit_events(&peer, 0..3)?;

@@ -4,8 +4,6 @@ use anyhow::{Context as _, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::released::Release;
-use sorcha_e2e::released_programs;
 
 use crate::consumers::client::Client;
 use crate::consumers::leases::read_cursor;
@@ -27,7 +25,7 @@ fn fetch(client: &Client, peer: &Solo, options: &Value) -> anyhow::Result<String
 }
 
 pub(crate) fn each_fetched_transaction_has_its_own_result(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
+    let peer = client.prepare_peer("office")?;
     let _running = peer.start()?;
     assert_eq!(fetch(client, &peer, &json!({"rounds": [""], "size": 4, "timeout": 0.2}))?, "batch\n");
     submit_events(&peer, 0..5)?;
@@ -42,7 +40,7 @@ pub(crate) fn each_fetched_transaction_has_its_own_result(client: &Client) -> an
 pub(crate) fn an_acknowledgement_counts_when_the_loop_over_batches_is_left(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
+    let peer = client.prepare_peer("office")?;
     let _running = peer.start()?;
     submit_events(&peer, 0..4)?;
     fetch(client, &peer, &json!({"rounds": ["a-a-"], "size": 4, "batches": true}))?;
@@ -51,15 +49,5 @@ pub(crate) fn an_acknowledgement_counts_when_the_loop_over_batches_is_left(
         rest.len() == 2 && rest[0].starts_with("event-1:") && rest[1].starts_with("event-3:"),
         "{rest:?}"
     );
-    Ok(())
-}
-
-pub(crate) fn a_released_peer_delivers_again_what_follows_a_failure(client: &Client) -> anyhow::Result<()> {
-    let released = released_programs!(client.test, Release::Third);
-    let peer = Solo::prepare("old")?.by(&released.peer);
-    let _running = peer.start()?;
-    submit_events(&peer, 0..4)?;
-    fetch(client, &peer, &json!({"rounds": ["af-a"], "size": 4, "timeout": 20}))?;
-    assert_eq!(take_remaining(&peer, "main")?, ["event-1:2", "event-2:1", "event-3:1"]);
     Ok(())
 }

@@ -1,7 +1,10 @@
 //! TCP proxies in front of real peers. Their threads end with the test program.
 
+use std::cell::Cell;
 use std::io::{self, Read as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
+
+use crate::consumers::mock::intercept_status;
 
 fn forward(from: &TcpStream, to: &TcpStream) -> io::Result<()> {
     let mut from = from.try_clone()?;
@@ -36,12 +39,16 @@ pub(crate) fn start_service(peers: Vec<String>) -> anyhow::Result<String> {
     })
 }
 
-/// Starts a proxy that closes its first connection as soon as the peer answers. Returns its address.
+/// Starts a proxy that closes its first connection to the peer as soon as the peer answers. Returns its address.
 pub(crate) fn lose_first_answer(api: String) -> anyhow::Result<String> {
-    start(move |number, client| {
+    let is_first = Cell::new(true);
+    start(move |_, client| {
+        if intercept_status(client)? {
+            return Ok(());
+        }
         let mut peer = TcpStream::connect(&api)?;
         forward(client, &peer)?;
-        if number > 0 {
+        if !is_first.take() {
             return forward(&peer, client);
         }
         peer.read_exact(&mut [0])?;

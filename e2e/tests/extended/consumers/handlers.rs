@@ -6,8 +6,6 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::released::Release;
-use sorcha_e2e::released_programs;
 
 use crate::consumers::STEP_MAX;
 use crate::consumers::client::{Client, await_line, await_while, printed};
@@ -39,28 +37,16 @@ pub(crate) fn handle_until(
     Ok(output.lines().filter(|line| !["stopping", "stopped"].contains(line)).map(str::to_owned).collect())
 }
 
-fn check_order_after_failures(client: &Client, peer: &Solo) -> anyhow::Result<()> {
-    submit_events(peer, 0..3)?;
+pub(crate) fn consume_retries_a_failed_transaction_before_later_ones(client: &Client) -> anyhow::Result<()> {
+    let peer = client.prepare_peer("office")?;
+    let _running = peer.start()?;
+    submit_events(&peer, 0..3)?;
     let options = json!({"bad": "event-1", "badAttempts": 2, "backoff": 0.02});
     assert_eq!(
         handle_until(client, &peer.api(), "main", options, "done event-2")?,
         ["done event-0 1", "failed event-1 1", "failed event-1 2", "done event-1 3", "done event-2 1"]
     );
-    assert_eq!(read_cursor(peer)["behind"], 0);
-    Ok(())
-}
-
-pub(crate) fn consume_retries_a_failed_transaction_before_later_ones(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
-    check_order_after_failures(client, &peer)
-}
-
-pub(crate) fn consume_loses_nothing_at_a_released_peer(client: &Client) -> anyhow::Result<()> {
-    let released = released_programs!(client.test, Release::Third);
-    let peer = Solo::prepare("old")?.by(&released.peer);
-    let _running = peer.start()?;
-    check_order_after_failures(client, &peer)?;
+    assert_eq!(read_cursor(&peer)["behind"], 0);
 
     submit_events(&peer, 3..10)?;
     let options = json!({"concurrency": 4, "bad": "event-4", "badAttempts": 1, "backoff": 0.02});
@@ -72,7 +58,7 @@ pub(crate) fn consume_loses_nothing_at_a_released_peer(client: &Client) -> anyho
 pub(crate) fn stopping_consume_finishes_running_handlers_and_returns_the_rest(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
+    let peer = client.prepare_peer("office")?;
     let _running = peer.start()?;
     submit_events(&peer, 0..4)?;
     for (cursor, concurrency) in [("cancelled", 1_usize), ("concurrent", 2), ("closed", 1)] {

@@ -3,9 +3,7 @@
 
 use anyhow::ensure;
 use serde_json::{Value, json};
-use sorcha_e2e::all_released_programs;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::released::Release;
 
 use crate::consumers::client::{Client, await_while, printed};
 use crate::consumers::mock::{Mock, answer, batch, transaction};
@@ -129,23 +127,15 @@ pub(crate) fn a_failure_is_reported_with_what_is_processed(client: &Client) -> a
     Ok(())
 }
 
-pub(crate) fn released_peers_serve_slow_and_failing_handlers(client: &Client) -> anyhow::Result<()> {
-    for released in all_released_programs!(client.test) {
-        // Peers of 0.1.0 take no durations with a unit.
-        if released.release <= Release::Second {
-            continue;
-        }
-        let peer = Solo::prepare("old")?.by(&released.peer);
-        let _running = peer.start()?;
-        submit_events(&peer, 0..3)?;
-        // The slow event outlasts an attempt to extend the lease.
-        let options = json!({"slow": "event-0", "seconds": 2.5, "bad": "event-2", "backoff": 0.01});
-        let mut workers = [client.work(&peer.api(), &options)?];
-        await_while(&mut workers, "the bad event comes again", |workers| {
-            printed(workers, "failed").len() > 1
-        })?;
-        assert_eq!(printed(&workers, "done"), ["done event-0 1", "done event-1 1"], "{}", released.release);
-        ensure!(!workers[0].errors().contains(LOST), "{}", workers[0].errors());
-    }
+pub(crate) fn a_loop_keeps_its_lease_through_slow_and_failing_work(client: &Client) -> anyhow::Result<()> {
+    let peer = client.prepare_peer("office")?;
+    let _running = peer.start()?;
+    submit_events(&peer, 0..3)?;
+    // The slow event outlasts an attempt to extend the lease.
+    let options = json!({"slow": "event-0", "seconds": 2.5, "bad": "event-2", "backoff": 0.01});
+    let mut workers = [client.work(&peer.api(), &options)?];
+    await_while(&mut workers, "the bad event comes again", |workers| printed(workers, "failed").len() > 1)?;
+    assert_eq!(printed(&workers, "done"), ["done event-0 1", "done event-1 1"]);
+    ensure!(!workers[0].errors().contains(LOST), "{}", workers[0].errors());
     Ok(())
 }

@@ -32,7 +32,8 @@ pub(crate) fn the_token_of_the_machine_goes_only_to_the_default_address(
         (client, "admin", "127.0.0.2:7451", "127.0.0.2:7451 none\n"),
         (client, "admin", "127.0.0.1:7451/proxied", "127.0.0.1:7451 none\n"),
     ] {
-        assert_eq!(record_requests(client, token, "201", address)?, expected, "{address}");
+        // The request for the status precedes the submission.
+        assert_eq!(record_requests(client, token, "201", address)?, expected.repeat(2), "{address}");
     }
     for status in ["302", "307", "421"] {
         let requests = record_requests(client, "admin", status, "127.0.0.1:7451")?;

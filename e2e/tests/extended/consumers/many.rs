@@ -7,8 +7,6 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
-use sorcha_e2e::released::Release;
-use sorcha_e2e::released_programs;
 
 use crate::consumers::STEP_MAX;
 use crate::consumers::client::{Client, await_while};
@@ -63,7 +61,7 @@ fn check_results_and_order(
 pub(crate) fn many_submissions_are_stored_once_and_in_order_although_an_answer_is_lost(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
+    let peer = client.prepare_peer("office")?;
     let _running = peer.start()?;
     // One request takes neither so many submissions, nor this body in base64.
     let mut orders = make_orders(1_010);
@@ -82,7 +80,7 @@ pub(crate) fn many_submissions_are_stored_once_and_in_order_although_an_answer_i
 pub(crate) fn many_submissions_are_stored_before_the_first_waits_for_holders(
     client: &Client,
 ) -> anyhow::Result<()> {
-    let shop = Solo::prepare("shop")?;
+    let shop = client.prepare_peer("shop")?;
     let _shop = shop.start()?;
     let mut orders = make_orders(1_010);
     orders[1_005]["body"] = "x".repeat(300_000).into();
@@ -134,15 +132,6 @@ fn check_order(peer: &Solo, orders: &[Value]) -> anyhow::Result<()> {
     let wanted: String = orders.iter().filter_map(|order| order["body"].as_str()).collect();
     let stored = peer.cli(&["tail", "--from", "earliest", "--no-follow", "--raw"])?.ok()?.text();
     ensure!(stored == wanted, "{} bytes instead of {}: {stored:.200}", stored.len(), wanted.len());
-    Ok(())
-}
-
-pub(crate) fn many_submissions_go_one_by_one_to_a_released_peer(client: &Client) -> anyhow::Result<()> {
-    let released = released_programs!(client.test, Release::Third);
-    let peer = Solo::prepare("old")?.by(&released.peer);
-    let _running = peer.start()?;
-    let refused = check_results_and_order(client, &peer, &peer.api(), make_orders(6))?;
-    ensure!(refused["error"] == "Refused" && refused["status"] == 409, "{refused}");
     Ok(())
 }
 

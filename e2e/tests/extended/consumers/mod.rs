@@ -34,6 +34,7 @@ mod slow_lines;
 mod submitting;
 mod tls;
 mod tls_mock;
+mod versions;
 mod workers;
 
 use std::thread::ScopedJoinHandle;
@@ -121,11 +122,11 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     submitting::a_holder_in_another_zone_is_not_one_in_another_site,
     submitting::an_answer_without_an_id_is_no_success,
     submitting::a_private_submission_is_private_or_refused,
-    submitting::released_peers_refuse_a_private_submission_and_store_nothing,
     bodies::a_body_that_a_killed_peer_cuts_is_an_error_and_comes_again,
     bodies::a_short_body_is_an_error_in_every_framing,
     once::cursors_that_share_a_database_each_get_every_event_once,
     once::applications_with_equal_cursor_names_each_get_every_event,
+    once::the_first_table_of_once_keeps_working,
     once::a_driver_that_counts_no_rows_is_an_error,
     mistakes::a_body_is_published_as_it_is_or_refused,
     mistakes::every_duration_is_sent_with_its_unit,
@@ -147,25 +148,25 @@ suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     tls::settings_that_cannot_work_are_refused_by_name,
     tls::submissions_share_a_connection_and_follow_the_token_file,
     failover::only_the_port_for_applications_moves_a_client,
-    released::programs_of_0_2_0_work_with_both_libraries,
-    released::programs_of_0_3_0_work_with_both_libraries,
+    versions::every_call_refuses_a_peer_that_is_too_old,
+    versions::a_peer_that_is_too_old_is_passed_over,
+    versions::the_version_is_read_once_even_if_a_proxy_hides_it,
+    versions::a_lost_status_does_not_make_a_refusal_uncertain,
+    released::the_common_cases_pass_at_a_peer_of_0_4_0,
+    released::the_library_of_0_4_0_passes_the_common_cases,
     released::programs_of_0_4_0_work_with_both_libraries,
     handlers::consume_retries_a_failed_transaction_before_later_ones,
-    handlers::consume_loses_nothing_at_a_released_peer,
     handlers::stopping_consume_finishes_running_handlers_and_returns_the_rest,
     handlers::gaps_and_erasures_are_handled_between_concurrent_handlers,
     fetching::each_fetched_transaction_has_its_own_result,
     fetching::an_acknowledgement_counts_when_the_loop_over_batches_is_left,
-    fetching::a_released_peer_delivers_again_what_follows_a_failure,
     cursors::a_cursor_is_moved_and_reports_its_lag,
     cursors::a_worker_goes_on_when_its_failing_transaction_is_dropped,
     closing::shutting_the_client_down_ends_every_wait,
     closing::a_submission_in_flight_survives_close,
     many::many_submissions_are_stored_once_and_in_order_although_an_answer_is_lost,
-    many::many_submissions_go_one_by_one_to_a_released_peer,
     many::submissions_that_a_busy_peer_refuses_are_sent_again,
     headers::headers_reach_the_handler,
-    headers::headers_and_moves_ask_for_an_upgrade_of_a_released_peer,
     routing::submissions_without_holders_leave_a_peer_that_is_alone,
     routing::peers_with_a_wrong_certificate_or_stale_tokens_are_passed_over,
     routing::a_refusal_does_not_hide_a_submission_whose_answer_was_lost,
@@ -183,7 +184,6 @@ suite! { [asyncio: Python] {
     slow_lines::a_peer_that_dies_during_a_slow_upload_is_noticed,
     slow_lines::a_batch_whose_download_outlasts_its_lease_comes_once,
     handlers::consume_retries_a_failed_transaction_before_later_ones,
-    handlers::consume_loses_nothing_at_a_released_peer,
     handlers::stopping_consume_finishes_running_handlers_and_returns_the_rest,
     handlers::gaps_and_erasures_are_handled_between_concurrent_handlers,
     fetching::each_fetched_transaction_has_its_own_result,
@@ -192,7 +192,6 @@ suite! { [asyncio: Python] {
     many::many_submissions_are_stored_once_and_in_order_although_an_answer_is_lost,
     many::submissions_that_a_busy_peer_refuses_are_sent_again,
     headers::headers_reach_the_handler,
-    headers::headers_and_moves_ask_for_an_upgrade_of_a_released_peer,
     routing::submissions_without_holders_leave_a_peer_that_is_alone,
     routing::peers_with_a_wrong_certificate_or_stale_tokens_are_passed_over,
     databases::consume_commits_each_transaction_once_and_its_records_are_pruned,
@@ -213,6 +212,7 @@ suite! { [asyncio: Python] {
     workers::a_long_outage_starts_no_running_job_again,
     workers::an_order_that_kills_its_worker_is_parked_alone,
     workers::a_success_after_the_lease_counts,
+    versions::every_call_refuses_a_peer_that_is_too_old,
 }}
 
 // `sorcha-peer consume --exec`, through a driver in Python.
@@ -247,12 +247,6 @@ suite! { [only_go: Go] {
     routing::a_body_in_a_buffer_is_sent_again_to_the_next_peer,
 }}
 
-// Version 0.1.0 had no library for .NET.
-suite! { [released_python: Python, released_typescript: TypeScript, released_go: Go] {
-    released::programs_of_0_1_0_work_with_both_libraries,
-    released::a_table_of_the_released_library_keeps_working,
-}}
-
 suite! { [proxied: TypeScript] {
     submitting::a_redirect_that_keeps_the_method_is_followed,
 }}
@@ -281,7 +275,7 @@ side_by_side! {
     leases::progress_within_a_batch_survives_a_kill,
     leases::a_lost_lease_is_reported_and_its_rest_is_left,
     leases::a_handler_that_hangs_loses_its_batch,
-    leases::released_peers_serve_slow_and_failing_handlers,
+    leases::a_loop_keeps_its_lease_through_slow_and_failing_work,
     parking::one_bad_order_is_parked_and_the_others_are_done,
     parking::nothing_is_parked_in_an_outage,
     tls::a_running_worker_follows_a_rotated_token,

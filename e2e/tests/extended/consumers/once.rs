@@ -7,10 +7,11 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::Value;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{Answer, Connection};
+use sorcha_e2e::released::released;
 use sorcha_e2e::wait;
 
 use crate::consumers::STEP_MAX;
-use crate::consumers::client::{Client, await_while};
+use crate::consumers::client::{Client, await_while, repository};
 use crate::consumers::mock::{Mock, answer, batch, transaction};
 
 /// A peer without `listen.tokenFile` ignores it.
@@ -76,7 +77,7 @@ pub(crate) fn consume(client: &Client, peer: &Solo, cursor: &str) -> anyhow::Res
 }
 
 pub(crate) fn cursors_that_share_a_database_each_get_every_event_once(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
+    let peer = client.prepare_peer("office")?;
     let _running = peer.start()?;
     submit_events(&peer, 0..20)?;
     assert_eq!(consume(client, &peer, "billing")?.0, 20);
@@ -154,7 +155,18 @@ pub(crate) fn consume_duplicates(client: &Client, cursor: &str, database: &str) 
         }
         event
     };
-    let events: Vec<Value> = all.into_iter().enumerate().map(event).collect();
+    consume_twice(client, cursor, database, all.into_iter().enumerate().map(event).collect())?;
+    Ok(())
+}
+
+/// Delivers a batch twice, and waits until both are acknowledged. Returns the worker's standard error.
+fn consume_twice(
+    client: &Client,
+    cursor: &str,
+    database: &str,
+    events: Vec<Value>,
+) -> anyhow::Result<String> {
+    let acknowledgement = format!("&done=7-2&processed={}", events.len());
     let mock = Mock::start(move |request| {
         let name = if request.contains("&done=") { "7-2" } else { "7-1" };
         if request.contains("&done=7-2") {
@@ -163,10 +175,11 @@ pub(crate) fn consume_duplicates(client: &Client, cursor: &str, database: &str) 
             answer("200 OK", &batch(name, &events))
         }
     })?;
-    let worker = client.start(["consume", &mock.address, cursor, database])?;
-    await_while(&mut [worker], "both batches are acknowledged", |_| {
-        mock.requests().iter().any(|request| request.contains("&done=7-2&processed=10"))
-    })
+    let mut workers = [client.start(["consume", &mock.address, cursor, database])?];
+    await_while(&mut workers, "both batches are acknowledged", |_| {
+        mock.requests().iter().any(|request| request.contains(&acknowledgement))
+    })?;
+    Ok(workers[0].errors())
 }
 
 pub(crate) fn a_duplicate_is_dropped_and_a_reused_key_is_not(client: &Client) -> anyhow::Result<()> {
@@ -175,6 +188,32 @@ pub(crate) fn a_duplicate_is_dropped_and_a_reused_key_is_not(client: &Client) ->
     for (cursor, handled) in [("billing", 4), ("stock", 8)] {
         consume_duplicates(client, cursor, &database.display().to_string())?;
         assert_eq!(count_handled(client, &database)?, (handled, 4), "{cursor}");
+    }
+    Ok(())
+}
+
+/// The first libraries recorded no cursor. The fixture has 15 transactions, and the records of the first ten.
+pub(crate) fn the_first_table_of_once_keeps_working(client: &Client) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let database = directory.path().join("handled.db");
+    std::fs::copy(released("aae4963/once.db"), &database)?;
+    let transactions = std::fs::read_to_string(released("aae4963/once-transactions.jsonl"))?;
+    let events: Vec<Value> = transactions.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let consume = |cursor: &str| -> anyhow::Result<(u32, String)> {
+        let errors = consume_twice(client, cursor, &database.display().to_string(), events.clone())?;
+        Ok((count_handled(client, &database)?.0, errors))
+    };
+    assert_eq!(consume("billing")?.0, 15);
+    let (handled, errors) = consume("stock")?;
+    ensure!(handled == 20 && errors.contains("once skips"), "{handled}: {errors}");
+
+    let readme = std::fs::read_to_string(repository().join("clients/README.md"))?;
+    let assign =
+        readme.lines().find(|line| line.starts_with("    INSERT")).context("the README's statement")?;
+    client.query_sqlite(&database, assign)?;
+    for cursor in ["stock", "billing"] {
+        let (handled, errors) = consume(cursor)?;
+        ensure!(handled == 30 && !errors.contains("once skips"), "{cursor}: {handled}: {errors}");
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use sorcha_e2e::{figure, plain, ports};
 
 use crate::consumers::STEP_MAX;
 use crate::consumers::client::Client;
-use crate::consumers::mock::{Mock, transaction};
+use crate::consumers::mock::{Mock, intercept_status, transaction};
 
 /// Events in a test; `SORCHA_EVENTS` sets another number.
 const EVENTS: u32 = 3_000;
@@ -43,7 +43,8 @@ pub(crate) fn a_gap_is_acknowledged_only_after_it_is_handled(client: &Client) ->
         let requests = mock.requests();
         assert_eq!(mock.acknowledged(), acknowledged, "{handler}: {requests:?}");
         ensure!(requests[0].contains("register=my+orders"), "{requests:?}");
-        let is_returned = requests.iter().any(|request| request.contains("&max=0&done=7-1&processed=0 "));
+        let is_returned =
+            requests.iter().any(|request| request.contains("&max=0&done=7-1&processed=0&failed=0 "));
         ensure!(handler != "absent" || is_returned, "the gap comes again at once: {requests:?}");
     }
     Ok(())
@@ -74,7 +75,10 @@ fn cut_first_connection(api: String, cut: Cut) -> anyhow::Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?.to_string();
     std::thread::spawn(move || -> std::io::Result<()> {
-        let (mut first, _) = listener.accept()?;
+        let mut first = listener.accept()?.0;
+        while intercept_status(&first)? {
+            first = listener.accept()?.0;
+        }
         if cut == Cut::InBody {
             let _request = first.read(&mut [0; 4096])?;
             first.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n{")?;

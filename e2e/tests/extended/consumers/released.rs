@@ -1,17 +1,39 @@
-//! The client libraries of the releases, and the workers that were written for them, with today's peer.
+//! Today's libraries with the peer of the latest release, and the libraries of that release with today's
+//! peer.
 
 use std::path::Path;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::released::Release;
-use sorcha_e2e::released_sources;
+use sorcha_e2e::{released_programs, released_sources};
 
 use crate::consumers::client::{Client, repository};
 use crate::consumers::once::{consume, submit_events};
-use crate::consumers::reading;
+use crate::consumers::{Case, cursors, fetching, handlers, headers, leases, many, once, reading, submitting};
 
 const SOURCES: [&str; 2] = ["clients", "e2e/tests/clients"];
+
+/// Cases of the common suite that get their peer from [`Client::prepare_peer`]. Together they use each route
+/// that a library calls in normal operation.
+const COMMON_CASES: [(&str, Case); 12] = [
+    ("holders", submitting::too_few_holders_are_an_error_with_the_id),
+    ("keys", submitting::a_key_of_another_register_or_alphabet_is_refused),
+    ("many", many::many_submissions_are_stored_once_and_in_order_although_an_answer_is_lost),
+    ("holders of many", many::many_submissions_are_stored_before_the_first_waits_for_holders),
+    ("headers", headers::headers_reach_the_handler),
+    ("retries", handlers::consume_retries_a_failed_transaction_before_later_ones),
+    ("stopping", handlers::stopping_consume_finishes_running_handlers_and_returns_the_rest),
+    ("fetch", fetching::each_fetched_transaction_has_its_own_result),
+    ("batches", fetching::an_acknowledgement_counts_when_the_loop_over_batches_is_left),
+    ("leases", leases::a_loop_keeps_its_lease_through_slow_and_failing_work),
+    ("cursors", cursors::a_cursor_is_moved_and_reports_its_lag),
+    ("once", once::cursors_that_share_a_database_each_get_every_event_once),
+];
+
+fn run_common_cases(client: &Client) -> anyhow::Result<()> {
+    COMMON_CASES.into_iter().try_for_each(|(name, case)| case(client).context(name))
+}
 
 /// The released worker with the library of a source tree.
 fn released_worker(
@@ -23,26 +45,21 @@ fn released_worker(
     Client::build(client.language, client.test, variant, released, library)?.map_err(anyhow::Error::msg)
 }
 
-pub(crate) fn programs_of_0_1_0_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
-    run_with_both_libraries(client, Release::Second, "upgraded-from-0.1.0")
+pub(crate) fn the_common_cases_pass_at_a_peer_of_0_4_0(client: &Client) -> anyhow::Result<()> {
+    let released = released_programs!(client.test);
+    run_common_cases(&client.against(&released.peer))
 }
 
-pub(crate) fn programs_of_0_2_0_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
-    run_with_both_libraries(client, Release::Third, "upgraded-from-0.2.0")
-}
-
-pub(crate) fn programs_of_0_3_0_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
-    run_with_both_libraries(client, Release::Fourth, "upgraded-from-0.3.0")
+pub(crate) fn the_library_of_0_4_0_passes_the_common_cases(client: &Client) -> anyhow::Result<()> {
+    let sources = released_sources!(client.test, Release::LATEST, &SOURCES);
+    run_common_cases(&released_worker(client, Release::LATEST.commit(), sources.path(), sources.path())?)
 }
 
 pub(crate) fn programs_of_0_4_0_work_with_both_libraries(client: &Client) -> anyhow::Result<()> {
-    run_with_both_libraries(client, Release::Fifth, "upgraded-from-0.4.0")
-}
-
-/// `upgraded` names the build of the release's worker with today's library.
-fn run_with_both_libraries(client: &Client, release: Release, upgraded: &'static str) -> anyhow::Result<()> {
-    let sources = released_sources!(client.test, release, &SOURCES);
-    for (variant, library) in [(release.commit(), sources.path()), (upgraded, &repository())] {
+    let sources = released_sources!(client.test, Release::LATEST, &SOURCES);
+    for (variant, library) in
+        [(Release::LATEST.commit(), sources.path()), ("upgraded-from-0.4.0", &repository())]
+    {
         let program = released_worker(client, variant, sources.path(), library)?;
         let peer = Solo::prepare("office")?;
         let _running = peer.start()?;
@@ -59,30 +76,6 @@ fn run_with_both_libraries(client: &Client, release: Release, upgraded: &'static
         assert_eq!(consume(client, &peer, "billing")?.0, 25, "today's worker after {variant}");
         assert_eq!(consume(&program, &peer, "billing")?.0, 25, "{variant} after today's worker");
         reading::private_transactions_are_marked(&program).context(variant)?;
-    }
-    Ok(())
-}
-
-pub(crate) fn a_table_of_the_released_library_keeps_working(client: &Client) -> anyhow::Result<()> {
-    let sources = released_sources!(client.test, Release::Second, &SOURCES);
-    let released = released_worker(client, Release::Second.commit(), sources.path(), sources.path())?;
-    let peer = Solo::prepare("office")?;
-    let _running = peer.start()?;
-    submit_events(&peer, 0..10)?;
-    assert_eq!(consume(&released, &peer, "billing")?.0, 10);
-    submit_events(&peer, 10..15)?;
-    assert_eq!(consume(client, &peer, "billing")?.0, 15, "after an upgrade");
-    assert_eq!(consume(&released, &peer, "billing")?.0, 15, "after a rollback");
-
-    let (handled, errors) = consume(client, &peer, "stock")?;
-    ensure!(handled == 20 && errors.contains("once skips"), "{handled}: {errors}");
-    let readme = std::fs::read_to_string(repository().join("clients/README.md"))?;
-    let assign =
-        readme.lines().find(|line| line.starts_with("    INSERT")).context("the README's statement")?;
-    client.query_sqlite(&peer.path().join("handled.db"), assign)?;
-    for cursor in ["stock", "billing"] {
-        let (handled, errors) = consume(client, &peer, cursor)?;
-        ensure!(handled == 30 && !errors.contains("once skips"), "{cursor}: {handled}: {errors}");
     }
     Ok(())
 }

@@ -73,7 +73,7 @@ pub(crate) fn submissions_without_holders_leave_a_peer_that_is_alone(client: &Cl
     let root = Root::new()?;
     let directory = tempfile::tempdir()?;
     let start = |status: &'static str| {
-        TlsMock::start(&root, move |_, socket| {
+        TlsMock::start_raw(&root, move |_, socket| {
             std::thread::sleep(Duration::from_millis(50));
             reply(socket, status, SUBMITTED)
         })

@@ -9,7 +9,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::bootstrap;
-use sorcha_e2e::{plain, programs, programs_of_0_1_0};
+use sorcha_e2e::{plain, programs};
 use sorcha_stopwatch::Stopwatch;
 
 use crate::consumers::STEP_MAX;
@@ -61,7 +61,7 @@ pub(crate) fn a_holder_in_another_zone_is_not_one_in_another_site(client: &Clien
 }
 
 pub(crate) fn too_few_holders_are_an_error_with_the_id(client: &Client) -> anyhow::Result<()> {
-    let alice = Solo::prepare("alice")?;
+    let alice = client.prepare_peer("alice")?;
     let _running = alice.start()?;
     let api = alice.api();
     // An empty key is no key, so that the library makes one.
@@ -100,7 +100,6 @@ pub(crate) fn an_answer_without_an_id_is_no_success(client: &Client) -> anyhow::
     Ok(())
 }
 
-/// As the released library did, which used `fetch`.
 pub(crate) fn a_redirect_that_keeps_the_method_is_followed(client: &Client) -> anyhow::Result<()> {
     let peer = Solo::prepare("behind-a-proxy")?;
     let _running = peer.start()?;
@@ -138,28 +137,6 @@ pub(crate) fn a_private_submission_is_private_or_refused(client: &Client) -> any
     Ok(())
 }
 
-pub(crate) fn released_peers_refuse_a_private_submission_and_store_nothing(
-    client: &Client,
-) -> anyhow::Result<()> {
-    for released in programs_of_0_1_0!(client.test) {
-        let peer = Solo::prepare("old")?.by(&released.peer);
-        let _running = peer.start()?;
-        let api = peer.api();
-        for (register, size) in [("orders", 8), (ORDERS, 8), ("other.test/orders", 4 << 20)] {
-            let options = json!({"register": register, "private": true});
-            let refused = submit_body(client, &api, &options, &vec![b'x'; size])?;
-            let has_reason = contains(&refused["message"], "older than 0.2.0");
-            ensure!(
-                refused["error"] == "Refused" && has_reason,
-                "{}, {register}: {refused}",
-                released.release
-            );
-        }
-        ensure!(stored(&peer)?.is_empty(), "{} has stored a private submission", released.release);
-    }
-    Ok(())
-}
-
 pub(crate) fn the_default_ack_is_the_peers(client: &Client) -> anyhow::Result<()> {
     let peer = Solo::prepare("volatile")?;
     let config = std::fs::read_to_string(peer.config_file())?;
@@ -171,7 +148,7 @@ pub(crate) fn the_default_ack_is_the_peers(client: &Client) -> anyhow::Result<()
 }
 
 pub(crate) fn a_key_of_another_register_or_alphabet_is_refused(client: &Client) -> anyhow::Result<()> {
-    let peer = Solo::prepare("office")?;
+    let peer = client.prepare_peer("office")?;
     let _running = peer.start()?;
     let api = peer.api();
     // The empty register is one, too.

@@ -14,6 +14,7 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::consumers::client::Client;
+use crate::consumers::mock::{STATUS, asks_for_status};
 
 /// A root certificate with its key.
 pub(crate) struct Root {
@@ -64,11 +65,23 @@ pub(crate) struct TlsMock {
 type Script = dyn Fn(&str, &mut dyn Write) -> io::Result<()> + Send + Sync;
 
 impl TlsMock {
-    /// Lets `script` answer the head of each request.
+    /// Like [`Self::start_raw`], but answers the requests for the status itself, and does not list them.
     pub(crate) fn start(
         root: &Root,
         script: impl Fn(&str, &mut dyn Write) -> io::Result<()> + Send + Sync + 'static,
     ) -> anyhow::Result<Self> {
+        Self::listen(root, true, Arc::new(script))
+    }
+
+    /// Lets `script` answer the head of each request.
+    pub(crate) fn start_raw(
+        root: &Root,
+        script: impl Fn(&str, &mut dyn Write) -> io::Result<()> + Send + Sync + 'static,
+    ) -> anyhow::Result<Self> {
+        Self::listen(root, false, Arc::new(script))
+    }
+
+    fn listen(root: &Root, answers_status: bool, script: Arc<Script>) -> anyhow::Result<Self> {
         let (certificate, key) = root.issue()?;
         let config = ServerConfig::builder_with_provider(Arc::new(sorcha_e2e::rest::crypto_provider()))
             .with_safe_default_protocol_versions()?
@@ -79,7 +92,6 @@ impl TlsMock {
             )?;
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let config = Arc::new(config);
-        let script = Arc::new(script);
         let mock = Self { address: listener.local_addr()?.to_string(), traffic: Arc::default() };
         let traffic = Arc::clone(&mock.traffic);
         std::thread::spawn(move || {
@@ -88,7 +100,7 @@ impl TlsMock {
                 let config = Arc::clone(&config);
                 let script = Arc::clone(&script);
                 let traffic = Arc::clone(&traffic);
-                std::thread::spawn(move || serve(socket, config, &*script, &traffic));
+                std::thread::spawn(move || serve(socket, config, answers_status, &*script, &traffic));
             }
         });
         Ok(mock)
@@ -114,6 +126,7 @@ impl TlsMock {
 fn serve(
     socket: TcpStream,
     config: Arc<ServerConfig>,
+    answers_status: bool,
     script: &Script,
     traffic: &Traffic,
 ) -> anyhow::Result<()> {
@@ -128,6 +141,10 @@ fn serve(
         let length = head.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
         stream.read_exact(&mut vec![0; length.unwrap_or(0)])?;
         traffic.connections.fetch_add(std::mem::take(&mut is_first).into(), Ordering::Relaxed);
+        if answers_status && asks_for_status(&head) {
+            reply(stream.get_mut(), "200 OK", STATUS)?;
+            continue;
+        }
         traffic.requests.lock().expect("no holder panics").push(head.clone());
         script(&head, stream.get_mut())?;
     }
