@@ -39,7 +39,8 @@ pub(crate) fn start_service(peers: Vec<String>) -> anyhow::Result<String> {
     })
 }
 
-/// Starts a proxy that closes its first connection to the peer as soon as the peer answers. Returns its address.
+/// Starts a proxy that closes its first connection to the peer as soon as the peer answers.
+/// Returns its address.
 pub(crate) fn lose_first_answer(api: String) -> anyhow::Result<String> {
     let is_first = Cell::new(true);
     start(move |_, client| {
