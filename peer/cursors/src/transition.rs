@@ -163,11 +163,11 @@ impl Transition {
                     self.plan_former_start(cx, position.unwrap_or(0));
                 }
                 let position = position.filter(|_| !self.has_existed);
+                let new = position.map(|position| NewCursor { start, position });
                 if fails_over(&self.name) {
-                    let new = position.map(|position| NewCursor { start, position });
                     self.plan_claim(cx, keeper, &filter, new)?;
                 } else {
-                    self.plan_local_open(cx, keeper, &filter, position.unwrap_or(0));
+                    self.plan_local_open(cx, keeper, &filter, new);
                 }
             }
             Goal::Move(start) => self.plan_move(cx, keeper, *start, position.unwrap_or(0)),
@@ -239,12 +239,19 @@ impl Transition {
         Ok(())
     }
 
-    /// Plans the writes that open a cursor which only this peer stores. `position` applies only if the cursor
-    /// is new.
-    fn plan_local_open(&mut self, cx: &Context<'_>, keeper: &Keeper, filter: &Filter, position: u64) {
+    /// Plans the writes that open a cursor which only this peer stores. `new` is `None` if the cursor exists.
+    fn plan_local_open(
+        &mut self,
+        cx: &Context<'_>,
+        keeper: &Keeper,
+        filter: &Filter,
+        new: Option<NewCursor>,
+    ) {
+        let position = new.map_or(0, |new| new.position);
         let mut replica = cx.store.replica(&self.name).unwrap_or_default();
-        if replica.identity.is_deleted() {
-            replica = Arc::new(CursorReplica::empty(CursorIdentity::created(Some(replica.identity), 0)));
+        if let Some(new) = new.filter(|_| replica.identity.is_deleted()) {
+            let identity = CursorIdentity::created(Some(replica.identity), self.started_unix_ms(new.start));
+            replica = Arc::new(CursorReplica::empty(identity));
         }
         self.result = CursorReplica::empty(replica.identity);
         let history = self.adopt_filter(cx, keeper, &replica, &filter.selection);

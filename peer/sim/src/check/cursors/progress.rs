@@ -129,7 +129,7 @@ impl ProgressCheck<'_> {
         let store = &self.keeper.disk.store;
         let is_latest = self.mix.cursors.iter().any(|cursor| cursor.name == self.name && cursor.from_latest);
         let may_leave_out = is_latest || self.mix.has_moves && identity.life > 0;
-        // A local cursor has a time in its identity only once it was moved.
+        // A local cursor has a time in its identity only once it was moved or created again.
         let replica = store
             .cursors
             .replica(self.name)
