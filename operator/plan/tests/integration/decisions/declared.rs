@@ -155,7 +155,7 @@ fn the_grants_of_a_namespace_add_up_and_one_without_a_rate_lifts_no_limit() {
 
 #[test]
 fn the_checks_of_the_manifests_entries_apply_too() {
-    let register = "registers: [{name: orders, writers: [net-peers-0]}]";
+    let register = "registers: [{name: orders, members: [net-peers-0]}]";
     let mut cluster =
         serving(&format!("{register}\napplicationGrants: [{{namespaces: [shop], write: ['*']}}]"));
     declare(&mut cluster, "shop", "web", &json!({"write": ["orders"]}));
