@@ -386,6 +386,8 @@ mod tests {
         });
         let watches = Watches {
             nodes: Arc::default(),
+            declared: Arc::default(),
+            declared_watches: Vec::new(),
             client: Client::new(failing_service, "default"),
             cache: Arc::default(),
             started: Arc::default(),
@@ -434,6 +436,8 @@ mod tests {
         let cache: Arc<Cache> = Arc::default();
         let watches = Watches {
             nodes: Arc::default(),
+            declared: Arc::default(),
+            declared_watches: Vec::new(),
             client: Client::new(server, "default"),
             cache: Arc::clone(&cache),
             started: Arc::default(),
