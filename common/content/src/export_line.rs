@@ -81,8 +81,8 @@ pub struct ExportLine {
     #[serde(default)]
     origin: String,
     pub register: Option<String>,
-    #[serde(default)]
-    pub private: bool,
+    /// `None` if the user has removed the field.
+    pub private: Option<bool>,
     #[serde(default)]
     pub headers: BTreeMap<String, String>,
     text: Option<String>,
@@ -160,7 +160,11 @@ pub fn detect_export(body: &[u8]) -> Option<ExportKind> {
     let mut lines: Vec<ExportLine> = values.by_ref().map_while(Result::ok).collect();
     lines.extend(ExportLine::parse_beginning(&text[values.byte_offset()..]));
     lines.retain(ExportLine::has_exported_fields);
-    let kind = if lines.iter().any(|line| line.private) { ExportKind::Private } else { ExportKind::Open };
+    let kind = if lines.iter().any(|line| line.private == Some(true)) {
+        ExportKind::Private
+    } else {
+        ExportKind::Open
+    };
     (!lines.is_empty()).then_some(kind)
 }
 
@@ -225,7 +229,7 @@ mod tests {
             assert!(line.bytes().all(|byte| (b' '..=b'~').contains(&byte)), "{line}");
             assert!(ExportLine::is_export(line.as_bytes()), "{line}");
             let mut read: ExportLine = serde_json::from_str(line).unwrap();
-            assert_eq!((read.text.is_some(), read.private, &read.headers), (is_text, true, &headers));
+            assert_eq!((read.text.is_some(), read.private, &read.headers), (is_text, Some(true), &headers));
             assert_eq!(read.take_body().unwrap(), body);
         }
     }

@@ -15,13 +15,13 @@ use sorcha_cli::confirm::{Decision, Effect};
 use sorcha_cli::runtime::stop_signal;
 use sorcha_cli::text::count;
 use sorcha_cli::{Console, Failure, Format, escape};
-use sorcha_proto::v1::{ListErasuresRequest, ListRegistersRequest};
+use sorcha_proto::v1::{GetTransactionRequest, ListErasuresRequest, ListRegistersRequest};
 use tonic::Code;
 
 use super::args::SubmitArgs;
 use super::input::Input;
 use super::readers::{confirm_readers, doubt_new_label};
-use super::records::RecordReader;
+use super::records::{ExportedTransaction, RecordReader};
 use super::second_copy::Samples;
 use super::upload::{Upload, UploadCounts, UploadPlan};
 use crate::client::{Client, PeerConnector};
@@ -168,8 +168,11 @@ async fn check_file(
     let mut survey = Survey::default();
     let mut records = RecordReader::new(input, args)?;
     let meter = Meter::start(shows_progress, "lines checked", None);
-    while let Some(record) = records.next_record()? {
-        let private_original = record.exported.as_ref().filter(|exported| exported.is_private);
+    while let Some(mut record) = records.next_record()? {
+        if let Some(original) = record.exported.as_mut().filter(|original| original.is_private.is_none()) {
+            recover_private_mark(client, original, &members).await?;
+        }
+        let private_original = record.exported.as_ref().filter(|exported| exported.is_private == Some(true));
         if let Some(original) = private_original {
             if !members.contains_key(&record.register) {
                 return Err(Failure::Refused(escape::text(&format!(
@@ -199,6 +202,28 @@ async fn check_file(
         meter.set(survey.transactions);
     }
     Ok(Survey { digest: records.into_digest(), ..survey })
+}
+
+/// Finds out whether a line without the field `private` is private, by its register or else by its id.
+async fn recover_private_mark(
+    client: &Client,
+    original: &mut ExportedTransaction,
+    members: &BTreeMap<String, Vec<String>>,
+) -> Result<(), Failure> {
+    if original.register.is_empty()
+        && !members.is_empty()
+        && let Some(id) = hex::decode(&original.id).ok().filter(|id| !id.is_empty())
+    {
+        let request = GetTransactionRequest { id: id.into(), header_only: true };
+        match client.answer_within(client.timeout(), client.node().get_transaction(request)).await {
+            Ok(held) => original.register = held.into_inner().register,
+            // The peer does not hold the original.
+            Err(Failure::Refused(_)) => {}
+            Err(failure) => return Err(failure),
+        }
+    }
+    original.is_private = Some(members.contains_key(&original.register));
+    Ok(())
 }
 
 /// The doubt if the private register `target` has members that `original` lacks.

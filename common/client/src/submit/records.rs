@@ -40,7 +40,8 @@ pub(super) struct ExportedTransaction {
     /// In hexadecimal digits; empty if the user has removed it.
     pub(super) id: String,
     pub(super) register: String,
-    pub(super) is_private: bool,
+    /// `None` if the user has removed the mark.
+    pub(super) is_private: Option<bool>,
 }
 
 /// Reads the records of a file.

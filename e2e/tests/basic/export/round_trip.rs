@@ -73,6 +73,17 @@ fn private_lines_reach_only_private_registers_and_erased_ones_stay_erased() -> a
         let script = format!("sorcha-peer submit --import all.jsonl --yes --register {register}");
         ensure_ends(peer, &script, 4, "line 2 is private")?;
     }
+    for fields in [["id", "text"], ["register", "text"]] {
+        let kept = export(peer, &format!("--register {WAGES}"))?.remove(0);
+        let line: Value = fields.into_iter().map(|field| (field, kept[field].clone())).collect();
+        std::fs::write(peer.path().join("filtered.jsonl"), line.to_string())?;
+        ensure_ends(
+            peer,
+            "sorcha-peer submit --import filtered.jsonl --register news",
+            4,
+            "line 1 is private",
+        )?;
+    }
     ensure_ends(peer, "sorcha-peer submit --each-line all.jsonl --yes --register open", 2, "use --import")?;
     assert_eq!(export_texts(peer, "")?, ["news", "kept"]);
 
