@@ -206,6 +206,11 @@ fn a_machine_joins_again_in_one_command_and_loses_nothing() -> anyhow::Result<()
     at_shop(&["join", &invite(&["shop"])?, "--replace"])?.ok()?;
     ensure!(read_files()[..2] == before[..2], "the same peer keeps its settings and data");
 
+    let mut elsewhere = peer_on(&shop_host, &["join", &invite(&["shop"])?, "--replace", "--no-start"]);
+    elsewhere.args(["--config", "peer.yaml", "--state", "stat"]).current_dir(shop.path());
+    let refused = programs::run(&mut elsewhere)?;
+    ensure!(refused.code == Some(4) && refused.err.contains("leave out --state"), "{refused:?}");
+
     let mut again = peer_on(&office_host, &["invite", "shop", "--yes", "--config"]);
     let invited = programs::run(again.arg(&office_config))?;
     ensure!(invited.err.contains("was stolen, run `sorcha-peer remove shop` first"), "{invited:?}");

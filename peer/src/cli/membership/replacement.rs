@@ -35,8 +35,8 @@ pub(super) struct Replacement {
     config: PathBuf,
     /// Absolute.
     state: PathBuf,
-    /// The state directory of the present configuration, which may be another one.
-    configured_state: Option<PathBuf>,
+    /// The state directory of the present configuration, if the new peer gets another one.
+    abandoned_state: Option<PathBuf>,
     /// The peer whose files have to leave the state directory.
     displaced: Option<SpiffeId>,
     /// The present configuration, if it also suits the new peer.
@@ -61,7 +61,9 @@ impl Replacement {
             )));
         }
         let configured = config_file::peek(config);
-        let configured_state = configured.as_ref().map(|config| config.state.directory.clone());
+        let abandoned = configured.as_ref().filter(|config| !uses_state(config));
+        let abandoned_state =
+            abandoned.map(|config| config.state.directory.clone()).filter(|directory| directory.is_dir());
         let configured = configured.filter(uses_state);
         let resident = read_identity(state).or_else(|| configured.as_ref()?.uri().parse().ok());
         // Each `init` creates another network, also under the same name.
@@ -80,14 +82,21 @@ impl Replacement {
         Ok(Self {
             config: config.to_owned(),
             state: state.to_owned(),
-            configured_state,
+            abandoned_state,
             displaced,
             kept_config,
         })
     }
 
-    /// Names the peer that loses its place, if there is one.
+    /// Names the peer that loses its place, or the transactions that stay behind.
     pub(super) fn describe_loss(&self) -> Option<String> {
+        if let Some(abandoned) = &self.abandoned_state {
+            return Some(format!(
+                "this machine's transactions are in {}, and the new peer would start in {} without them, even the unsent ones: leave out --state",
+                abandoned.display(),
+                self.state.display()
+            ));
+        }
         let displaced = self.displaced.as_ref()?;
         Some(format!(
             "this machine is {} in the network {}, and the new peer gets none of its transactions or keys",
@@ -101,6 +110,8 @@ impl Replacement {
         let action = if self.displaced.is_some() {
             let folder = self.state.join(format!("{MARK}TIME"));
             format!("stop this machine's peer, move its files to {}, and {action}", folder.display())
+        } else if self.abandoned_state.is_some() {
+            format!("stop this machine's peer, leave its transactions behind, and {action}")
         } else if self.config.exists() {
             format!("stop this machine's peer, keep its transactions, and {action}")
         } else {
@@ -115,8 +126,7 @@ impl Replacement {
         if Service::of_config(&self.config).is_some() && Service::can_start() {
             rollback.restarts_service = Service::stop()?;
         }
-        if self.configured_state.iter().chain([&self.state]).any(|state| sorcha_peer_store::is_in_use(state))
-        {
+        if self.abandoned_state.iter().chain([&self.state]).any(|state| sorcha_peer_store::is_in_use(state)) {
             return Err(Failure::Refused(
                 "nothing was changed, because the peer runs without the service: stop it, and run this command again".to_owned(),
             ));
