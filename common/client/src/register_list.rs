@@ -21,7 +21,8 @@ const NOTES: &str = "\
 Columns of the open registers:
   SIZE        Includes headers and indices, as the setting `retention.bytes` does
   LAST        When the newest transaction was published
-  LOOKS LIKE  Names that differ only in case, spaces, quotes, hyphens, underscores or invisible characters
+  LOOKS LIKE  Names that differ only in case, spaces, quotes, hyphens, underscores or invisible characters,
+              and the private register that has this short name
 
 The first submission to a name creates an open register, so orders, Orders and \"orders \" are three registers. A subscriber of one gets \
 nothing of the others. To find the peer whose application uses a mistyped name, run `tail --register 'orders ' --no-follow`. \

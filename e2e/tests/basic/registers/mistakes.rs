@@ -144,6 +144,19 @@ fn a_member_creates_no_open_register_by_a_submission() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_slip_at_another_peer_is_listed_and_not_repeated_at_a_member() -> anyhow::Result<()> {
+    let [owner, outsider] = &network(["owner", "outsider"])?;
+    let _running = start_linked([owner, outsider])?;
+    create(owner, ORDERS, &[owner])?;
+    for slip in ["orders", "solo-test-orders"] {
+        submit(outsider, &format!("{slip}&ack=1"), b"open")?;
+        ensure_refused(&try_submit(owner, slip, b"secret")?, 409, ORDERS)?;
+    }
+    assert_eq!(get(owner, "/v1/open-registers")?["openRegisters"][0]["looksLike"][0], ORDERS);
+    Ok(())
+}
+
+#[test]
 fn the_short_name_of_a_private_register_is_open_only_if_the_settings_list_it() -> anyhow::Result<()> {
     let peer = &Solo::prepare("till")?;
     let running = peer.start()?;

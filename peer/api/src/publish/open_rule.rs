@@ -18,7 +18,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::registers::label_warnings::{find_full_name, list_full_names, suggest_private_name};
+use crate::registers::label_warnings::{
+    find_full_name, list_full_names, resembles_private_name, suggest_private_name,
+};
 use crate::store_reads::read_store;
 
 /// How long a new machine waits for its first link before it refuses a name, and how often it looks. Guess: a
@@ -106,10 +108,12 @@ async fn judge_name(
         return Ok(None);
     }
     let is_held = registers.is_partial() && settings.configured.hold.iter().any(|held| held == label);
-    // One caller anywhere that forgets the register must not make every later omission a publication.
+    // One slip anywhere, or one forgotten register, must not make every later one a publication.
     let exists = is_held
         || settings.own_labels.matches(label)
-        || !label.is_empty() && find_in_store(context, label).await?;
+        || !label.is_empty()
+            && !resembles_private_name(context, label)
+            && find_in_store(context, label).await?;
     if exists {
         return Ok(None);
     }

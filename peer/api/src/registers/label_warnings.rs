@@ -105,6 +105,12 @@ fn describe_unknown(label: &str, advice: &str) -> String {
     format!("this peer knows no private register '{shown}', so only open transactions are read: {advice}")
 }
 
+/// Whether a label is probably a mistyped full name of a private register, whatever the caller may know.
+pub(crate) fn resembles_private_name(context: &RequestContext, label: &str) -> bool {
+    let spelling = Spelling::of(label);
+    context.node.store().private_names().list().iter().any(|name| spelling.is_near(name))
+}
+
 /// The private register that the caller may know of, and that a refused name probably means.
 pub(crate) fn suggest_private_name(context: &RequestContext, label: &str) -> Option<String> {
     let mut names = context.node.store().private_names().list();

@@ -11,6 +11,7 @@ use sorcha_text::{excerpt, plain_letters};
 
 use crate::context::RequestContext;
 use crate::error::ApiError;
+use crate::registers::label_warnings::find_full_name;
 use crate::store_reads::read_store;
 use crate::transactions::register_filter::RegisterFilter;
 
@@ -37,12 +38,16 @@ pub(crate) async fn list(
         return Err(ApiError::invalid("sort", message));
     }
     let readable = RegisterFilter::new(&context.node, &context.access, Vec::new(), &[])?;
-    read_store(context.node.store(), move |store| {
+    let mut page = read_store(context.node.store(), move |store| {
         let mut list = store.open_registers()?;
         list.registers.retain(|(name, total)| readable.matches(name, false, total.last_published));
         Ok(select_page(list, &request))
     })
-    .await
+    .await?;
+    for register in &mut page.open_registers {
+        register.looks_like.extend(find_full_name(context, &register.name));
+    }
+    Ok(page)
 }
 
 fn select_page(list: OpenRegisterList, request: &v1::ListOpenRegistersRequest) -> v1::OpenRegisters {
