@@ -56,6 +56,10 @@ fn describe_removal(
                  only they have confirmed, may become void."
             ));
         }
+        if ended.contains(&"writer") && *peer != own && !register.linked.contains(peer) {
+            sentences
+                .push(format!("{peer} is away. Transactions that it has not sent yet will reach no member."));
+        }
         let awaited: Vec<&String> = match register.pending_removals.iter().find(|it| it.writer == **peer) {
             Some(pending) => pending.awaited_members.iter().chain(&pending.awaited_former_members).collect(),
             None => absent.clone().filter(|uri| uri != peer && ended.contains(&"writer")).collect(),

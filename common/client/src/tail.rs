@@ -45,8 +45,8 @@ pub struct TailArgs {
     /// Name of a cursor in which the peer saves your progress. The next `tail` with this cursor continues
     /// where this one stopped, even after the peer restarts. Other programs that use the cursor do not get
     /// the printed transactions. Output into a pipe or /dev/null needs --yes, because they may be lost there
-    #[arg(long, value_name = "NAME", default_value = "")]
-    pub cursor: String,
+    #[arg(long, value_name = "NAME", value_parser = parse_cursor)]
+    pub cursor: Option<String>,
     /// Print what is waiting for the cursor, without acknowledging it or disturbing the programs that use the
     /// cursor
     #[arg(long, requires = "cursor", conflicts_with_all = ["from", "lines"])]
@@ -102,6 +102,11 @@ pub struct TailArgs {
 }
 
 impl TailArgs {
+    /// Empty without a cursor, as in the API.
+    fn cursor_name(&self) -> &str {
+        self.cursor.as_deref().unwrap_or_default()
+    }
+
     fn start(&self) -> SubscribeOpen {
         match self.lines {
             Some(last) => SubscribeOpen { start: Start::Last.into(), last, ..SubscribeOpen::default() },
@@ -111,7 +116,7 @@ impl TailArgs {
 
     fn to_request(&self) -> SubscribeOpen {
         SubscribeOpen {
-            cursor: self.cursor.clone(),
+            cursor: self.cursor_name().to_owned(),
             registers: self.registers.clone(),
             register_patterns: self.register_patterns.clone(),
             origins: self.origins.clone(),
@@ -126,6 +131,15 @@ impl TailArgs {
 }
 
 /// Parses `--from` into the start of a request.
+/// An unset variable in a script must not make each run print everything again.
+fn parse_cursor(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() {
+        Err("the name is empty: give one, or leave the option out")
+    } else {
+        Ok(text.to_owned())
+    }
+}
+
 fn parse_start(text: &str) -> Result<SubscribeOpen, String> {
     let start = |start: Start| SubscribeOpen { start: start.into(), ..SubscribeOpen::default() };
     match text {
@@ -171,16 +185,16 @@ pub async fn tail(
 ) -> Result<(), Failure> {
     refuse_stray_words(&args.stray_words)?;
     let client = connector.connect().await?;
-    check_start(&client, &args.cursor, &args.from).await?;
-    if args.cursor.is_empty() || args.peek {
+    check_start(&client, args.cursor_name(), &args.from).await?;
+    if args.cursor.is_none() || args.peek {
         if args.confirm.dry_run {
             return args.confirm.confirm(console, &Effect::new("only print transactions")).map(drop);
         }
     } else {
         if !args.confirm.yes && !args.confirm.dry_run {
-            check_output(&args.cursor, console.out_kind)?;
+            check_output(args.cursor_name(), console.out_kind)?;
         }
-        let effect = cursor_effects::describe_reading(&client, &args.cursor).await;
+        let effect = cursor_effects::describe_reading(&client, args.cursor_name()).await;
         if args.confirm.confirm_if_known(console, effect)?.is_dry_run() {
             return Ok(());
         }
@@ -210,12 +224,12 @@ async fn start_at_cursor(
     args: &TailArgs,
     console: &mut Console<'_>,
 ) -> Result<TailArgs, Failure> {
-    let cursor = cursor_effects::get_cursor(client, &args.cursor).await?;
+    let cursor = cursor_effects::get_cursor(client, args.cursor_name()).await?;
     if cursor.ahead > 0 {
         let ahead = text::count(cursor.ahead, "transaction");
         console.warn(&format!("the output includes {ahead} that the cursor has acknowledged out of order"));
     }
-    let mut args = TailArgs { cursor: String::new(), from: after(cursor.position), ..args.clone() };
+    let mut args = TailArgs { cursor: None, from: after(cursor.position), ..args.clone() };
     if args.registers.is_empty() && args.register_patterns.is_empty() {
         let filter = cursor_effects::select_filter(&cursor);
         args.registers = filter.registers;
@@ -304,7 +318,7 @@ async fn show_next(
                     let is_saved = tail.named && console.out_kind == OutputKind::File;
                     if is_saved && !args.confirm.yes && is_cut(&body, PREVIEW_CHARS) {
                         tail.settle().await?;
-                        return Err(refuse_cut(&args.cursor));
+                        return Err(refuse_cut(args.cursor_name()));
                     }
                     print(console, format, own_uri, position, transaction)?;
                     printed.has_warned = printed.has_warned || warn_of_cut(&body, PREVIEW_CHARS, console);
@@ -393,7 +407,7 @@ async fn reopen(
     console: &mut Console<'_>,
 ) -> Result<Option<Subscription>, Failure> {
     let why = escape::text(&why.to_string());
-    let cursor = escape::text(&args.cursor);
+    let cursor = escape::text(args.cursor_name());
     writeln!(console.err, "{}: {why}; cursor {cursor} goes on when the peer answers", console.program)?;
     let mut pause = AGAIN_MIN;
     loop {

@@ -23,6 +23,13 @@ pub(crate) async fn explain_no_match(
             ));
         }
     }
+    for text in terms.texts.iter().filter(|text| text.rsplit_once('.').is_some_and(|(_, end)| end == "jsonl"))
+    {
+        console.warn(&format!(
+            "{0} is taken as a text to search for: to write a file, add > {0}",
+            shell_word(text)
+        ));
+    }
     for hint in list_header_hints(terms) {
         console.warn(&hint);
     }

@@ -38,7 +38,7 @@ impl TermArgs {
         refuse_stray_words(&files)
     }
 
-    /// Fails if the peer would refuse a search for these terms. Peers before 0.4.0 cannot check them.
+    /// Fails if the peer would refuse a search for these terms.
     pub(crate) async fn check_at_peer(&self, client: &Client) -> Result<(), Failure> {
         if self.texts.is_empty() && self.headers.is_empty() {
             return Ok(());

@@ -10,6 +10,19 @@ use sorcha_e2e::peers::{certify, configure, network, start_linked};
 use super::harness::{ensure_ends, export, export_texts, run_script, write_numbered_lines};
 
 #[test]
+fn slips_that_would_skip_or_repeat_everything_are_named() -> anyhow::Result<()> {
+    let peer = &Solo::prepare("office")?;
+    let _running = peer.start()?;
+    submit(peer, "orders", b"first")?;
+    let tail = "sorcha-peer tail --no-follow --raw >> read.txt --cursor";
+    ensure_ends(peer, &format!("{tail} \"$UNSET\""), 2, "the name is empty")?;
+    ensure_ends(peer, &format!("{tail} billing --from 2999-09-01"), 4, "is in the future")?;
+    run_script(peer, &format!("{tail} billing && {tail} billing --from 2999-09-01"))?.ok()?;
+    assert_eq!(std::fs::read_to_string(peer.path().join("read.txt"))?, "first");
+    ensure_ends(peer, "sorcha-peer export --register orders january.jsonl", 0, "add > january.jsonl")
+}
+
+#[test]
 fn times_are_those_of_publication_also_at_a_peer_that_has_received_everything_late() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;

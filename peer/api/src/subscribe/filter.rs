@@ -15,6 +15,7 @@ use sorcha_peer_cursors::{Filter, Members, Start, Subscription};
 use sorcha_peer_node::bans::parse_subject;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{CursorFilter, Store};
+use sorcha_peer_system::clock::wall_now;
 use sorcha_pki::SpiffeId;
 use sorcha_proto::v1::{SubscribeOpen, subscribe_open};
 use sorcha_text::{excerpt, origin_refusal};
@@ -31,6 +32,8 @@ pub(crate) const CURSOR_CHARS_MAX: usize = 63;
 /// person reads).
 const LAST_MAX: u32 = 10_000;
 const LAST_PAGE_MAX: usize = 256;
+/// How far ahead of this peer's clock a cursor may start: a day, which covers every time zone.
+const START_AHEAD_MS_MAX: u64 = 24 * 3600 * 1000;
 
 /// Larger bodies than `body_bytes_max` are left out.
 pub(super) async fn read_subscription(
@@ -48,6 +51,7 @@ pub(super) async fn read_subscription(
         RegisterFilter::new(&context.node, &access, open.registers.clone(), &open.register_patterns)?;
     registers.check_subscription()?;
     check_keeps_progress(context, open).await?;
+    refuse_future_start(context, open).await?;
     let stored = CursorFilter { origins, ..registers.for_store() };
     let start = if open.start() == subscribe_open::Start::Last && open.last > 0 {
         let count = open.last as usize;
@@ -73,6 +77,26 @@ pub(super) async fn read_subscription(
         body_bytes_max: if open.headers_only { 0 } else { body_bytes_max },
     });
     Ok(Subscription { filter, start, takes_over: open.take_over, members, wants_erasures: open.erasures })
+}
+
+/// Fails if a new cursor would start on a later day, and so skip all that is stored. A user who means 9
+/// January may write `2027-09-01`.
+async fn refuse_future_start(context: &RequestContext, open: &SubscribeOpen) -> Result<(), ApiError> {
+    if open.cursor.is_empty()
+        || open.start() != subscribe_open::Start::Time
+        || open.from_unix_ms <= wall_now().as_unix_ms() + START_AHEAD_MS_MAX
+    {
+        return Ok(());
+    }
+    let name = context.access.stored_cursor(&open.cursor);
+    if read_store(context.node.store(), move |store| store.cursor(&name)).await?.is_some() {
+        return Ok(());
+    }
+    let message = format!(
+        "the start {} is in the future, so the new cursor would skip all stored transactions: write a past time as YEAR-MONTH-DAY, or `latest`",
+        sorcha_cli::text::time(open.from_unix_ms)
+    );
+    Err(ApiError::invalid("from", message))
 }
 
 pub(super) fn read_start(open: &SubscribeOpen) -> Start {

@@ -35,7 +35,7 @@ fn may_read_filter(context: &RequestContext, encoded: &[u8]) -> bool {
 }
 
 /// If a consumer is refused for its filter, adds how the filters differ and which worker holds the cursor.
-/// Client libraries recognise the refusal by the beginning of its message.
+/// The libraries of 0.4.0 recognise the refusal by the beginning of its message.
 pub(super) fn explain_other_filter(
     context: &RequestContext,
     stored: &str,
