@@ -117,7 +117,12 @@ fn assess_network(
         }
         Some(Obstacle::PolicyNotUpdated) | None => {
             let account = &declared.spec.service_account_name;
-            return yes("Admitted", format!("Pods with ServiceAccount {account} can use the network."));
+            // `kubectl get -o wide` shows only this condition.
+            let warning = acceptance.warnings.first().map_or_default(|first| format!(" Warning: {first}"));
+            return yes(
+                "Admitted",
+                format!("Pods with ServiceAccount {account} can use the network.{warning}"),
+            );
         }
     };
     no("NetworkNotReady", format!("{facts} {}", advise(declared)))

@@ -106,6 +106,18 @@ mod tests {
         assert!(find("secret").await.is_none());
     }
 
+    #[test]
+    fn a_doubtful_permission_of_a_team_is_no_warning_of_the_peer() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        for (name, count) in [("web", 1), ("shop.web", 0)] {
+            let account = "serviceAccount: {namespace: shop, name: web}";
+            let list = format!("applications: [{{name: {name}, {account}, writePrivate: [pay]}}]");
+            std::fs::write(&file, list).expect("written");
+            let warnings = applications::warnings(file.path(), &|_| true).expect("the file counts");
+            assert_eq!(warnings.iter().filter(|text| text.contains("writePrivate")).count(), count, "{name}");
+        }
+    }
+
     #[tokio::test]
     async fn a_mistake_in_one_entry_refuses_only_that_application_or_token() {
         let directory = tempfile::tempdir().expect("a temporary directory");

@@ -68,7 +68,10 @@ impl From<TokenRefusal> for ApiError {
                     .to_owned()
             }
             TokenRefusal::UnknownAccount(account) => {
-                format!("no application has the service account '{account}': add it to {PORT_LIST}")
+                format!(
+                    "no application has the service account '{account}': add it to {PORT_LIST}. If it has a SorchaApplication, \
+                     `kubectl get sorchaapplications -o wide` says why that is refused"
+                )
             }
             TokenRefusal::NotConfigured => {
                 "this peer cannot check the token, because a file in listen.applicationsDirectory is missing or not valid: its log names the file"

@@ -164,6 +164,7 @@ fn the_checks_of_the_manifests_entries_apply_too() {
     assert_ready_has(&cluster, "web", "Invalid", "write sorcha.local/orders for the private one");
     let warnings = status(&cluster, "till").conditions.remove(1);
     assert!(warnings.message.contains("is not in spec.registers"), "{warnings:?}");
+    assert_ready_has(&cluster, "till", "Admitted", "is not in spec.registers");
 }
 
 #[test]

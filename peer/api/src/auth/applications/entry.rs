@@ -102,6 +102,15 @@ pub(crate) struct ApplicationEntry {
     pub(crate) submissions_per_second: Option<NonZeroU32>,
 }
 
+impl ApplicationEntry {
+    /// Whether the operator has written this entry for a `SorchaApplication`. It gives only those a name that
+    /// is no DNS label.
+    pub(super) fn is_declared_by_team(&self) -> bool {
+        self.application.name.contains(['.', '_'])
+            && self.credentials.iter().any(|credential| matches!(credential, Credential::ServiceAccount(_)))
+    }
+}
+
 /// Fails unless this can be the name of an application.
 pub fn check_name(name: &str) -> Result<(), String> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);

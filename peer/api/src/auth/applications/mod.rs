@@ -178,7 +178,9 @@ pub fn warnings(path: &Path, is_known: &dyn Fn(&str) -> bool) -> Result<Vec<Stri
         return Ok(vec![warning.to_owned()]);
     }
     let of_keys = list.keys_error().map(|error| format!("service accounts are refused: {error}"));
-    let of_permissions = list.entries.iter().flat_map(|entry| entry.application.warnings(is_known));
+    // A team's slip is no problem of the network. The status of the team's own object names it.
+    let own_entries = list.entries.iter().filter(|entry| !entry.is_declared_by_team());
+    let of_permissions = own_entries.flat_map(|entry| entry.application.warnings(is_known));
     Ok(list.faults.iter().cloned().chain(of_permissions).chain(of_keys).collect())
 }
 
