@@ -3,7 +3,7 @@
 //! must copy.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
@@ -22,8 +22,6 @@ const STORED_DEFAULT: usize = 5_000;
 const ORDERS_PER_SECOND: usize = 10;
 /// The orders last for this long, plus the time for three copies.
 const SECONDS_WITHOUT_COPIES: usize = 600;
-/// An unoptimised peer on a busy machine copies at least this many transactions a second (a guess).
-const COPIED_PER_SECOND_MIN: usize = 500;
 
 #[test]
 fn all_nodes_are_replaced_in_turn_without_a_loss_or_a_long_pause() -> anyhow::Result<()> {
@@ -35,20 +33,22 @@ fn all_nodes_are_replaced_in_turn_without_a_loss_or_a_long_pause() -> anyhow::Re
     let network = ClusterNetwork::new(cluster, "renewed")?;
     let mut shop = Shop::prepare(&network)?;
     nodes.start_network(&network, json!({"applications": [shop.application(&["orders"])]}))?;
+    let began = Instant::now();
     submit_lines(&network, "archive", (0..stored).map(|number| number.to_string()))?;
     for peer in network.peers(3) {
         await_transactions(&network, &peer, stored)?;
     }
+    // One peer copies the transactions faster than all three have stored them.
+    let copy_time = began.elapsed();
     let first_nodes = list_peer_nodes(&network)?;
 
     // The application's database is on a fourth node, which takes no peer.
     let fourth = nodes.add()?;
     nodes.kubectl(&["cordon", &fourth])?;
     shop.node = Some(fourth);
-    let copy_seconds = stored / COPIED_PER_SECOND_MIN;
-    let orders = ORDERS_PER_SECOND * (SECONDS_WITHOUT_COPIES + 3 * copy_seconds);
+    let orders = ORDERS_PER_SECOND * (SECONDS_WITHOUT_COPIES + 3 * copy_time.as_secs() as usize);
     shop.deploy(2, &["run", &orders.to_string(), "2", &ORDERS_PER_SECOND.to_string()])?;
-    let phases = replace_all(&nodes, &network, &shop, DONE_MAX + Duration::from_secs(copy_seconds as u64));
+    let phases = replace_all(&nodes, &network, &shop, DONE_MAX + copy_time);
     check_orders(test, &network, &shop, orders, phases)?;
     network.await_ready()?;
 
