@@ -92,7 +92,10 @@ impl Download {
                 // These include the further parts of a body that is not exported.
                 _ => continue,
             };
-            let Delivery { transaction: Some(mut transaction), more, .. } = delivery else { continue };
+            let Delivery { transaction: Some(mut transaction), more, late, .. } = delivery else { continue };
+            if late {
+                self.omissions.note_late(&transaction);
+            }
             if !self.period.contains(&transaction.published_unix_ms) {
                 continue;
             }

@@ -1,10 +1,11 @@
 //! Describes the transactions that an export lacks, or may lack, because its peer does not hold them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use sorcha_cli::Failure;
 use sorcha_cli::text::count;
-use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, SubscribeOpen};
+use sorcha_proto::v1::{ListRegistersRequest, OriginGap, RegisterInfo, Status, SubscribeOpen, Transaction};
 use sorcha_registers::wildcard::matches_pattern;
 use tokio::time::{Instant, sleep};
 
@@ -65,10 +66,18 @@ fn describe_doubts(status: &Status, private: &[RegisterInfo], request: &Subscrib
 pub(super) struct Omissions {
     /// Transactions that the peer once held are gone.
     has_removed: bool,
-    /// Transactions that the peer knows of by their sequence numbers, and has never received.
-    unreceived: u64,
-    /// The peer that has published the first of those.
-    first_origin: String,
+    /// The gaps in the origins' sequence numbers, by their series and their first number.
+    gaps: BTreeMap<(SeriesName, u64), GapRest>,
+}
+
+/// An origin, its incarnation, and a private register or an empty name for all open ones.
+type SeriesName = (String, u64, String);
+
+/// What is still missing of a gap.
+#[derive(Debug)]
+struct GapRest {
+    last_sequence: u64,
+    missing: u64,
 }
 
 impl Omissions {
@@ -79,11 +88,20 @@ impl Omissions {
 
     /// Records transactions that have not reached the peer.
     pub(super) fn note_unreceived(&mut self, gap: OriginGap) {
-        if self.unreceived == 0 {
-            self.first_origin = gap.origin;
+        let missing = gap.to_sequence.saturating_sub(gap.from_sequence).saturating_add(1);
+        let start = ((gap.origin, gap.incarnation, gap.register), gap.from_sequence);
+        self.gaps.insert(start, GapRest { last_sequence: gap.to_sequence, missing });
+    }
+
+    /// Takes a late transaction out of its gap. A peer that has copied a long history stores many of them far
+    /// behind their successors.
+    pub(super) fn note_late(&mut self, late: &Transaction) {
+        let register = if late.private { late.register.clone() } else { String::new() };
+        let series = (late.origin.clone(), late.incarnation, register);
+        let before = self.gaps.range_mut((series.clone(), 0)..=(series, late.sequence)).next_back();
+        if let Some((_, rest)) = before.filter(|(_, rest)| late.sequence <= rest.last_sequence) {
+            rest.missing = rest.missing.saturating_sub(1);
         }
-        let numbers = gap.to_sequence.saturating_sub(gap.from_sequence).saturating_add(1);
-        self.unreceived = self.unreceived.saturating_add(numbers);
     }
 
     /// One sentence for each kind of gap.
@@ -93,11 +111,11 @@ impl Omissions {
              look for them in a backup"
                 .to_owned()
         });
-        let unreceived = (self.unreceived > 0).then(|| {
+        let missing = self.gaps.values().map(|rest| rest.missing).fold(0, u64::saturating_add);
+        let unreceived = self.gaps.iter().find(|(_, rest)| rest.missing > 0).map(|(((origin, ..), _), _)| {
             format!(
-                "the export may lack up to {} that this peer has not received, such as from {}: export at another peer, or later",
-                count(self.unreceived, "transaction"),
-                self.first_origin
+                "the export may lack up to {} that this peer has not received, such as from {origin}: export at another peer, or later",
+                count(missing, "transaction")
             )
         });
         removed.into_iter().chain(unreceived).collect()
@@ -109,6 +127,26 @@ mod tests {
     use sorcha_proto::v1::status::State;
 
     use super::*;
+
+    #[test]
+    fn a_gap_is_no_omission_once_its_transactions_have_come_late() {
+        let origin = || "spiffe://acme/acme/till".to_owned();
+        let mut omissions = Omissions::default();
+        let gap = OriginGap { origin: origin(), from_sequence: 4, to_sequence: 5, ..OriginGap::default() };
+        omissions.note_unreceived(gap);
+        let late = |incarnation, sequence| Transaction {
+            origin: origin(),
+            incarnation,
+            sequence,
+            ..Transaction::default()
+        };
+        for (incarnation, sequence) in [(0, 3), (0, 5), (0, 6), (1, 4)] {
+            omissions.note_late(&late(incarnation, sequence));
+        }
+        assert!(omissions.describe()[0].contains("up to 1 transaction "));
+        omissions.note_late(&late(0, 4));
+        assert_eq!(omissions.describe(), [""; 0]);
+    }
 
     #[test]
     fn a_peer_that_is_behind_in_a_requested_register_is_doubted() {
