@@ -112,13 +112,13 @@ impl DeclaredWatch {
     fn record_error(&self, error: &Error) -> bool {
         match status_of(error) {
             Some(status) if status.code == 404 => {
-                self.end_list(&BTreeSet::new(), Some(&ListFault::NotInstalled))
+                self.end_list(&BTreeSet::new(), Some(&ListFault::NotInstalled));
             }
             Some(status) if status.code == 403 => {
-                self.set_fault(Some(&ListFault::Failed(status.message.clone())))
+                self.set_fault(Some(&ListFault::Failed(status.message.clone())));
             }
             _ if !self.first_list_ended.initialized() => {
-                self.set_fault(Some(&ListFault::Failed(error.to_string())))
+                self.set_fault(Some(&ListFault::Failed(error.to_string())));
             }
             // The cache stays as it is during an outage of the API server.
             _ => return false,
@@ -133,7 +133,7 @@ impl DeclaredWatch {
                 None => info!(namespace, "declared applications are watched again"),
                 Some(ListFault::NotInstalled) => info!("the cluster does not know SorchaApplication"),
                 Some(ListFault::Failed(error)) => {
-                    warn!(namespace, "declared applications cannot be listed: {error}")
+                    warn!(namespace, "declared applications cannot be listed: {error}");
                 }
             }
             let has_grants = |key: &NetworkRef| {

@@ -60,7 +60,7 @@ pub(crate) struct Watches {
     pub cache: Arc<Cache>,
     pub nodes: Arc<NodeCache>,
     pub declared: Arc<DeclaredCache>,
-    declared_watches: Vec<Arc<DeclaredWatch>>,
+    of_applications: Vec<Arc<DeclaredWatch>>,
     /// Receives the peers that have started.
     pub started: Arc<StartedPeers>,
     /// Receives the networks that have changed.
@@ -89,13 +89,13 @@ impl Watches {
                 first_list_ended: SetOnce::new(),
             })
         };
-        let declared_watches = scopes.into_iter().map(watch_declared).collect();
+        let of_applications = scopes.into_iter().map(watch_declared).collect();
         Self {
             client,
             cache,
             nodes: Arc::default(),
             declared,
-            declared_watches,
+            of_applications,
             started: Arc::default(),
             queue,
             sources,
@@ -105,7 +105,7 @@ impl Watches {
     /// Waits until each watch of declared applications has listed them, or has recorded why it cannot. A plan
     /// before that would lock them out.
     pub(crate) async fn await_declared(&self) {
-        for watch in &self.declared_watches {
+        for watch in &self.of_applications {
             watch.first_list_ended.wait().await;
         }
     }
@@ -117,7 +117,7 @@ impl Watches {
             tasks.spawn(self.clone().watch(id));
         }
         tasks.spawn(Arc::clone(&self.nodes).watch(self.client.clone(), watch_config()));
-        for watch in &self.declared_watches {
+        for watch in &self.of_applications {
             tasks.spawn(Arc::clone(watch).run(self.client.clone(), watch_config()));
         }
         while tasks.join_next().await.is_some() {}
@@ -387,7 +387,7 @@ mod tests {
         let watches = Watches {
             nodes: Arc::default(),
             declared: Arc::default(),
-            declared_watches: Vec::new(),
+            of_applications: Vec::new(),
             client: Client::new(failing_service, "default"),
             cache: Arc::default(),
             started: Arc::default(),
@@ -437,7 +437,7 @@ mod tests {
         let watches = Watches {
             nodes: Arc::default(),
             declared: Arc::default(),
-            declared_watches: Vec::new(),
+            of_applications: Vec::new(),
             client: Client::new(server, "default"),
             cache: Arc::clone(&cache),
             started: Arc::default(),
