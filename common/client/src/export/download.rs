@@ -80,7 +80,7 @@ impl Download {
             let delivery = match next_event(client, &mut events).await? {
                 Event::Delivery(delivery) => delivery,
                 Event::CaughtUp(_) if to_skip > 0 => return Err(cannot_continue()),
-                Event::CaughtUp(_) => return Ok(()),
+                Event::CaughtUp(_) => return self.fill_gaps(client).await,
                 Event::Gap(_) => {
                     self.omissions.note_removed();
                     continue;
@@ -92,10 +92,7 @@ impl Download {
                 // These include the further parts of a body that is not exported.
                 _ => continue,
             };
-            let Delivery { transaction: Some(mut transaction), more, late, .. } = delivery else { continue };
-            if late {
-                self.omissions.note_late(&transaction);
-            }
+            let Delivery { transaction: Some(mut transaction), more, .. } = delivery else { continue };
             if !self.period.contains(&transaction.published_unix_ms) {
                 continue;
             }
@@ -117,6 +114,29 @@ impl Download {
             write_line(output, &transaction).map_err(Failure::from)?;
             self.written.add(&transaction.id);
             meter.set(self.written.count);
+        }
+    }
+
+    /// Takes out of the reported gaps what the peer holds after all. A peer that has copied a long history
+    /// stores some transactions too far behind their successors for a subscription to wait for them. They may
+    /// be in any register, because all open registers share their sequence numbers.
+    async fn fill_gaps(&mut self, client: &Client) -> Result<(), StreamError> {
+        if !self.omissions.has_unreceived() {
+            return Ok(());
+        }
+        let all = SubscribeOpen {
+            registers: Vec::new(),
+            register_patterns: Vec::new(),
+            headers_only: true,
+            ..self.request.clone()
+        };
+        let mut events = subscribe(client, all).await?;
+        loop {
+            match next_event(client, &mut events).await? {
+                Event::Delivery(Delivery { transaction: Some(held), .. }) => self.omissions.note_held(held),
+                Event::CaughtUp(_) => return Ok(()),
+                _ => {}
+            }
         }
     }
 }

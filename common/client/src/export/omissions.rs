@@ -93,13 +93,17 @@ impl Omissions {
         self.gaps.insert(start, GapRest { last_sequence: gap.to_sequence, missing });
     }
 
-    /// Takes a late transaction out of its gap. A peer that has copied a long history stores many of them far
-    /// behind their successors.
-    pub(super) fn note_late(&mut self, late: &Transaction) {
-        let register = if late.private { late.register.clone() } else { String::new() };
-        let series = (late.origin.clone(), late.incarnation, register);
-        let before = self.gaps.range_mut((series.clone(), 0)..=(series, late.sequence)).next_back();
-        if let Some((_, rest)) = before.filter(|(_, rest)| late.sequence <= rest.last_sequence) {
+    /// Whether a gap in the sequence numbers was reported.
+    pub(super) fn has_unreceived(&self) -> bool {
+        !self.gaps.is_empty()
+    }
+
+    /// Takes a transaction that the peer holds out of its gap, if it lies in one.
+    pub(super) fn note_held(&mut self, held: Transaction) {
+        let register = if held.private { held.register } else { String::new() };
+        let series = (held.origin, held.incarnation, register);
+        let before = self.gaps.range_mut((series.clone(), 0)..=(series, held.sequence)).next_back();
+        if let Some((_, rest)) = before.filter(|(_, rest)| held.sequence <= rest.last_sequence) {
             rest.missing = rest.missing.saturating_sub(1);
         }
     }
@@ -129,22 +133,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_is_no_omission_once_its_transactions_have_come_late() {
+    fn a_gap_counts_only_the_transactions_that_the_peer_does_not_hold() {
         let origin = || "spiffe://acme/acme/till".to_owned();
         let mut omissions = Omissions::default();
         let gap = OriginGap { origin: origin(), from_sequence: 4, to_sequence: 5, ..OriginGap::default() };
         omissions.note_unreceived(gap);
-        let late = |incarnation, sequence| Transaction {
+        let held = |incarnation, sequence| Transaction {
             origin: origin(),
             incarnation,
             sequence,
             ..Transaction::default()
         };
         for (incarnation, sequence) in [(0, 3), (0, 5), (0, 6), (1, 4)] {
-            omissions.note_late(&late(incarnation, sequence));
+            omissions.note_held(held(incarnation, sequence));
         }
         assert!(omissions.describe()[0].contains("up to 1 transaction "));
-        omissions.note_late(&late(0, 4));
+        omissions.note_held(held(0, 4));
         assert_eq!(omissions.describe(), [""; 0]);
     }
 
