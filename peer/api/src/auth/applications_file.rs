@@ -111,7 +111,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         for (name, count) in [("web", 1), ("shop.web", 0)] {
             let account = "serviceAccount: {namespace: shop, name: web}";
-            let list = format!("applications: [{{name: {name}, {account}, writePrivate: [pay]}}]");
+            let keys = "serviceAccounts: {audience: ledger, keysFile: keys.json}";
+            let list = format!("{keys}\napplications: [{{name: {name}, {account}, writePrivate: [pay]}}]");
             std::fs::write(&file, list).expect("written");
             let warnings = applications::warnings(file.path(), &|_| true).expect("the file counts");
             assert_eq!(warnings.iter().filter(|text| text.contains("writePrivate")).count(), count, "{name}");
