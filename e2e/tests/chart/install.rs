@@ -10,7 +10,7 @@ use sorcha_e2e::helm::{self, Helm};
 use sorcha_e2e::released::Release;
 use sorcha_e2e::{programs, released_sources};
 
-use crate::{repository, with_every_helm};
+use crate::with_every_helm;
 
 /// All releases on a server share the CRD, so these tests run one at a time.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
@@ -139,9 +139,11 @@ fn a_definition_that_was_applied_by_hand_is_taken_over() -> anyhow::Result<()> {
 
 #[test]
 fn the_definition_is_upgraded_with_the_chart() -> anyhow::Result<()> {
-    on_every_server("the_definition_is_upgraded", |helm, server, namespace| {
+    let test = "the_definition_is_upgraded";
+    let released = released_sources!(test, Release::LATEST, &["charts"]);
+    on_every_server(test, |helm, server, namespace| {
         restricted(server, namespace)?;
-        let before = repository("e2e/fixtures/chart/sorcha-operator-0.1.0-before.tgz");
+        let before = released.path().join("charts/sorcha-operator");
         helm_to(helm, server, &["install"], &before.to_string_lossy(), namespace, &[])?;
         server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", DEFINITION])?.ok()?;
         server.kubectl_with(&["apply", "--server-side", "-n", namespace], NETWORK)?.ok()?;
@@ -164,7 +166,7 @@ fn the_definition_is_upgraded_with_the_chart() -> anyhow::Result<()> {
 #[test]
 fn an_upgrade_from_the_last_release_installs_the_definition_of_applications() -> anyhow::Result<()> {
     let test = "an_upgrade_installs_applications";
-    let released = released_sources!(test, Release::Fifth, &["charts"]);
+    let released = released_sources!(test, Release::LATEST, &["charts"]);
     let before = released.path().join("charts/sorcha-operator");
     on_every_server(test, |helm, server, namespace| {
         restricted(server, namespace)?;

@@ -23,8 +23,7 @@ const REGISTERS: [&str; 2] = ["prices", "acme/orders"];
 fn a_network_of_the_latest_release_is_upgraded_under_load_and_loses_nothing() -> anyhow::Result<()> {
     let test = "a_network_of_the_latest_release_is_upgraded_under_load_and_loses_nothing";
     let cluster = node_or_skip!(test);
-    let [.., latest] = Release::ALL;
-    let released = match latest.programs() {
+    let released = match Release::LATEST.programs() {
         Ok(released) => released,
         Err(reason) => skip!(test, reason),
     };

@@ -8,12 +8,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use sorcha_e2e::node::address_of;
-use sorcha_e2e::operator::Operator;
-use sorcha_e2e::released::Release;
 use sorcha_e2e::s3::{S3Server, find_seaweedfs};
 use sorcha_e2e::space::{SOON, Space, condition_message, on_newest_server, on_two_servers};
 use sorcha_e2e::worker::Worker;
-use sorcha_e2e::{all_released_programs, kubelet, programs, skip, wait};
+use sorcha_e2e::{kubelet, programs, skip, wait};
 
 use crate::peers::{await_all_held, cli, names, network, submit};
 use crate::plugin;
@@ -103,12 +101,10 @@ fn the_writer_comes_and_goes_without_a_restart_of_a_peer_or_needless_writes() ->
 }
 
 #[test]
-fn an_operator_of_0_2_cannot_take_the_key_from_the_writer() -> anyhow::Result<()> {
-    let releases = all_released_programs!("an_operator_of_0_2_cannot_take_the_key_from_the_writer");
-    let released = releases.iter().find(|it| it.release == Release::Third).context("0.2.0 is a release")?;
-    on_newest_server("backup_rollback", |space| {
+fn a_writer_that_has_only_restored_gets_the_key_of_a_new_backup() -> anyhow::Result<()> {
+    on_newest_server("backup_gets_key", |space| {
         let has_key = |held: &Value| held["spec"].to_string().contains("--key-file");
-        let operator = space.operator()?;
+        let _operator = space.operator()?;
         let restore = json!({ "from": "s3://bucket/a", "credentialsSecret": "keys" });
         space.network("a", &json!({ "replicas": 1, "backup": { "restore": restore } }))?;
         space.await_ready("a")?;
@@ -117,13 +113,7 @@ fn an_operator_of_0_2_cannot_take_the_key_from_the_writer() -> anyhow::Result<()
             "a",
             &json!({ "backup": { "claimName": "backups", "keySecret": "key", "restore": null } }),
         )?;
-        space.await_held("deployments", "a-backup", has_key)?;
-        operator.stop()?;
-
-        let _old = Operator::start_command(programs::command_of(&released.operator), &space.setup())?;
-        space.await_condition("a", "BackedUp", "False", Some("WriterRefused"))?;
-        ensure!(has_key(&space.held("deployments", "a-backup")?));
-        Ok(())
+        space.await_held("deployments", "a-backup", has_key).map(drop)
     })
 }
 

@@ -1,5 +1,5 @@
-# Values from which main.rs makes manifests. Each value is tried alone in each field of its group, then in random combinations.
-# Many are wrong or doubtful on purpose: the released operators decide which of them count.
+# Values from which mod.rs makes manifests. Each value is tried alone in each field of its group, then in random combinations.
+# Many are wrong or doubtful on purpose: the released operator decides which of them count.
 - fields: [discovery.refreshInterval, discovery.heartbeatInterval, discovery.forgetAfter, links.climbAfter, retention.age,
     retention.idempotencyKeys, shutdown.deadline, shutdown.drainDeadline, monitoring.interval, tls.rotateAuthorityAfter]
   values: [1s, 10s, 30s, 60s, 060s, 1500ms, 1m, 15m, 1h, 24h, 720h, 1h30m, 1m30s, 90d, "90", 600]
@@ -17,7 +17,7 @@
 - fields: [networkId, site, storage.className, placement.priorityClassName, proxy.credentialsSecret]
   values: [a, a-1, a.b, A_b, "1", "true", ""]
 - fields: [image]
-  values: [sorcha-peer:0.1.0, "registry.example:5000/a/b@sha256:00", b]
+  values: [sorcha-peer:0.4.0, "registry.example:5000/a/b@sha256:00", b]
 - fields: [tls.trustDomain]
   values: [example.org, ledger.example, localhost, "10.0.0.1", a_b.example]
 - fields: [tls.delivery]

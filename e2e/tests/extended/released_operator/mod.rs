@@ -1,6 +1,6 @@
-//! The same manifests go to `render` of each released operator and of today's. What a release accepted gives
-//! the same objects, unless it has a value that the manual lists as refused. Today's operator keeps the pods
-//! that a release made.
+//! The same manifests go to `render` of the latest release and of today's operator. What the release accepted
+//! gives the same objects, unless it has a value that the manual lists as refused. Today's operator keeps the
+//! pods that the release made.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,21 +8,16 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use sorcha_e2e::all_released_programs;
 use sorcha_e2e::programs::{ProgramOutput, command_of, directory, run};
-use sorcha_e2e::released::Release;
+use sorcha_e2e::released_programs;
 
 /// Manifests that combine several values.
 const COMBINATIONS: usize = 60;
 /// Values in each of them.
 const COMBINED: usize = 6;
 
-/// Values of `podTemplate` that `render` of the first release read otherwise than an API server: it dropped
-/// `null`, and kept the fraction of `1.0`. The second release already reads them as an API server does.
-const READ_OTHERWISE_BY_FIRST: [&str; 2] = [r#""fsGroup":null"#, r#""cpu":1.0"#];
-
-/// The values of `manifest_values.yaml` that a release accepted and that are refused now, as JSON, each with
-/// the fields in which it is. docs/reference/manifest.md lists their kinds.
+/// The values of `manifest_values.yaml` that the release accepted and that are refused now, as JSON, each
+/// with the fields in which it is. docs/reference/manifest.md lists their kinds.
 const REFUSED: [(&[&str], &[&str]); 7] = [
     (
         &["discovery.refreshInterval", "shutdown.drainDeadline", "tls.rotateAuthorityAfter"],
@@ -100,9 +95,9 @@ fn take_digest(object: &mut Value) -> anyhow::Result<Value> {
     Ok(serde_json::from_str::<Value>(&text)?["inputs"].take())
 }
 
-/// Applies the intended differences to an object of a release. Those of a pod template reach only pods that a
-/// change of the manifest replaces.
-fn apply_known_differences(release: Release, object: &mut Value, manifest: &Value) {
+/// Applies the intended differences to an object of the release. Those of a pod template reach only pods that
+/// a change of the manifest replaces.
+fn apply_known_differences(object: &mut Value, manifest: &Value) {
     for list in ["containers", "initContainers"] {
         let containers =
             object.pointer_mut(&format!("/spec/template/spec/{list}")).and_then(Value::as_array_mut);
@@ -113,17 +108,6 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
             if manifest["spec"]["image"].is_null() {
                 peer["image"] = concat!("sorcha-peer:", env!("CARGO_PKG_VERSION")).into();
             }
-            if release > Release::Second {
-                continue;
-            }
-            // A long repair or migration of the store is not killed.
-            peer["startupProbe"]["failureThreshold"] = 302_400.into();
-            // A peer learns its zone.
-            let variables = peer["env"].as_array_mut().expect("a peer has variables");
-            let after =
-                variables.iter().position(|it| it["name"] == "SORCHA_ADVERTISE").map_or(0, |at| at + 1);
-            let field = json!({ "fieldPath": "metadata.labels['topology.kubernetes.io/zone']" });
-            variables.insert(after, json!({ "name": "SORCHA_ZONE", "valueFrom": { "fieldRef": field } }));
         }
     }
     // A tainted node does not count as an empty one.
@@ -140,39 +124,9 @@ fn apply_known_differences(release: Release, object: &mut Value, manifest: &Valu
         }
         rules.retain(|rule| rule["ports"] != json!([]));
     }
-    // Istio's ambient mode sends probes from an IPv6 address too.
-    if release == Release::Second
-        && let Some(sources) = object.pointer_mut("/spec/ingress/1/from").and_then(Value::as_array_mut)
-        && sources.contains(&json!({ "ipBlock": { "cidr": "169.254.7.127/32" } }))
-    {
-        sources.push(json!({ "ipBlock": { "cidr": "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128" } }));
-    }
 }
 
-/// Removes the line with the seeds of the network's other pools from a ConfigMap. Releases before 0.4.0 did
-/// not write it, so their pools could stay apart. Peers read the file while they run.
-fn remove_own_seeds(object: &mut Value, manifest: &Value) {
-    let Some(text) = object["data"]["partners"].as_str() else { return };
-    let domain = manifest["spec"]["tls"]["trustDomain"].as_str().unwrap_or("sorcha.local");
-    let of_partners: String =
-        text.split_inclusive('\n').filter(|line| line.split_whitespace().next() != Some(domain)).collect();
-    let files = object["data"].as_object_mut().expect("it has a file");
-    if of_partners.is_empty() {
-        files.remove("partners");
-    } else {
-        files.insert("partners".to_owned(), of_partners.into());
-    }
-}
-
-/// Removes the file that tells a lone peer to expect no other. Releases before 0.4.0 neither write nor read
-/// it.
-fn remove_vacant_seeds(object: &mut Value) {
-    if let Some(files) = object.get_mut("data").and_then(Value::as_object_mut) {
-        files.remove("vacant");
-    }
-}
-
-/// Removes the variable that tells a peer its node, which no release sets.
+/// Removes the variable that tells a peer its node, which the release does not set.
 fn remove_node_variable(object: &mut Value) {
     for list in ["containers", "initContainers"] {
         let variables = object.pointer_mut(&format!("/spec/template/spec/{list}/0/env"));
@@ -182,65 +136,35 @@ fn remove_node_variable(object: &mut Value) {
     }
 }
 
-/// Compares today's objects with those of a release. Where the releases differ, the later one counts.
-fn compare(
-    release: Release,
-    is_latest: bool,
-    manifest: &Value,
-    old: Objects,
-    mut new: Objects,
-) -> anyhow::Result<()> {
-    let text = manifest.to_string();
-    let is_read_otherwise =
-        release == Release::First && READ_OTHERWISE_BY_FIRST.iter().any(|it| text.contains(it));
-    // The budgets count complete copies, where those of the releases counted ready pods. They affect no pod.
+/// Compares today's objects with those of the release.
+fn compare(manifest: &Value, old: Objects, mut new: Objects) -> anyhow::Result<()> {
+    // The budgets count complete copies, where those of the release counted ready pods. They affect no pod.
     new.retain(|_, object| object["kind"] != "PodDisruptionBudget");
     for (name, mut before) in old.into_iter().filter(|(_, object)| object["kind"] != "PodDisruptionBudget") {
         let mut now = new.remove(&name).with_context(|| format!("{name} is missing"))?;
-        let digests = (take_digest(&mut before)?, take_digest(&mut now)?);
-        ensure!(digests.0 == digests.1 || is_read_otherwise, "the pods of {name} would be replaced");
-        if release >= Release::Second {
-            apply_known_differences(release, &mut before, manifest);
-            remove_node_variable(&mut now);
-            if release < Release::Fifth {
-                remove_own_seeds(&mut now, manifest);
-                remove_vacant_seeds(&mut now);
-            }
-            ensure!(before == now, "{name} was\n{before}\nand is\n{now}");
-        } else if is_latest {
-            ensure!(before["data"]["denied"] == now["data"]["denied"], "{name} denies other peers:\n{now}");
-        }
+        ensure!(take_digest(&mut before)? == take_digest(&mut now)?, "the pods of {name} would be replaced");
+        apply_known_differences(&mut before, manifest);
+        remove_node_variable(&mut now);
+        ensure!(before == now, "{name} was\n{before}\nand is\n{now}");
     }
-    ensure!(release == Release::First || new.is_empty(), "there are more objects: {:?}", new.keys());
+    ensure!(new.is_empty(), "there are more objects: {:?}", new.keys());
     Ok(())
 }
 
 #[test]
 fn a_manifest_that_a_release_rendered_gives_the_same_objects_and_keeps_the_pods() -> anyhow::Result<()> {
-    let releases = all_released_programs!(
-        "a_manifest_that_a_release_rendered_gives_the_same_objects_and_keeps_the_pods"
-    );
-    // Returns whether a release accepts the manifest.
+    let released =
+        released_programs!("a_manifest_that_a_release_rendered_gives_the_same_objects_and_keeps_the_pods");
+    // Returns whether the release accepts the manifest.
     let check = |manifest: &Value| -> anyhow::Result<bool> {
-        let mut today: Option<Objects> = None;
-        for released in releases.iter().rev() {
-            let old = render(&released.operator, manifest)?;
-            if old.code != Some(0) {
-                continue;
-            }
-            let context = || format!("{} accepts {}", released.release, manifest["spec"]);
-            let is_latest = today.is_none();
-            let new = match today {
-                Some(new) => new,
-                None => objects(
-                    &render(&directory().join("sorcha-operator"), manifest)?.ok().with_context(context)?,
-                )?,
-            };
-            compare(released.release, is_latest, manifest, objects(&old)?, new.clone())
-                .with_context(context)?;
-            today = Some(new);
+        let old = render(&released.operator, manifest)?;
+        if old.code != Some(0) {
+            return Ok(false);
         }
-        Ok(today.is_some())
+        let context = || format!("{} accepts {}", released.release, manifest["spec"]);
+        let new = render(&directory().join("sorcha-operator"), manifest)?.ok().with_context(context)?;
+        compare(manifest, objects(&old)?, objects(&new)?).with_context(context)?;
+        Ok(true)
     };
     let mut accepted = Vec::new();
     for setting in settings()? {
