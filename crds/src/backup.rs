@@ -30,9 +30,10 @@ pub struct Backup {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub claim_name: Option<String>,
-    /// The name of a Secret with the key that encrypts the backup, in the network's namespace. Its entry `backup.key` must contain the
-    /// output of `sorcha-peer backup key`. Keep a copy outside the cluster, because you cannot restore the backup without the key. The
-    /// peers must run version 0.3.0 or later. A backup needs this field or `unencrypted`. Default: none.
+    /// The name of a Secret with the key that encrypts the backup, in the network's namespace. Its entry
+    /// `backup.key` must contain the output of `sorcha-peer backup key`. Keep a copy outside the cluster,
+    /// because you cannot restore the backup without the key. A backup needs this field or `unencrypted`.
+    /// Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub key_secret: Option<String>,
@@ -91,8 +92,9 @@ impl Default for Backup {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Restore {
-    /// The S3 bucket to restore from, as `s3://BUCKET/PREFIX`. The restore only reads this location, so use this field to fill a test
-    /// network from your production backup. The peers must run version 0.3.0 or later. Default: the location that the network backs up to.
+    /// The S3 bucket to restore from, as `s3://BUCKET/PREFIX`. The restore only reads this location, so use
+    /// this field to fill a test network from your production backup. Default: the location that the network
+    /// backs up to.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 500))]
     pub from: Option<String>,
@@ -122,13 +124,13 @@ pub struct Restore {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
     pub registers: Vec<String>,
-    /// Leaves out these series, such as one that a test network wrote. A series is the backup of one peer's disk. The peers must run
-    /// version 0.3.0 or later. Limits: at most 32 entries. Default: none.
+    /// Leaves out these series, such as one that a test network wrote. A series is the backup of one peer's
+    /// disk. Limits: at most 32 entries. Default: none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 128)))]
     pub skip_series: Vec<String>,
-    /// If true, the restore includes what another network with the same names wrote while the backed-up network was running. The peers
-    /// must run version 0.3.0 or later. Default: false.
+    /// If true, the restore includes what another network with the same names wrote while the backed-up
+    /// network was running. Default: false.
     pub include_copies: bool,
     /// If true, the restore includes transactions that retention had deleted, provided that the current retention settings would keep them.
     /// Default: false.

@@ -162,8 +162,8 @@ pub struct SorchaPeerNetworkSpec {
     #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
     pub open_registers: Vec<String>,
 
-    /// If true, applications can submit only to private registers and to the registers in `openRegisters`. Changing this field restarts all
-    /// peers. It takes effect only on peers of version 0.2.0 or later. Default: false.
+    /// If true, applications can submit only to private registers and to the registers in `openRegisters`.
+    /// Changing this field restarts all peers. Default: false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_listed_registers: bool,
 

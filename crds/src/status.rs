@@ -59,7 +59,7 @@ pub struct SorchaPeerNetworkStatus {
     #[schemars(length(max = 32))]
     pub partners: Vec<PartnerStatus>,
     /// `working`, or `failing` if one of the `problems` is an error that is not muted. `unknown` means that
-    /// no peer reports its problems, or that some peers run a version that cannot report them.
+    /// no peer reports its problems, or that some peers have not reported them yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub health: Option<String>,

@@ -343,7 +343,7 @@ groups:
         Peer {{ $labels.name }} of network {{ $labels.network }} has a private register with the same name as another register.
         Registers affected: {{ $value }}.
       runbook_url: docs/runbooks.md#sorchaprivateregisterconflict
-  # A peer before 0.4.0 forgets its backup when it restarts. Where an operator runs the backup, SorchaNetworkNotBackedUp watches it.
+  # Where an operator runs the backup, SorchaNetworkNotBackedUp watches it.
   - alert: SorchaPeerBackupTooOld
     expr: |
       (time() - max_over_time(sorcha_peer_backup_completed_timestamp_seconds[1d])

@@ -255,7 +255,7 @@ spec:
                     - message: spec.backup.every must be between 1s and 24h.
                       rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 1 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 86400 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('1s') && duration(self) <= duration('24h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(y|yrs?|years?|mos?|months?|w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+(d|h|m|s|ms)$')"
                   keySecret:
-                    description: "The name of a Secret with the key that encrypts the backup, in the network's namespace. Its entry `backup.key` must contain the output of `sorcha-peer backup key`. Keep a copy outside the cluster, because you cannot restore the backup without the key. The peers must run version 0.3.0 or later. A backup needs this field or `unencrypted`. Default: none."
+                    description: "The name of a Secret with the key that encrypts the backup, in the network's namespace. Its entry `backup.key` must contain the output of `sorcha-peer backup key`. Keep a copy outside the cluster, because you cannot restore the backup without the key. A backup needs this field or `unencrypted`. Default: none."
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -350,7 +350,7 @@ spec:
                         description: "If true, the restore includes the positions of cursors. If false, applications receive the restored transactions again. Default: true."
                         type: boolean
                       from:
-                        description: "The S3 bucket to restore from, as `s3://BUCKET/PREFIX`. The restore only reads this location, so use this field to fill a test network from your production backup. The peers must run version 0.3.0 or later. Default: the location that the network backs up to."
+                        description: "The S3 bucket to restore from, as `s3://BUCKET/PREFIX`. The restore only reads this location, so use this field to fill a test network from your production backup. Default: the location that the network backs up to."
                         maxLength: 500
                         minLength: 1
                         nullable: true
@@ -361,7 +361,7 @@ spec:
                         type: boolean
                       includeCopies:
                         default: false
-                        description: "If true, the restore includes what another network with the same names wrote while the backed-up network was running. The peers must run version 0.3.0 or later. Default: false."
+                        description: "If true, the restore includes what another network with the same names wrote while the backed-up network was running. Default: false."
                         type: boolean
                       includeExpired:
                         default: false
@@ -383,7 +383,7 @@ spec:
                         maxItems: 256
                         type: array
                       skipSeries:
-                        description: "Leaves out these series, such as one that a test network wrote. A series is the backup of one peer's disk. The peers must run version 0.3.0 or later. Limits: at most 32 entries. Default: none."
+                        description: "Leaves out these series, such as one that a test network wrote. A series is the backup of one peer's disk. Limits: at most 32 entries. Default: none."
                         items:
                           maxLength: 128
                           minLength: 1
@@ -932,7 +932,7 @@ spec:
                 - message: spec.networkPolicy.openPorts has no effect without spec.networkPolicy.enabled.
                   rule: self.enabled || !has(self.openPorts)
               onlyListedRegisters:
-                description: "If true, applications can submit only to private registers and to the registers in `openRegisters`. Changing this field restarts all peers. It takes effect only on peers of version 0.2.0 or later. Default: false."
+                description: "If true, applications can submit only to private registers and to the registers in `openRegisters`. Changing this field restarts all peers. Default: false."
                 type: boolean
               openRegisters:
                 description: "Open registers that the peers always accept submissions to. You must list an open register that has the short name of a private register, or whose name has the form `<trust domain>/<name>`. If you set `onlyListedRegisters`, list every open register that applications submit to. Changing this field restarts all peers. Limits: at most 256 entries. Default: none."
@@ -1968,7 +1968,7 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               health:
-                description: "`working`, or `failing` if one of the `problems` is an error that is not muted. `unknown` means that no peer reports its problems, or that some peers run a version that cannot report them."
+                description: "`working`, or `failing` if one of the `problems` is an error that is not muted. `unknown` means that no peer reports its problems, or that some peers have not reported them yet."
                 maxLength: 16
                 nullable: true
                 type: string

@@ -62,11 +62,9 @@ spec:
         cidr: {{ . }}
     {{- end }}
     {{- end }}
-  # The peers of its networks. Their metrics say whether a volume has room for an upgrade.
+  # The peers of its networks.
   - ports:
     - port: 7450
-      protocol: TCP
-    - port: 7452
       protocol: TCP
     - port: 15008
       protocol: TCP

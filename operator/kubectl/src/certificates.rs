@@ -108,12 +108,12 @@ async fn roots(cluster: &Cluster, network: &str) -> Result<Vec<Certificate>, Fai
 }
 
 /// Adds a peer to a comma-separated list, in place of its earlier entries. An automatic rotation ignores
-/// entries that are older than itself, so one entry has the time. Operators before 0.4.0 need the plain name.
+/// entries that are older than itself, so the entry has the time.
 fn add_peer(list: &str, peer: &str, now_unix_ms: u64) -> String {
     let dated = format!("{peer}@{}", now_unix_ms / 1000);
     let others =
         list.split(',').map(str::trim).filter(|entry| !entry.is_empty() && skipped_name(entry) != peer);
-    others.chain([peer, dated.as_str()]).collect::<Vec<_>>().join(",")
+    others.chain([dated.as_str()]).collect::<Vec<_>>().join(",")
 }
 
 pub(super) async fn rotate(
@@ -172,8 +172,8 @@ mod tests {
 
     #[test]
     fn excluding_a_second_peer_keeps_the_first() {
-        assert_eq!(add_peer("", "a", 1000), "a,a@1");
-        assert_eq!(add_peer("a,a@1", "b", 2000), "a,a@1,b,b@2");
-        assert_eq!(add_peer("a, b,b@2", "b", 3000), "a,b,b@3");
+        assert_eq!(add_peer("", "a", 1000), "a@1");
+        assert_eq!(add_peer("a,a@1", "b", 2000), "a,a@1,b@2");
+        assert_eq!(add_peer("a, b,b@2", "b", 3000), "a,b@3");
     }
 }

@@ -64,8 +64,6 @@ impl<'a> ProblemReader<'a> {
         };
         if status.observed_generation != network.metadata.generation {
             list.unknown_because = Some("no operator has processed the current manifest yet");
-        } else if status.health.is_none() {
-            list.unknown_because = Some("an operator before version 0.3.0 does not report problems");
         }
         list.problems =
             away.into_iter().chain(list.problems).map(|problem| self.add_context(problem)).collect();

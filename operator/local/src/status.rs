@@ -72,9 +72,8 @@ pub(super) async fn resume(api: u16) -> bool {
 
 /// Tells the peer to leave the network for good, after which it ends. False if it does not confirm.
 pub(super) async fn leave(api: u16) -> bool {
-    // The last owner of a private register needs `force`, which earlier versions do not know.
-    call(Method::POST, api, "/v1/leave").await.is_some()
-        || call(Method::POST, api, "/v1/leave?force=true").await.is_some()
+    // The last owner of a private register needs `force`.
+    call(Method::POST, api, "/v1/leave?force=true").await.is_some()
 }
 
 async fn call(method: Method, api: u16, path: &str) -> Option<Bytes> {

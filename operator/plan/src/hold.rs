@@ -10,11 +10,14 @@ use crate::kubernetes::merge::container_ports;
 use crate::kubernetes::network_policy::{describe_ports, list_undecided_ports};
 use crate::model::network::{Invalid, Validated};
 use crate::model::observed::ObservedNetwork;
+use crate::version::Version;
 
 /// Adds the refusals that depend on the cluster. Fails if the network has a refusal and does not exist yet.
 pub fn review(mut network: Validated, observed: &ObservedNetwork) -> Result<Validated, Invalid> {
     let open_ports = find_open_ports(&network, observed);
     network.refusals.extend(open_ports);
+    let unsupported_peer = find_unsupported_peer(&network, observed);
+    network.refusals.extend(unsupported_peer);
     if observed.pools.is_empty() { network.without_refusals() } else { Ok(network) }
 }
 
@@ -32,4 +35,22 @@ fn find_open_ports(network: &Validated, observed: &ObservedNetwork) -> Option<Pr
         describe_ports(&ports)?
     );
     Some(Problem::new("spec.networkPolicy.openContainerPorts", message))
+}
+
+/// A peer of today's version refuses the links of a peer that is too old. So while a peer reports such a
+/// version, only [`Version::OLDEST_SUPPORTED`] may roll out. The version of an image that does not run yet is
+/// known only from its tag.
+fn find_unsupported_peer(network: &Validated, observed: &ObservedNetwork) -> Option<Problem> {
+    let oldest = Version::OLDEST_SUPPORTED;
+    if network.spec.image.as_deref().and_then(Version::from_image) == Some(oldest) {
+        return None;
+    }
+    let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
+    let (peer, version) = pods
+        .filter_map(|pod| Some((&pod.name, pod.peer.as_ref()?.as_ref().ok()?.version())))
+        .find(|(_, version)| Version::parse(version).is_some_and(|version| version < oldest))?;
+    let message = format!(
+        "must name an image with the tag {oldest}, because {peer} runs {version}: upgrade it to {oldest} first."
+    );
+    Some(Problem::new("spec.image", message))
 }

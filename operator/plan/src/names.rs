@@ -23,8 +23,8 @@ pub const LABEL_PEER_READY: &str = "sorcha.org/peer-ready";
 /// Label of a pod whose peer has been a complete copy of its network's data. It stays as long as the pod.
 pub const LABEL_COPY: &str = "sorcha.org/complete-copy";
 
-/// Label in the selector of a backup's Deployment that has had a key. A selector is immutable, so an operator
-/// of version 0.2, which knows no keys, cannot replace the writer by one that does not encrypt.
+/// Label in the selector of a backup's Deployment that has had a key. Stored Deployments have it, and their
+/// selector is immutable.
 pub const LABEL_ENCRYPTED: &str = "sorcha.org/encrypted";
 /// Annotation of Secrets and volume claims: the [`crate::CommonMetadata`] that they were given, as JSON.
 pub const ANNOTATION_COMMON_METADATA: &str = "sorcha.org/common-metadata";

@@ -15,8 +15,7 @@ use crate::names;
 /// down and one may be slow (a guess); independent of `spec.replicas`, so that scaling changes no file.
 pub(crate) const SEEDS: u32 = 3;
 
-/// The setting that keeps peers from founding registers in the operator's trust domain. Earlier versions
-/// ignore it with a warning.
+/// The setting that keeps peers from founding registers in the operator's trust domain.
 pub(crate) const DECLARED_BY: &str = "registers.declaredBy";
 /// The register of test transactions, which every peer must hold for a test to succeed.
 const TEST_REGISTER: &str = "sorcha.test";

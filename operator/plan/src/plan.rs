@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::decisions::backup::{self, BackupPlan};
 use crate::decisions::{
-    applications, certificates, copy_labels, handover, import_room, prune, ready_labels, refresh, rollout,
-    rotation, scale, spread, volumes,
+    applications, certificates, copy_labels, handover, prune, ready_labels, refresh, rollout, rotation,
+    scale, spread, volumes,
 };
 use crate::declared::{Admission, ObjectVerdict};
 use crate::kubernetes::{Objects, Sizes};
@@ -68,7 +68,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let (authority, certificates, issuing) = certificates::decide(network, observed);
     let reload = refresh::reload(network, observed, &members);
     let Admission { entries: admitted, verdicts, finding } = Admission::decide(network, observed);
-    let (applications, mut serving) = applications::decide(network, &admitted, observed, &members);
+    let (applications, mut serving) = applications::decide(network, &admitted, observed);
     serving.findings.extend(finding);
     serving.steps.extend(ready_labels::decide(&members));
     let copies = Copies::count(&members);
@@ -116,8 +116,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     }
     let (replicas, scale) = scale::decide(network, observed, &members);
     let (stopped, handover) = handover::decide(network, observed, &members, &replicas);
-    let (held_back, room_finding) = import_room::decide(network, observed, &members);
-    let rollout = rollout::decide(&members, &held_back, observed.now_unix_ms, network.drain_deadline_ms);
+    let rollout = rollout::decide(&members, observed.now_unix_ms, network.drain_deadline_ms);
     let volumes = volumes::decide(network, observed, &members);
     let is_rolling_out = members.all.iter().any(|member| member.is_outdated);
     let moves =
@@ -143,7 +142,6 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     ]
     .concat();
     plan.findings.extend(rollout.findings);
-    plan.findings.extend(room_finding);
     plan.findings.extend([scale.findings, handover.findings, volumes.findings].concat());
     let requeue = [plan.requeue_after, rollout.requeue_after, scale.requeue_after];
     plan.requeue_after = requeue.into_iter().flatten().min();

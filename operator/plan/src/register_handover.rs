@@ -57,10 +57,10 @@ impl Handover<'_> {
             leaving.last_numbers.iter().filter(|(writer, _)| !stays(writer)).all(|(writer, last)| {
                 heir.last_numbers.get(writer).copied() >= Some(*last).min(self.merged.last_valid(writer))
             });
-        let has_as_many = heir.transactions.zip(leaving.transactions).map(|(own, theirs)| own >= theirs);
+        let has_as_many = heir.transactions >= leaving.transactions;
         // A new member may have the last transaction before the earlier ones, and never gets an expired one.
         let may_have_expired =
             self.merged.retention.age_ms.is_some() || self.merged.expired_before_unix_ms > 0;
-        has_last && (is_senior || has_as_many != Some(false)) || may_have_expired && has_as_many == Some(true)
+        has_last && (is_senior || has_as_many) || may_have_expired && has_as_many
     }
 }

@@ -205,7 +205,7 @@ impl<'a> Planner<'a> {
             self.keep_absent_writers(register, &merged, &mut edit);
         }
         self.spare_namesakes(&merged, &mut edit);
-        self.report_obstacles(name, &edit, &holders);
+        self.report_unknown_authority(name, &holders);
 
         let revoked_before = denied::revoked_before(network, "operator").unwrap_or(i64::MIN);
         let latest = seen.iter().find(|one| *one.signed.declaration == merged);
@@ -339,7 +339,7 @@ impl<'a> Planner<'a> {
     fn collect_removals(&mut self, merged: &Declaration, holders: &Holders<'_>) -> PendingRemovals {
         let mut removals = PendingRemovals::default().carried_over(merged);
         for (uri, held) in holders.iter().filter(|(uri, _)| !self.denied.contains(*uri)) {
-            removals.merge(merged, held.removal_reports.as_deref().unwrap_or_default(), uri, &merged.founder);
+            removals.merge(merged, &held.removal_reports, uri, &merged.founder);
         }
         for writer in removals.writers() {
             let awaited = removals.awaited(merged, writer).members;
@@ -382,16 +382,8 @@ impl<'a> Planner<'a> {
         self.report(RegisterProblem::Conflict, message);
     }
 
-    /// Reports problems that a new declaration cannot fix: members with too old a version, and declarations
-    /// under an unknown authority.
-    fn report_obstacles(&mut self, name: &str, edit: &Edit, holders: &Holders<'_>) {
-        let old = self.answers.iter().filter(|(_, answer)| *answer == RegistersAnswer::Unsupported);
-        let old = old.map(|(peer, _)| peer.uri.as_str()).filter(|uri| edit.members.contains_key(*uri));
-        if let Some(peers) = named(old) {
-            let message =
-                format!("Register {name}: the version of {peers} does not support private registers.");
-            self.report(RegisterProblem::PeersTooOld, message);
-        }
+    /// Reports declarations under an unknown authority, which a new declaration cannot fix.
+    fn report_unknown_authority(&mut self, name: &str, holders: &Holders<'_>) {
         let unverified = holders.iter().filter(|(_, held)| held.is_member && held.has_unverified);
         if let Some(peers) = named(unverified.map(|(uri, _)| *uri)) {
             let message = format!(
@@ -409,25 +401,14 @@ impl<'a> Planner<'a> {
         let silent =
             self.answers.iter().filter(|(peer, answer)| !peer.is_new && *answer == RegistersAnswer::Silent);
         let silent = named(silent.map(|(peer, _)| peer.uri.as_str()).filter(|uri| is_awaited(uri)));
-        let members =
-            holders.iter().filter(|(uri, _)| merged.has(uri, Role::Member) && !self.denied.contains(*uri));
-        let members: Vec<&HeldRegister> = members.map(|(_, held)| *held).collect();
-        let removes_writer = merged
-            .with_role(Role::Writer)
-            .any(|uri| !edit.members.get(uri).is_some_and(|roles| roles.is_writer));
-        // Members before 0.3.0 keep a removed writer's transactions only up to the signed number, so that
-        // must be up to date.
-        let is_informed =
-            members.iter().any(|held| held.removal_reports.is_some() || held.is_caught_up || !removes_writer);
+        let has_member_answered =
+            holders.iter().any(|(uri, _)| merged.has(uri, Role::Member) && !self.denied.contains(*uri));
         let is_removed =
             |uri: &str| merged.has(uri, Role::Member) && holders.iter().any(|(it, _)| *it == uri);
         let recipients = self.reports.iter().map(|(uri, _)| *uri).filter(|uri| stays(uri) || is_removed(uri));
         let recipients: Vec<String> = recipients.map(str::to_owned).collect();
         let why = match silent {
-            Some(peers) if !is_informed => format!("waits for an answer of {peers}"),
-            _ if !is_informed && members.iter().any(|held| held.is_linked) => {
-                "waits until a member has caught up, so that a removed writer loses no transaction".to_owned()
-            }
+            Some(peers) if !has_member_answered => format!("waits for an answer of {peers}"),
             _ if recipients.is_empty() => "waits until one of its members answers".to_owned(),
             _ => match merged.edited(edit, operator, self.now_unix_ms) {
                 Ok(declaration) => {

@@ -160,7 +160,7 @@ fn find_awaited_partners(
         } else if !listed.contains(domain) {
             continue;
         } else if views().any(|view| view.has_silent_peers) {
-            "has peers that do not say what they trust (they may be older than version 0.2.0)"
+            "has peers that do not say what they trust"
         } else if answers().next().is_none() {
             "is not known to be linked"
         } else {

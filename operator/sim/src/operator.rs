@@ -206,6 +206,8 @@ fn ask_peer(world: &World, uid: Uid, name: &str) -> Result<ObservedPeer, String>
         outbox: volume.map_or(0, |volume| world.cluster.held_alone(&world.ledger, volume).count()),
         is_caught_up: volume.is_some_and(|volume| has_caught_up(world, uid, volume)),
         bundle_digest: hex::encode(Sha256::digest(&process.bundle)),
+        // No manifest of the simulator bans or revokes a peer.
+        denied_digest: hex::encode(Sha256::digest("")),
         certificate_not_after_unix_ms: certificate.filter(|_| is_current).unwrap_or(i64::MAX),
         issuer: process.issuer.clone(),
         backup: backup::report(&world.cluster, name),

@@ -166,7 +166,6 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
             }),
             peer: None,
             drain: None,
-            disk_space: None,
         },
     })
 }

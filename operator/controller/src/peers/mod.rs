@@ -1,14 +1,11 @@
 //! The controller's gRPC calls to running peers, with bounded concurrency: read a peer's report, make it
-//! reload its files, and start or cancel a drain. Reconciles use the reports as input of the plan. Only the
-//! disk space is read over HTTP, from the peer's metrics.
+//! reload its files, and start or cancel a drain. Reconciles use the reports as input of the plan.
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use sorcha_operator_plan::names::PORT_ADMIN;
-use sorcha_operator_plan::observed::{ObservedDiskSpace, ObservedPeer};
+use sorcha_operator_plan::observed::ObservedPeer;
 use sorcha_operator_plan::step::PeerAddress;
 use sorcha_operator_services::peers::{Connections, PeerError, printable, read_report};
 use sorcha_operator_services::registers::Declarer;
@@ -20,7 +17,6 @@ use tonic::{Request, Response, Status};
 
 use crate::ca::{Authorities, CaScope};
 
-mod disk_space;
 #[cfg(test)]
 mod tests;
 
@@ -45,8 +41,6 @@ pub(crate) struct Peers {
     connections: Connections,
     calls: Semaphore,
     drains: Semaphore,
-    /// Apart from `calls`, because a NetworkPolicy may make every scrape wait for its timeout.
-    scrapes: Semaphore,
     port: u16,
 }
 
@@ -59,7 +53,6 @@ impl Peers {
             connections: Connections::default(),
             calls: Semaphore::new(CALLS_MAX),
             drains: Semaphore::new(DRAINS_MAX),
-            scrapes: Semaphore::new(CALLS_MAX),
             port,
         }
     }
@@ -76,18 +69,6 @@ impl Peers {
                 .await
         });
         read_report(peer, &answer.await?)
-    }
-
-    /// Reads the disk space of the peer at this address. The error is a message.
-    pub(crate) async fn disk_space(&self, address: IpAddr) -> Result<ObservedDiskSpace, String> {
-        // The timeout includes the wait for a permit, so that a closed port delays a reconcile only once,
-        // however many peers there are.
-        let scrape = async {
-            let _permit = self.scrapes.acquire().await;
-            disk_space::scrape(SocketAddr::new(address, PORT_ADMIN)).await
-        };
-        let answer = tokio::time::timeout(CALL_TIMEOUT, scrape).await;
-        answer.map_err(|_| format!("no answer within {} s", CALL_TIMEOUT.as_secs()))?
     }
 
     /// Tells a peer to reload its files. `denied` is the new content of its file of bans and revocations.

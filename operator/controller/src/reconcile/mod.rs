@@ -31,7 +31,6 @@ use crate::queue::Next;
 use crate::report::{Reporter, WrittenStatus};
 
 pub(crate) use error::ReconcileError;
-use peers::DiskSpaces;
 use run::Reconcile;
 
 /// Errors that may pass by themselves appear in the status once every reconcile has failed for this long (a
@@ -49,7 +48,6 @@ struct NetworkState {
     written_status: Option<WrittenStatus>,
     applications: ApplicationCache,
     backup: BackupCache,
-    disk_spaces: DiskSpaces,
     volumes: VolumeCache,
 }
 

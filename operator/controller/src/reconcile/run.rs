@@ -15,7 +15,7 @@ use sorcha_operator_plan::{Invalid, NetworkPlan, Validated, delivery};
 use sorcha_pki::enrolment::NetworkRef;
 use tracing::warn;
 
-use super::peers::{collect_disk_space, collect_reports};
+use super::peers::collect_reports;
 use super::{Context, NetworkMetrics, NetworkState, ReconcileError};
 use crate::apply::Executor;
 use crate::ca::CaScope;
@@ -98,7 +98,6 @@ impl<'a> Reconcile<'a> {
         Box::pin(self.state.volumes.complete(&context.client, &mut observed)).await;
         Box::pin(context.diagnostics.read_gateways(&mut observed, validated, &options.namespaces())).await;
         collect_reports(&context.peers, scope, &mut observed).await;
-        collect_disk_space(&context.peers, &mut self.state.disk_spaces, &mut observed).await;
         let Context { backups, diagnostics, .. } = context;
         Box::pin(backups.observe(&mut self.state.backup, &executor, diagnostics, validated, &mut observed))
             .await;

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use sorcha_cli::Failure;
 use sorcha_operator_kube::Kind;
-use sorcha_operator_plan::{applications, names};
+use sorcha_operator_plan::{Version, applications, names};
 use sorcha_pki::Authority;
 use sorcha_pki::applications::ApplicationRoot;
 use sorcha_pki::files::{CERTIFICATE_FILE, KEY_FILE};
@@ -17,9 +17,6 @@ use super::roots::{OldRoot, list_authority_roots, parse_roots, read_entry};
 use super::step::{ANNOTATION_RECOVERING, RecoveryStep};
 use super::survey::{Survey, list_referenced_secrets, name_copy};
 use super::volumes::{VolumeInventory, VolumePlan, volume_of};
-
-/// The first version of the peer that keeps old roots on its volume.
-const KEEPS_ROOTS_SINCE: (u32, u32) = (0, 4);
 
 /// What a recovery will do.
 #[derive(Default)]
@@ -292,8 +289,8 @@ impl RecoveryPlanner<'_> {
         let Survey { network, stored, .. } = self.survey;
         let in_use = stored.as_ref().and_then(|stored| stored["status"]["pools"][0]["image"].as_str());
         let image = network.spec.image.as_deref().or(in_use).unwrap_or_default();
-        match parse_version(image) {
-            Some(version) if version < KEEPS_ROOTS_SINCE => Err(Failure::Refused(format!(
+        match Version::from_image(image) {
+            Some(version) if version < Version::OLDEST_SUPPORTED => Err(Failure::Refused(format!(
                 "peers of the image {image} would overwrite the old CA's root on their volumes: set spec.image to version 0.4.0 or \
                  later, or give an export of the CA with -f"
             ))),
@@ -315,11 +312,4 @@ fn is_same_or_successor(current: &Value, export: &Value) -> bool {
     let [signing, exported] =
         [current, export].map(|secret| parse_roots(read_entry(secret, CERTIFICATE_FILE)));
     signing == exported || list_authority_roots(current).iter().any(|root| exported.contains(root))
-}
-
-/// The major and minor version in the tag of an image.
-fn parse_version(image: &str) -> Option<(u32, u32)> {
-    let (_, tag) = image.split('@').next()?.rsplit_once(':')?;
-    let mut numbers = tag.trim_start_matches('v').split('.');
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }

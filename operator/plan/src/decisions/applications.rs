@@ -19,9 +19,8 @@ use crate::applications::{
 use crate::decisions::Decision;
 use crate::model::applications::NO_KEYS;
 use crate::model::finding::{Finding, NextStep};
-use crate::model::members::Members;
 use crate::model::network::Validated;
-use crate::model::observed::{ObservedNetwork, ObservedPeer};
+use crate::model::observed::ObservedNetwork;
 use crate::model::reason::Reason;
 use crate::model::step::{AuthorityPlan, Step};
 use crate::names::{self, PORT_APPLICATIONS};
@@ -41,7 +40,6 @@ pub(crate) fn decide(
     network: &Validated,
     admitted: &[Application],
     observed: &ObservedNetwork,
-    members: &Members<'_>,
 ) -> (ApplicationsPlan, Decision) {
     let mut plan = ApplicationsPlan::default();
     let mut decision = Decision::default();
@@ -54,7 +52,7 @@ pub(crate) fn decide(
     }
     plan.root = Some(plan_root(network, observed, &mut decision));
     for pool in pools {
-        let list = render_list(network, admitted, observed, members, pool, &mut decision);
+        let list = render_list(network, admitted, observed, pool, &mut decision);
         let write = plan_directory(network, observed, pool, list, &mut decision);
         if write.is_none() {
             decision.steps.extend(refresh_pods(observed, pool));
@@ -62,7 +60,6 @@ pub(crate) fn decide(
         plan.writes.extend(write);
     }
     decision.steps.truncate(REFRESHES_MAX);
-    report_old_peers(network, members, &mut decision);
     (plan, decision)
 }
 
@@ -176,7 +173,6 @@ fn render_list(
     network: &Validated,
     admitted: &[Application],
     observed: &ObservedNetwork,
-    members: &Members<'_>,
     pool: &str,
     decision: &mut Decision,
 ) -> String {
@@ -215,9 +211,7 @@ fn render_list(
             Some(Ok(next)) => {
                 let owner = *token_owners.entry(next).or_insert(name);
                 if owner == name {
-                    if entry["tokenSha256"] != next.as_str()
-                        && may_list_next_token(observed, members, pool, next, decision)
-                    {
+                    if entry["tokenSha256"] != next.as_str() {
                         let first = entry["tokenSha256"].take();
                         entry["tokenSha256"] = json!([first, next]);
                     }
@@ -249,36 +243,6 @@ fn describe_refused_token(facts: &str, key: &str) -> Finding {
     Finding::degraded(Reason::ApplicationTokenMissing, facts, step)
 }
 
-fn describe_old_peer(facts: &str) -> Finding {
-    Finding::degraded(Reason::ApplicationsUnsupported, facts, "Set spec.image to a newer version.")
-}
-
-/// A peer of version 0.2 refuses all applications if one has two tokens. So a next token is listed only once
-/// the pool is known to be newer, and stays listed while peers do not answer.
-fn may_list_next_token(
-    observed: &ObservedNetwork,
-    members: &Members<'_>,
-    pool: &str,
-    digest: &str,
-    decision: &mut Decision,
-) -> bool {
-    let peers: Vec<_> = members.all.iter().filter(|it| it.pool == pool).collect();
-    if let Some(old) = peers.iter().find(|it| it.report().is_some_and(|report| !report.accepts_two_tokens()))
-    {
-        let facts = format!(
-            "The key `{FILE_NEXT_TOKEN}` of a token Secret has no effect, because the version of peer {} accepts only one token for \
-             each application.",
-            old.name
-        );
-        decision.report(describe_old_peer(&facts));
-        return false;
-    }
-    let is_listed = observed.applications.directories.get(pool).is_some_and(|it| it.list.contains(digest));
-    // A pod that does not answer has the version of the other pods, unless a rollout is under way.
-    let answering = peers.iter().filter(|it| it.report().is_some()).count();
-    is_listed || (answering > 0 && (answering == peers.len() || !peers.iter().any(|it| it.is_outdated)))
-}
-
 /// A step for each running pod that is not known to have the present directory.
 fn refresh_pods(observed: &ObservedNetwork, pool: &str) -> Vec<Step> {
     let (Some(directory), Some(pool)) =
@@ -291,16 +255,4 @@ fn refresh_pods(observed: &ObservedNetwork, pool: &str) -> Vec<Step> {
         .filter(|pod| pod.applications_digest.as_ref() != Some(&directory.digest))
         .map(|pod| Step::RefreshApplications { pod: pod.name.clone(), digest: directory.digest.clone() })
         .collect()
-}
-
-/// Peers of version 0.1 ignore the settings of the port, and a network keeps the image that it was deployed
-/// with.
-fn report_old_peers(network: &Validated, members: &Members<'_>, decision: &mut Decision) {
-    let serving =
-        members.wanted().filter(|it| !it.is_outdated && applications::has_port(&network.spec, it.pool));
-    let mut old = serving.filter(|it| it.report().is_some_and(ObservedPeer::has_earlier_store));
-    if let Some(member) = old.next() {
-        let facts = format!("Peer {} is of version 0.1, which has no port for applications.", member.name);
-        decision.report(describe_old_peer(&facts));
-    }
 }

@@ -22,7 +22,7 @@ pub(super) fn decide<'a>(
     let now = state.observed.now_unix_ms;
     let last = state.observed.backup.source.as_ref();
     let remembered = last.filter(|last| last.preferred == *preferred);
-    let reported = state.source.map(|it| &it.foreign_registers_digest).filter(|digest| !digest.is_empty());
+    let reported = state.source.map(|source| &source.foreign_registers_digest);
     let digest = reported.or(remembered.map(|it| &it.foreign_registers_digest));
     let Some(digest) = digest.filter(|_| !state.wanted.is_restore_only()) else {
         return (state.peer.clone(), None);

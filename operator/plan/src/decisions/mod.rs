@@ -7,7 +7,6 @@ mod backup_source;
 pub(crate) mod certificates;
 pub(crate) mod copy_labels;
 pub(crate) mod handover;
-pub(crate) mod import_room;
 pub(crate) mod prune;
 pub(crate) mod ready_labels;
 pub(crate) mod refresh;

@@ -46,11 +46,8 @@ pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &
         let second = |ms: i64| ms.div_euclid(1000);
         let has_old_certificate = stored
             .is_some_and(|it| second(it.not_after_unix_ms) != second(report.certificate_not_after_unix_ms));
-        // Earlier versions report no digests.
-        let is_outdated = |reported: &str, digest: &str| !reported.is_empty() && reported != digest;
-        let has_old_bundle =
-            bundle_digest.as_ref().is_some_and(|digest| is_outdated(&report.bundle_digest, digest));
-        if !has_old_certificate && !has_old_bundle && !is_outdated(&report.denied_digest, &denied_digest) {
+        let has_old_bundle = bundle_digest.as_ref().is_some_and(|digest| report.bundle_digest != *digest);
+        if !has_old_certificate && !has_old_bundle && report.denied_digest == denied_digest {
             continue;
         }
         refused

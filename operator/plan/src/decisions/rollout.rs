@@ -38,18 +38,12 @@ const APPLICATION_STEADY_MS: i64 = 10 * 1000;
 /// Time to the next reconcile while peers are replaced: each wait takes seconds.
 const REQUEUE_AFTER: Duration = Duration::from_secs(2);
 
-/// `held_back` names outdated peers that must keep running. They are skipped, and the caller reports why.
-pub(crate) fn decide(
-    members: &Members<'_>,
-    held_back: &BTreeSet<String>,
-    now_unix_ms: i64,
-    drain_deadline_ms: u64,
-) -> Decision {
-    let outdated = members.all.iter().filter(|it| it.is_outdated && !is_being_deleted(it));
-    let outdated: Vec<&Member<'_>> = outdated.filter(|it| !held_back.contains(&it.name)).collect();
+pub(crate) fn decide(members: &Members<'_>, now_unix_ms: i64, drain_deadline_ms: u64) -> Decision {
+    let outdated: Vec<&Member<'_>> =
+        members.all.iter().filter(|member| member.is_outdated && !is_being_deleted(member)).collect();
     let total = members.wanted().count();
     let remaining = members.wanted().filter(|it| it.is_outdated).count();
-    if outdated.is_empty() && remaining == held_back.len() {
+    if outdated.is_empty() && remaining == 0 {
         return Decision::default();
     }
     let mut rollout = Decision { requeue_after: Some(REQUEUE_AFTER), ..Decision::default() };

@@ -25,8 +25,7 @@ const SECRETS_DIRECTORY: &str = "/run/sorcha";
 const KEY_FILE: &str = "backup.key";
 /// Begins the names of the options and volumes for `restore.from`.
 const RESTORE_PREFIX: &str = "restore-";
-/// Tells a network from a copy with the same names. It is a variable because a writer of version 0.2 would
-/// refuse an unknown option.
+/// Tells a network from a copy with the same names.
 const INSTANCE_VARIABLE: &str = "SORCHA_BACKUP_NETWORK_INSTANCE";
 /// A pod counts as available after this many seconds, by when its first report has replaced that of the
 /// previous pod (a guess).
@@ -55,8 +54,7 @@ pub(crate) fn deployment(
     let roots = observed.authority.root.usable().map(|root| sha256(&root.bundle));
     let mut labels = names::backup_labels(&network.name);
     let mut selector = names::backup_selector(&network.name);
-    // The label outlasts `keySecret`, because a rollback of the CRD drops that field while this operator
-    // still runs.
+    // The label outlasts `keySecret`, because a selector is immutable.
     if spec.key_secret.is_some() || observed.backup.has_had_key {
         for map in [&mut labels, &mut selector] {
             map.insert(LABEL_ENCRYPTED.to_owned(), "true".to_owned());
@@ -150,8 +148,7 @@ fn volumes_and_mounts(network: &Validated, backup: &WantedBackup<'_>) -> (Vec<Va
     (volumes, mounts)
 }
 
-/// The options that name a location's Secrets. The key must be an option and not a variable: a writer of
-/// version 0.2 then refuses to start, instead of writing plain objects.
+/// The options that name a location's Secrets.
 fn secret_options(prefix: &str, location: &BackupLocation<'_>) -> Vec<String> {
     let credentials = location
         .credentials_secret

@@ -91,8 +91,7 @@ pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Poo
     let seed = |(pool, ordinal): (&str, u32)| peer_address(network, observed, pool, ordinal);
     let seeds = peer_config::seeds(&pool.name).into_iter().map(seed);
     let mut file = peer_config::shared(network)
-        // Probes use the pod's first address, of either family. `[::]` is avoided because earlier images do
-        // not start with it on nodes without IPv6.
+        // Probes use the pod's first address, of either family.
         .with("listen.peer", format!("0.0.0.0:{PORT_PEER}"))
         .with("listen.ipv6", true)
         .with("listen.api", format!("127.0.0.1:{PORT_API}"))

@@ -182,16 +182,16 @@ fn environment(network: &Validated, observed: &ObservedNetwork, pool: &Pool, ima
     variables.push(json!({"name": "SORCHA_ADVERTISE", "value": advertise}));
     // Kubernetes copies the label from the node since 1.35 (KEP-4742). Without it the variable is empty.
     variables.push(of_pod("SORCHA_ZONE", &format!("metadata.labels['{LABEL_ZONE}']")));
-    if !is_before_0_5(image) {
+    if !is_of_0_4(image) {
         variables.push(of_pod("SORCHA_NODE", "spec.nodeName"));
     }
     variables
 }
 
-/// Whether the image's tag names a release before 0.5.0. Those take `SORCHA_NODE` for a misspelling, and
-/// report it as a problem.
-fn is_before_0_5(image: &str) -> bool {
-    [":0.1.", ":0.2.", ":0.3.", ":0.4."].iter().any(|tag| image.contains(tag))
+/// Whether the image's tag names the release 0.4, which takes `SORCHA_NODE` for a misspelling, and reports it
+/// as a problem.
+fn is_of_0_4(image: &str) -> bool {
+    image.contains(":0.4.")
 }
 
 /// Node selector and affinity. They keep peers on nodes whose processor architecture their image supports,

@@ -164,15 +164,6 @@ impl ObservedPool {
     pub fn lacks_pods(&self) -> bool {
         self.is_settled && (0..self.replicas).any(|ordinal| !self.pods.contains_key(&ordinal))
     }
-
-    /// The pods whose [`ObservedPod::disk_space`] the plan needs: those that a rollout will replace, and
-    /// whose store may then be imported.
-    pub fn pods_to_measure(&self) -> impl Iterator<Item = &ObservedPod> {
-        self.pods.values().filter(|pod| {
-            let report = pod.peer.as_ref().and_then(|answer| answer.as_ref().ok());
-            pod.revision != self.update_revision && report.is_some_and(ObservedPeer::has_earlier_store)
-        })
-    }
 }
 
 /// A pod template and configuration file, with a digest of the manifest's fields that they were rendered
@@ -252,9 +243,6 @@ pub struct ObservedPod {
     pub peer: Option<Result<ObservedPeer, String>>,
     /// Progress of its drain; none if the operator has not requested one.
     pub drain: Option<ObservedDrain>,
-    /// The last figures that were read of its volume; none if they are unknown. See
-    /// [`ObservedPool::pods_to_measure`].
-    pub disk_space: Option<ObservedDiskSpace>,
 }
 
 /// The containers that run beside a peer in its pod.
@@ -326,7 +314,7 @@ pub struct ObservedPeer {
     pub config_digest: String,
     /// SHA-256 of the trust bundle in use, hex.
     pub bundle_digest: String,
-    /// SHA-256 of its file `denied`, hex; empty for versions without that file.
+    /// SHA-256 of its file `denied`, hex.
     pub denied_digest: String,
     /// Expiry of its certificate.
     pub certificate_not_after_unix_ms: i64,
@@ -341,13 +329,11 @@ pub struct ObservedPeer {
     /// It is a member of a private register (transactions that only listed peers get) that the operator has
     /// declared.
     pub has_operator_registers: bool,
-    /// Digest of its other private registers, which partners or peers have founded, hex; empty for versions
-    /// before 0.3.
+    /// Digest of its other private registers, which partners or peers have founded, hex.
     pub foreign_registers_digest: String,
-    /// For each of its private registers that has no owner online, the names of all owners; empty for
-    /// versions before 0.4.
+    /// For each of its private registers that has no owner online, the names of all owners.
     pub absent_owners: Vec<Vec<String>>,
-    /// The peers of its own trust domain; none for versions that do not know partners.
+    /// The peers of its own trust domain; `None` while the peer starts.
     pub own_peers: Option<OwnPeers>,
     /// The other trust domains whose roots it trusts.
     pub partners: Vec<ObservedPartner>,
@@ -357,7 +343,7 @@ pub struct ObservedPeer {
     pub failed_dials: Vec<FailedDial>,
     /// What the writer of a backup has last reported to it.
     pub backup: Option<Box<WriterReport>>,
-    /// `None` if its problems are unknown, as for versions before 0.3.
+    /// `None` until the peer has checked for problems.
     pub problems: Option<PeerProblems>,
 }
 
@@ -367,31 +353,10 @@ impl ObservedPeer {
         self.partners.iter().find(|partner| partner.trust_domain == trust_domain)
     }
 
-    /// Whether it is of version 0.1, whose store later versions import at their first start.
-    pub(crate) fn has_earlier_store(&self) -> bool {
-        self.software.starts_with("sorcha-peer/0.1.")
+    /// Its version, such as `0.5.0`.
+    pub(crate) fn version(&self) -> &str {
+        self.software.trim_start_matches("sorcha-peer/")
     }
-
-    /// Whether it is of version 0.1 or 0.2.
-    pub(crate) fn is_before_0_3(&self) -> bool {
-        self.has_earlier_store() || self.software.starts_with("sorcha-peer/0.2.")
-    }
-
-    /// Whether it accepts two tokens for one application.
-    pub(crate) fn accepts_two_tokens(&self) -> bool {
-        !self.is_before_0_3()
-    }
-}
-
-/// The space on a peer's volume, from its metrics.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ObservedDiskSpace {
-    /// What its transactions take.
-    pub live_bytes: u64,
-    /// What its database takes, with the idempotency keys.
-    pub store_bytes: u64,
-    /// What is free on the file system.
-    pub free_bytes: u64,
 }
 
 /// An answer of `Operate.Drain`.

@@ -45,17 +45,17 @@ reasons! {
     RegisterSingleHolder: [SingleHolder],
     RegisterConflict: [RegisterConflict],
     ConfigFaulty: [PatternWithoutMatch, PeersShareNode, PeersShareZone, VolumesDiffer],
-    RegisterChangeBlocked: [DeclarationRefused, DeclarationPending, PeersTooOld, RemovalWaiting, OwnerRemoved],
+    RegisterChangeBlocked: [DeclarationRefused, DeclarationPending, RemovalWaiting, OwnerRemoved],
     BackupFails: [
-        BackupFails, TooOld, NoReport, WriterNotRunning, WriterRefused, PeerMissing, PeerTooOld,
-        SettingsUntried, AwaitsEncryption,
+        BackupFails, TooOld, NoReport, WriterNotRunning, WriterRefused, PeerMissing, SettingsUntried,
+        AwaitsEncryption,
     ],
     BackupNotWhole: [
         NotWhole, ForeignWriter, ObjectsLocked, RegistersMissing, RegistersAwaited, RestoreIncomplete,
     ],
     ChangeStuck: [
-        RolloutStopped, DrainStuck, NobodyStays, NoRoomForImport, VolumesCannotGrow, RoutesPending,
-        BalancersPending, AuthorityAnnounced, AuthorityRenewing, AuthorityAwaited, AuthorityAwaitsPartners,
+        RolloutStopped, DrainStuck, NobodyStays, VolumesCannotGrow, RoutesPending, BalancersPending,
+        AuthorityAnnounced, AuthorityRenewing, AuthorityAwaited, AuthorityAwaitsPartners,
         RestoreFails, UnknownRoots, TooManyRoots, ReplacingPeers, Draining, VolumesGrowing, PeersCopying,
         EvictionsHeld,
     ],
@@ -64,8 +64,8 @@ reasons! {
         ObjectRefused, RequestForbidden, ReconcileFailed, QuotaExceeded, PodSecurity, Unschedulable,
         PeerNotReady, ApplicationNotReady, PodNeverEnds, VolumeNodeAway, VolumeNotBound, VolumeTrouble,
         PeersLeftBehind, AuthorityMissing, AuthorityBroken, EnrolmentOff, ReloadRefused, TrustDomainShared,
-        ApplicationRootMissing, ApplicationRootUnusable, ApplicationTokenMissing, ApplicationsUnsupported,
-        ClusterKeysUnknown, GatewayApiMissing, RoutesForbidden, RouteRejected, GatewayTerminatesTls,
+        ApplicationRootMissing, ApplicationRootUnusable, ApplicationTokenMissing, ClusterKeysUnknown,
+        GatewayApiMissing, RoutesForbidden, RouteRejected, GatewayTerminatesTls,
         NodeUnreachable, NodeGone, ApplicationsNotListed,
     ],
 }

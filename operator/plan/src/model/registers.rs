@@ -23,8 +23,6 @@ const PROBLEMS_SHOWN_MAX: usize = 8;
 pub enum RegistersAnswer {
     /// What it holds.
     Report(PeerRegisters),
-    /// Its version has no private registers.
-    Unsupported,
     /// It did not answer.
     Silent,
 }
@@ -39,8 +37,7 @@ pub struct PeerRegisters {
     /// For each of its registers that a peer has founded instead of the operator: the founder's URI, by the
     /// register's full name.
     pub founded_by_peers: BTreeMap<String, String>,
-    /// The earliest that the true time can be, by its clock and those of its linked peers. `None`: its
-    /// version does not report that.
+    /// The earliest that the true time can be, by its clock and those of its linked peers.
     pub earliest_unix_ms: Option<u64>,
 }
 
@@ -59,11 +56,10 @@ pub struct HeldRegister {
     pub is_linked: bool,
     /// The last transaction of each writer that it knows of, by URI.
     pub last_numbers: BTreeMap<String, TransactionNumber>,
-    /// Its encoded `sorcha_registers::PendingRemovals`. `None`: its version does not report what it holds of
-    /// a removed writer.
-    pub removal_reports: Option<Vec<u8>>,
-    /// How many of the register's transactions it holds. `None`: its version does not report that.
-    pub transactions: Option<u64>,
+    /// Its encoded `sorcha_registers::PendingRemovals`.
+    pub removal_reports: Vec<u8>,
+    /// How many of the register's transactions it holds.
+    pub transactions: u64,
 }
 
 /// A declaration that the operator has signed.
@@ -100,8 +96,6 @@ pub enum RegisterProblem {
     Conflict,
     /// A peer holds a declaration under a certificate authority that the operator does not know.
     UnknownAuthority,
-    /// A member's version has no private registers.
-    PeersTooOld,
     /// The network is [held](crate::hold), and the manifest asks for more than removals.
     Held,
     /// A peer that the manifest has taken out stays a member, until another member has its transactions.
@@ -126,7 +120,6 @@ impl RegisterProblem {
         match self {
             Self::Refused => &Reason::DeclarationRefused,
             Self::Conflict | Self::UnknownAuthority => &Reason::RegisterConflict,
-            Self::PeersTooOld => &Reason::PeersTooOld,
             Self::Held | Self::HandingOver | Self::Pending => &Reason::DeclarationPending,
             Self::PatternWithoutMatch => &Reason::PatternWithoutMatch,
             Self::SingleHolder => &Reason::SingleHolder,
@@ -159,7 +152,6 @@ impl RegisterProblem {
                 Finding::degraded(self.reason().clone(), facts, step)
                     .with_last_resort("Otherwise declare a register of another name.")
             }
-            Self::PeersTooOld => advise("Set a newer spec.image."),
             Self::Held => advise("Correct the manifest first; see Degraded."),
             Self::HandingOver => advise("If this lasts, check that the old and the new members run.")
                 .with_last_resort(
@@ -168,7 +160,7 @@ impl RegisterProblem {
             Self::Pending => advise("If this lasts, check that the members run."),
             Self::PatternWithoutMatch => advise("Correct that entry of members, or start that peer."),
             Self::SingleHolder => advise("Add a member."),
-            Self::RemovalWaiting => advise("Run each such member with version 0.3.0 or later.")
+            Self::RemovalWaiting => advise("Start each such member.")
                 .with_last_resort("To give these transactions up, take it out of members."),
         }
     }

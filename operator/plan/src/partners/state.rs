@@ -88,12 +88,8 @@ pub fn assess(
     }
     let (are_linked, reason, message) = if network.active_partners().next().is_none() {
         (None, "", String::new())
-    } else if reports.is_empty() {
-        (None, "PeersSilent", "No peer has reported its links to partners yet.".to_owned())
     } else if reports.iter().all(|peer| peer.own_peers.is_none()) {
-        let message = "The peers trust the partners' roots, but their version neither dials nor reports partners: set spec.image to \
-                       version 0.2.0 or later.";
-        (None, "PeersOutdated", message.to_owned())
+        (None, "PeersSilent", "No peer has reported its links to partners yet.".to_owned())
     } else if problems.is_empty() {
         (Some(true), "AllPartnersLinked", "Every partner is linked.".to_owned())
     } else {

@@ -24,7 +24,7 @@ const CAUSED_BY_CHANGES: [Code; 3] = [Code::PeerAway, Code::PeerDrained, Code::N
 pub enum PeerAnswer {
     /// The peer has sent its problems.
     List(PeerProblems),
-    /// The peer answers without a list, as versions before 0.3 do.
+    /// The peer answers without a list, because it has not checked for problems yet.
     NoList,
     /// The peer has not answered.
     Silence,
@@ -134,7 +134,7 @@ impl NetworkProblems {
         sorcha_problems::sort(&mut problems);
 
         let unknown_because = if peers.values().any(|answer| *answer == PeerAnswer::NoList) {
-            Some("peers before version 0.3.0 do not report their problems")
+            Some("some peers have not reported their problems yet")
         } else {
             lists().next().is_none().then_some("no peer answers")
         };

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use sorcha_crds::{Backup, SorchaPeerNetworkStatus};
+use sorcha_crds::SorchaPeerNetworkStatus;
 use sorcha_problems::Command;
 use sorcha_text::{format_duration, format_time};
 
@@ -16,7 +16,6 @@ use crate::model::backup::{BackupFinding, BackupRoot, RestorePhase, WriterReport
 use crate::model::backup_state::BackupState;
 use crate::model::finding::{Finding, NextStep};
 use crate::model::members::SILENT_MS;
-use crate::model::observed::ObservedPeer;
 use crate::model::reason::Reason;
 use crate::model::wanted_register;
 use crate::names;
@@ -274,10 +273,6 @@ fn find_obstacle(state: &BackupState<'_>) -> Option<Verdict> {
         let facts = format!("The manifest does not ask for {peer}, which is backed up.");
         return Some(fail(Reason::PeerMissing, facts, "Raise replicas, or change spec.backup.peer."));
     }
-    if let Some(feature) = state.source.and_then(|source| find_unsupported(source, state.wanted.spec)) {
-        let facts = format!("The version of {peer} does not support {feature}.");
-        return Some(fail(Reason::PeerTooOld, facts, "Set a newer spec.image."));
-    }
     if let Some(refusal) = &backup.refusal {
         let step = "Check the operator's rights, and the quota and policies of the namespace.";
         return Some(fail(
@@ -294,17 +289,6 @@ fn find_obstacle(state: &BackupState<'_>) -> Option<Verdict> {
         format!("The pod of Deployment {deployment} does not run: {trouble}."),
         step,
     ))
-}
-
-/// What the manifest asks for and the source's version cannot do. The writer has the same image.
-fn find_unsupported(source: &ObservedPeer, spec: &Backup) -> Option<&'static str> {
-    let has_restore_from = spec.restore.as_ref().is_some_and(|restore| restore.from.is_some());
-    let features = [
-        ("backups", source.has_earlier_store()),
-        ("spec.backup.keySecret", source.is_before_0_3() && spec.key_secret.is_some()),
-        ("spec.backup.restore.from", source.is_before_0_3() && has_restore_from),
-    ];
-    features.into_iter().find_map(|(feature, is_unsupported)| is_unsupported.then_some(feature))
 }
 
 fn no_report(state: &BackupState<'_>) -> Verdict {

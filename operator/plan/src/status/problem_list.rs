@@ -147,7 +147,7 @@ impl ProblemSources<'_> {
     /// operator reports itself.
     fn is_expected(&self, problem: &Problem, member: &Member<'_>) -> bool {
         if problem.is(Code::NoLinks) {
-            // A peer before version 0.4 does not know that it is meant to be the only one.
+            // A peer that is meant to be the only one learns that from a file, which reaches its pod late.
             if self.members.all.len() == 1 {
                 return self.network.active_partners().next().is_none()
                     && self.network.spec.bootstrap.addresses.is_empty()

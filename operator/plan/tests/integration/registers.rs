@@ -154,7 +154,7 @@ fn the_last_transaction_of_a_removed_writer_is_final_only_when_all_members_have_
         let [RegistersAnswer::Report(mut report), ..] = holding(true) else { unreachable!() };
         let held = report.held.get_mut(&removal.name).expect("it holds the register");
         Arc::make_mut(&mut held.declarations[0].signed).declaration = removal.clone();
-        held.removal_reports = Some(removals.encode(&removal).into());
+        held.removal_reports = removals.encode(&removal).into();
         RegistersAnswer::Report(report)
     };
     let outcome = |second: RegistersAnswer| {
@@ -244,10 +244,10 @@ fn a_removed_member_gets_its_removal_until_it_knows_of_it() {
 }
 
 #[test]
-fn a_writer_is_not_removed_while_early_members_are_catching_up() {
-    for (is_caught_up, is_linked, signed) in [(false, true, 0), (true, true, 1), (false, false, 1)] {
+fn a_writer_is_removed_while_the_members_are_catching_up() {
+    for (is_caught_up, is_linked) in [(false, true), (true, true), (false, false)] {
         let answers = holding_with(|held| (held.is_caught_up, held.is_linked) = (is_caught_up, is_linked));
-        assert_eq!(plan(ORDERS, PeerStage::Drained, answers.clone()).to_sign.len(), signed);
+        assert_eq!(plan(ORDERS, PeerStage::Drained, answers.clone()).to_sign.len(), 1);
         let same_writers = "registers: [{name: orders, members: [net-*], retention: {age: 1h}}]";
         assert_eq!(plan(same_writers, PeerStage::Planned, answers).to_sign.len(), 1);
     }
@@ -277,7 +277,6 @@ fn obstacles_that_no_declaration_removes_are_reported() {
         (holding(true), "AllDeclared"),
         (holding_with(|held| held.has_unverified = true), "RegisterConflict"),
         ([empty(), empty(), rival], "RegisterConflict"),
-        (std::array::from_fn(|_| RegistersAnswer::Unsupported), "PeersTooOld"),
     ] {
         let planned = plan(ORDERS, PeerStage::Planned, answers);
         assert_eq!(planned.state.reason(), reason);
@@ -317,7 +316,7 @@ fn member_of(declaration: &Declaration, transactions: u64) -> RegistersAnswer {
         signed.declaration = Arc::new(declaration.clone());
         let last = TransactionNumber { incarnation: 1, sequence: transactions };
         held.last_numbers = (transactions > 0).then(|| (uri(0), last)).into_iter().collect();
-        held.transactions = Some(transactions);
+        held.transactions = transactions;
     });
     answer
 }
@@ -356,7 +355,7 @@ fn a_replaced_member_stays_until_the_new_one_has_its_transactions() {
     assert!(waiting.to_sign.is_empty() && waiting.state.is_pending() && !waiting.state.is_declared());
     assert!(waiting.state.message().contains("keeps net-peers-0 until"), "{}", waiting.state.message());
 
-    let with_gaps = changed(member_of(&both, 5), |held| held.transactions = Some(1));
+    let with_gaps = changed(member_of(&both, 5), |held| held.transactions = 1);
     for (old, new, expected) in [
         (member_of(&both, 5), member_of(&both, 4), "rw-"),
         (member_of(&both, 5), with_gaps, "rw-"),
@@ -392,7 +391,7 @@ fn expired_transactions_do_not_delay_the_hand_over() {
         [AT_FIRST, AT_SECOND].map(|spec| spec.replace("]}]", "], retention: {age: 1d}}]"));
     let first = sign(&at_first, empty(), empty()).expect("the register is founded");
     let both = sign(&at_second, member_of(&first, 5), empty()).expect("the new member is added");
-    let emptied = changed(member_of(&both, 5), |held| held.transactions = Some(0));
+    let emptied = changed(member_of(&both, 5), |held| held.transactions = 0);
     assert_eq!(roles(&sign(&at_second, emptied, member_of(&both, 0)).expect("a removal")), "-w-");
 }
 
@@ -429,7 +428,6 @@ fn a_clock_that_is_ahead_expires_nothing_early_when_a_retention_is_lengthened() 
     assert_eq!(expired_on_day(100, [Some(100); 3]), 70);
     assert_eq!(expired_on_day(465, [Some(465), Some(100), None]), 70, "a peer shares the wrong clock");
     assert_eq!(expired_on_day(100, [Some(465); 3]), 70);
-    assert_eq!(expired_on_day(100, [None; 3]), 70, "peers of 0.3.0 report no time");
 }
 
 #[test]

@@ -28,7 +28,7 @@ const PEER_COLUMNS = [
 ];
 
 /**
- * How many peers report each value of a field, the most frequent first: `5 × sorcha-peer/0.1.0`.
+ * How many peers report each value of a field, the most frequent first: `5 × sorcha-peer/0.5.0`.
  * @type {(peers: Peer[], field: "software" | "issuer" | "bundle") => string}
  */
 function tally(peers, field) {

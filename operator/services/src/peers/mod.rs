@@ -3,7 +3,6 @@
 mod connection;
 mod error;
 mod identity;
-mod released;
 mod report;
 
 pub use connection::Connections;

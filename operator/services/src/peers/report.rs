@@ -12,7 +12,6 @@ use sorcha_problems::{Problem, accept_reported};
 use sorcha_proto::v1::{self, PeerReport};
 
 use super::error::{PeerError, printable};
-use super::released;
 
 /// Problems, and mutes, that are read from one peer. A report has fewer.
 const PROBLEMS_MAX: usize = 256;
@@ -23,7 +22,7 @@ pub fn read_report(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPe
         let why = format!("it reports as {}", printable(&report.uri));
         return Err(PeerError::Broken { pod: peer.pod.clone(), why });
     }
-    let causes = read_causes(report);
+    let causes = report.causes.clone().unwrap_or_default();
     Ok(ObservedPeer {
         software: printable(&report.software),
         state: PeerState::parse(&report.state),
@@ -69,10 +68,6 @@ fn has_caught_up(report: &PeerReport) -> bool {
     report.caught_up && (report.synced != Some(false) || report.peers_linked == 0)
 }
 
-fn read_causes(report: &PeerReport) -> v1::ReportedCauses {
-    report.causes.clone().unwrap_or_else(|| released::infer_causes(report))
-}
-
 fn read_text(text: &str) -> Option<String> {
     (!text.is_empty()).then(|| printable(text))
 }
@@ -113,7 +108,7 @@ fn read_backup(report: &v1::BackupReport) -> WriterReport {
         location: printable(&report.location),
         completed_unix_ms: i64::try_from(report.completed_unix_ms).ok().filter(|unix_ms| *unix_ms > 0),
         fault: read_text(&report.fault),
-        awaits_roots: report.awaits_roots.unwrap_or_else(|| released::awaits_roots(report)),
+        awaits_roots: report.awaits_roots.unwrap_or_default(),
         problems: report.problems.iter().map(read_finding).collect(),
         warnings: report.warnings.iter().map(read_finding).collect(),
         is_encrypted: report.encrypted,
@@ -163,7 +158,6 @@ fn read_partner(partner: &v1::ReportedPartner) -> ObservedPartner {
 }
 
 fn read_dial(dial: &v1::FailedDial) -> FailedDial {
-    let dial = if dial.first_error.is_empty() { released::complete_dial(dial) } else { dial.clone() };
     FailedDial {
         address: printable(&dial.address),
         error: printable(&dial.first_error),
@@ -174,46 +168,6 @@ fn read_dial(dial: &v1::FailedDial) -> FailedDial {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sentences_count_only_if_a_report_has_no_causes() {
-        let fact = "two processes run as a: this one, at b.example:1, and one at c:1 that started later";
-        let mut report = PeerReport {
-            duplicate: format!("{fact}. Others keep to the later one"),
-            reload_fault: "the certificate is not renewed (it is old): refused".to_owned(),
-            ..PeerReport::default()
-        };
-        let inferred =
-            v1::ReportedCauses { duplicate_fact: fact.to_owned(), displaced: true, renewal_fails: true };
-        assert_eq!(read_causes(&report), inferred);
-        report.causes = Some(v1::ReportedCauses::default());
-        assert_eq!(read_causes(&report), v1::ReportedCauses::default());
-
-        for (fault, awaits_roots, expected) in [
-            ("the restore waits for roots in the backup", None, true),
-            ("access denied", None, false),
-            ("cannot read '/waits for roots'", Some(false), false),
-            ("other words", Some(true), true),
-        ] {
-            let backup =
-                v1::BackupReport { fault: fault.to_owned(), awaits_roots, ..v1::BackupReport::default() };
-            assert_eq!(read_backup(&backup).awaits_roots, expected, "{fault}");
-        }
-    }
-
-    #[test]
-    fn a_failed_dial_has_its_first_error_and_the_uri_of_an_unknown_ca() {
-        let first = "a:1: its certificate is refused: the certificate of spiffe://b/c/d is signed by an unknown CA: 'CN=e'";
-        let mut dial = v1::FailedDial {
-            error: format!("{first}; by unary calls: refused"),
-            ..v1::FailedDial::default()
-        };
-        assert_eq!(read_dial(&dial).error, first);
-        assert_eq!(read_dial(&dial).untrusted_uri.as_deref(), Some("spiffe://b/c/d"));
-        dial.first_error = "other words".to_owned();
-        assert_eq!(read_dial(&dial).error, "other words");
-        assert_eq!(read_dial(&dial).untrusted_uri, None);
-    }
 
     #[test]
     fn a_linked_peer_with_a_backlog_in_a_private_register_has_not_caught_up() {

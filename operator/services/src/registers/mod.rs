@@ -26,7 +26,6 @@ use sorcha_proto::{declaration, v1};
 use sorcha_registers::{REGISTERS_MAX, TransactionNumber};
 use tokio::sync::Semaphore;
 use tonic::transport::Channel;
-use tonic::{Code, Response};
 
 use self::key::DeclarationKey;
 use crate::peers::{Connections, Identity, PeerError, printable};
@@ -151,18 +150,11 @@ impl Pass<'_> {
         let mut after = String::new();
         for _ in 0..PAGES_MAX {
             let request = v1::ReportRegistersRequest { after };
-            let call = async move |mut client: OperateClient<Channel>| match client
-                .report_registers(request)
-                .await
-            {
-                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                answer => answer.map(|response| response.map(Some)),
-            };
+            let call = async move |mut client: OperateClient<Channel>| client.report_registers(request).await;
             let page =
                 match self.declarer.connections.call(address, *port, self.identity, CALL_TIMEOUT, call).await
                 {
-                    Ok(Some(page)) => page,
-                    Ok(None) => return RegistersAnswer::Unsupported,
+                    Ok(page) => page,
                     Err(error) => {
                         tracing::debug!(%error, "a peer did not report its registers");
                         break;
@@ -199,8 +191,8 @@ impl Pass<'_> {
             is_caught_up: register.caught_up,
             is_linked: register.linked,
             last_numbers: register.last_numbers.into_iter().map(number).collect(),
-            removal_reports: register.pending_removals.map(Vec::from),
-            transactions: register.transactions,
+            removal_reports: register.pending_removals.unwrap_or_default().into(),
+            transactions: register.transactions.unwrap_or_default(),
         };
         report.held.insert(name, held);
     }

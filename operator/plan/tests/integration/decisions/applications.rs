@@ -164,18 +164,15 @@ fn a_missing_or_shared_token_refuses_only_its_application() {
 }
 
 #[test]
-fn a_next_token_is_listed_only_if_it_is_usable_and_the_peers_accept_two() {
+fn a_next_token_is_listed_only_if_it_is_usable() {
     let [first, next, other] = ["1a", "2b", "3c"].map(|digits| digits.repeat(32));
-    for (version, token, listed, reason) in [
-        ("0.3.0", Ok(next.clone()), json!([first, next]), "AsWanted"),
-        ("0.3.0", Ok(first.clone()), json!(first), "AsWanted"),
-        ("0.3.0", Ok(other.clone()), json!(first), "ApplicationTokenMissing"),
-        ("0.3.0", Err("has a short token".to_owned()), json!(first), "ApplicationTokenMissing"),
-        ("0.2.0", Ok(next.clone()), json!(first), "ApplicationsUnsupported"),
+    for (token, listed, reason) in [
+        (Ok(next.clone()), json!([first, next]), "AsWanted"),
+        (Ok(first.clone()), json!(first), "AsWanted"),
+        (Ok(other.clone()), json!(first), "ApplicationTokenMissing"),
+        (Err("has a short token".to_owned()), json!(first), "ApplicationTokenMissing"),
     ] {
-        let mut cluster = serving(&format!(
-            "image: sorcha-peer:{version}\napplications: [{TILL}, {{name: web, tokenSecret: web}}]"
-        ));
+        let mut cluster = serving(&format!("applications: [{TILL}, {{name: web, tokenSecret: web}}]"));
         cluster.observed.applications.tokens.insert("web".into(), Ok(other.clone()));
         cluster.observed.applications.next_tokens.insert("till-token".into(), token);
         cluster.run(2);

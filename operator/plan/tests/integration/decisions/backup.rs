@@ -154,7 +154,7 @@ fn a_restore_from_another_location_uses_its_own_secrets_or_those_of_the_backup()
 }
 
 #[test]
-fn a_writer_that_has_had_a_key_keeps_a_selector_that_0_2_cannot_apply() {
+fn a_writer_that_has_had_a_key_keeps_its_selector() {
     let selector = |cluster: &Cluster| deployment(cluster)["spec"]["selector"].take();
     let mut plain = with_writer("", "");
     let encrypted = with_writer("keySecret: key", "");

@@ -8,19 +8,19 @@ use std::fmt::Write as _;
 use futures::executor::block_on;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use sorcha_crds::{Delivery, Size, SorchaPeerNetwork, SorchaPeerNetworkStatus};
+use sorcha_crds::{Delivery, SorchaPeerNetwork, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::check::check_network;
 use sorcha_operator_plan::kubernetes::name_of;
 use sorcha_operator_plan::observed::{
-    FailureReason, ObjectName, ObservedCertificate, ObservedClaim, ObservedDiskSpace, ObservedDrain,
-    ObservedNetwork, ObservedPeer, ObservedPod, ObservedPool, PeerState, RefusedObject, RenderedPool,
-    RootChange, RootSecret, SigningRoot,
+    FailureReason, ObjectName, ObservedCertificate, ObservedClaim, ObservedDrain, ObservedNetwork,
+    ObservedPeer, ObservedPod, ObservedPool, PeerState, RefusedObject, RenderedPool, RootChange, RootSecret,
+    SigningRoot,
 };
 use sorcha_operator_plan::problems::PeerProblems;
 use sorcha_operator_plan::reconcile::{self, ApplyReply, Comparison, Memory, StepReply};
 use sorcha_operator_plan::status::{events, status};
 use sorcha_operator_plan::step::{RotationStep, Step};
-use sorcha_operator_plan::{NetworkPlan, plan, validate};
+use sorcha_operator_plan::{NetworkPlan, Validated, denied, hold, plan, validate};
 
 const TICK_MS: i64 = 10_000;
 const DAY_MS: i64 = 24 * 3600 * 1000;
@@ -40,10 +40,8 @@ pub(crate) struct Faults {
     pub(crate) silent: BTreeSet<&'static str>,
     /// The StorageClass does not allow volume expansion.
     pub(crate) fixed_volumes: bool,
-    /// By peer: the size of its store. The disk space of other peers is unknown.
-    pub(crate) live_bytes: BTreeMap<&'static str, u64>,
-    /// What idempotency keys take in each of these stores beside that.
-    pub(crate) key_bytes: u64,
+    /// Images whose tag names no version, each with the version that its peers report.
+    pub(crate) versions: BTreeMap<&'static str, &'static str>,
 }
 
 pub(crate) struct Cluster {
@@ -114,9 +112,15 @@ impl Cluster {
         }
     }
 
+    /// The manifest with the refusals that depend on the cluster, as the controller plans it.
+    fn review(&self) -> Validated {
+        let network = validate(&self.manifest).expect("the manifest is right");
+        hold::review(network, &self.observed).expect("the network can be created")
+    }
+
     /// Plans once and checks the plan, without executing it or advancing time.
     pub(crate) fn plan(&self) -> NetworkPlan {
-        let network = validate(&self.manifest).expect("the manifest is right");
+        let network = self.review();
         let plan = plan(&network, &self.observed).expect("a cluster can hold it");
         assert_eq!(check_network(&plan, &network), []);
         plan
@@ -124,7 +128,7 @@ impl Cluster {
 
     pub(crate) fn tick(&mut self) {
         let plan = self.plan();
-        let network = validate(&self.manifest).expect("the manifest is right");
+        let network = self.review();
         let after = status(&network, &plan, &self.observed, self.status.as_ref());
         for note in events(self.status.as_ref(), &after) {
             let mark = if note.is_warning { "!" } else { "-" };
@@ -137,7 +141,6 @@ impl Cluster {
         self.observed.now_unix_ms += TICK_MS;
         self.control();
         self.answer();
-        self.measure();
     }
 
     /// Tests set drains in `observed`, so the executor's memory begins with those.
@@ -462,6 +465,7 @@ impl Cluster {
         let others =
             self.observed.pools.values().flat_map(|it| it.pods.values()).filter(|it| it.is_ready).count();
         let others = u32::try_from(others.saturating_sub(1)).unwrap_or_default();
+        let denied_digest = hex::encode(Sha256::digest(denied::text(&self.review())));
         let certificates = &self.observed.authority.certificates;
         // Peers that enrol get a certificate immediately.
         let enrols = self.manifest.spec.tls.delivery != Some(Delivery::Secret);
@@ -479,8 +483,9 @@ impl Cluster {
                 pod.peer = Some(Err("no answer within 5 s".to_owned()));
                 continue;
             }
-            let tag = pod.image.as_deref().and_then(|image| image.rsplit(':').next()).unwrap_or_default();
-            let software = format!("sorcha-peer/{tag}");
+            let image = pod.image.as_deref().unwrap_or_default();
+            let tag = image.rsplit(':').next().unwrap_or_default();
+            let software = format!("sorcha-peer/{}", self.faults.versions.get(image).unwrap_or(&tag));
             pod.peer = pod.is_ready.then(|| {
                 Ok(ObservedPeer {
                     has_operator_registers: false,
@@ -496,27 +501,12 @@ impl Cluster {
                     bundle_digest: hex::encode(Sha256::digest(&authority.bundle)),
                     issuer: issuer.to_owned(),
                     link_roots: vec![issuer.to_owned()],
-                    denied_digest: String::new(),
+                    denied_digest: denied_digest.clone(),
                     certificate_not_after_unix_ms: not_after,
                     problems: Some(PeerProblems::default()),
                     ..ObservedPeer::default()
                 })
             });
-        }
-    }
-
-    /// Updates the disk space of the pods that the plan asks for. A volume holds nothing but the store.
-    fn measure(&mut self) {
-        let pods = self.observed.pools.values().flat_map(ObservedPool::pods_to_measure);
-        let names: Vec<String> = pods.map(|pod| pod.name.clone()).collect();
-        for name in names {
-            let Some(&live_bytes) = self.faults.live_bytes.get(name.as_str()) else { continue };
-            let claim = self.observed.claims.iter().find(|claim| claim.name == format!("state-{name}"));
-            let capacity = claim.and_then(|claim| Size::new(claim.capacity.clone()?).bytes());
-            let store_bytes = live_bytes + self.faults.key_bytes;
-            let free_bytes = capacity.expect("its volume is bound") - store_bytes;
-            self.pod(&name).expect("it is there").disk_space =
-                Some(ObservedDiskSpace { live_bytes, store_bytes, free_bytes });
         }
     }
 

@@ -214,11 +214,11 @@ fn a_displaced_peer_makes_the_network_unready_although_it_has_links() {
 }
 
 #[test]
-fn own_peers_of_a_release_leave_the_partners_unknown_and_a_missing_site_is_a_warning() {
+fn starting_peers_leave_the_partners_unknown_and_a_missing_site_is_a_warning() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     cluster.manifest.spec.partners = vec![entry(UK)];
     let reasons = ["PartnersLinked", "Warnings", "Ready"].map(|it| reason(&cluster, it));
-    assert_eq!(reasons, ["PeersOutdated", "DoubtfulValues", "AllPeersReady"]);
+    assert_eq!(reasons, ["PeersSilent", "DoubtfulValues", "AllPeersReady"]);
 }
 
 #[test]

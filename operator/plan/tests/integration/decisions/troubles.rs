@@ -164,12 +164,6 @@ fn a_revoked_peer_gets_a_new_certificate_and_all_peers_reload() {
     let peer = cluster.observed.authority.certificates.keys().next().expect("three").clone();
     let issued_before = Some("1972-09-28T00:00:00Z".to_owned());
     cluster.manifest.spec.revoked = vec![RevokedPeer { peer: peer.clone(), issued_before }];
-    assert!(cluster.plan().steps.is_empty(), "an earlier version knows of none");
-    for pod in cluster.observed.pools.values_mut().flat_map(|pool| pool.pods.values_mut()) {
-        if let Some(Ok(peer)) = &mut pod.peer {
-            "another".clone_into(&mut peer.denied_digest);
-        }
-    }
     let plan = cluster.plan();
     assert_eq!(plan.certificates[0].issue, [peer]);
     let is_reload =

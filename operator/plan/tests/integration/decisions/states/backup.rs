@@ -101,17 +101,6 @@ fn with_a_key_only_an_encrypted_backup_counts() {
 }
 
 #[test]
-fn a_peer_of_0_2_is_backed_up_unless_the_manifest_needs_a_later_one() {
-    for (fields, words) in [
-        ("", "True Current"),
-        ("keySecret: key", "does not support spec.backup.keySecret"),
-        ("restore: {from: s3://old}", "does not support spec.backup.restore.from"),
-    ] {
-        backed_up(fields).peer(0, |it| it.software = "sorcha-peer/0.2.0".into()).shows("BackedUp", words);
-    }
-}
-
-#[test]
 fn a_network_that_only_restores_is_not_expected_to_back_up() {
     let state = backed_up("").spec("backup: {restore: {from: s3://bucket, credentialsSecret: keys}}");
     let done = state.writer(|it| (it.completed_unix_ms, it.restore_phase) = (None, Some(RestorePhase::Done)));

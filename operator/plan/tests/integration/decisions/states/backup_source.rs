@@ -121,7 +121,7 @@ fn the_writer_returns_when_its_substitute_is_no_longer_one() {
 #[test]
 fn the_writer_stays_if_the_registers_are_unknown_or_it_only_restores() {
     let restore_only = with_writer("backup: {restore: {from: s3://bucket, credentialsSecret: keys}}");
-    for state in [State::at_rest(BACKUP).applied(), restore_only] {
+    for state in [State::at_rest(BACKUP).without_pod(0).applied(), restore_only] {
         assert_eq!(state.without_pod(0).settled().source(), "net-peers-0");
     }
 }

@@ -130,17 +130,13 @@ fn the_status_counts_ready_and_updated_pods() {
 }
 
 #[test]
-fn only_started_pods_with_an_address_are_called_and_only_outdated_early_peers_are_measured() {
+fn only_started_pods_with_an_address_are_called() {
     let state = three_peers();
     let is_called = |state: &State| state.observed.pools["peers"].pods[&0].can_be_called();
     assert!(is_called(&state));
     assert!(!is_called(&state.pod(0, unstarted)));
     assert!(!is_called(&state.pod(0, terminating)));
     assert!(!is_called(&state.pod(0, |it| it.address = None)));
-
-    let early = state.peer(0, |it| it.software = "sorcha-peer/0.1.0".into());
-    let states = [early.pod(0, outdated), early.pod(1, outdated)];
-    assert_eq!(states.map(|it| it.observed.pools["peers"].pods_to_measure().count()), [1, 0]);
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn a_held_network_gets_bans_and_revocations_and_keeps_its_configuration() {
         files(&held)["denied"],
         "ban spiffe://sorcha.local/net/laptop\nrevoke spiffe://sorcha.local/net/till\n"
     );
-    assert_eq!(held.peer(0, |peer| peer.denied_digest = "earlier".into()).steps(), "reload 0");
+    assert_eq!(held.steps(), "reload 0, reload 1, reload 2");
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod sidecar;
 mod slips;
 mod stalled;
 
+use sha2::{Digest as _, Sha256};
 use sorcha_crds::{Partner, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::observed::{
     FailureReason, ObjectName, ObservedClaim, ObservedDrain, ObservedPeer, ObservedPod, ObservedPool,
@@ -63,7 +64,7 @@ impl State {
         next
     }
 
-    /// Adds the partner `uk.example`. The peers report no trust bundle, so none is told to reload.
+    /// Adds the partner `uk.example`. The peers have loaded its root, so none is told to reload.
     fn with_partner(&self) -> Self {
         let mut next = self.clone();
         next.network.spec.partners.push(Partner {
@@ -73,7 +74,9 @@ impl State {
             roots: vec!["uk".into()],
             retired_roots: Vec::new(),
         });
-        (0..3).fold(next, |next, ordinal| next.peer(ordinal, |it| it.bundle_digest.clear()))
+        let RootSecret::Usable(root) = &next.observed.authority.root else { panic!("there is no root") };
+        let digest = hex::encode(Sha256::digest(root.trusted_with(&next.network.federated_roots())));
+        (0..3).fold(next, |next, ordinal| next.peer(ordinal, |peer| peer.bundle_digest.clone_from(&digest)))
     }
 
     fn with(&self, change: impl FnOnce(&mut ObservedNetwork)) -> Self {

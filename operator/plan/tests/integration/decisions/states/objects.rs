@@ -84,14 +84,11 @@ fn a_directory_is_written_when_it_is_due_and_only_running_pods_are_refreshed() {
 }
 
 #[test]
-fn an_expiring_root_and_peers_without_a_port_for_applications_are_reported() {
+fn an_expiring_root_for_applications_is_reported() {
     let state = State::at_rest(APPLICATION);
     let root =
         ApplicationRootSecret::Usable { bundle: "root".into(), not_after_unix_ms: NOW_MS + 90 * DAY_MS };
     state.with(|it| it.applications.root = root).degrades_after(0, "expires within 90 days");
-    let early = state.peer(1, |it| it.software = "sorcha-peer/0.1.0".into());
-    early.shows("Degraded", "ApplicationsUnsupported: Peer net-peers-1");
-    early.pod(1, outdated).shows("Degraded", "AsWanted");
     three_peers().spec(APPLICATION).shows("Degraded", "AsWanted");
 }
 
