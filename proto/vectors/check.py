@@ -373,7 +373,7 @@ def packed():
 BODIES = {"hello": 16, "hello_codings": 16, "hello_references": 16, "ack": 17, "ping": 18, "pong": 19, "pong_with_clock": 19, "goodbye": 20, "announce": 22, "fetch": 23, "fetch_whole": 23,
           "chunk_request": 24, "chunk": 25, "chunk_packed": 25, "unavailable": 26, "records_request": 27, "records": 28,
           "sync": 29, "holds_request": 30, "holds": 31, "missed": 32, "hello_offers": 16, "chunk_offer": 39,
-          "hello_quiet": 16, "ping_watch": 18, "ping_unwatch": 18, "ping_alarm": 18, "pong_with_digest": 19, "records_routed": 28,
+          "ping_watch": 18, "ping_unwatch": 18, "ping_alarm": 18, "pong_with_digest": 19, "records_routed": 28,
           "hello_hub": 16, "ping_hubs": 18}
 
 
@@ -431,9 +431,10 @@ def said_by(number, body):
     tx = load("transaction")["id"]
     short = lambda salt: sha256(salt.to_bytes(8, "little"), bytes.fromhex(tx))[:8]
     if number == 16:
+        same(body.get(16), 1, "quiet of a hello")
         return {"rows": body[7], "codings": ["LZ4_BLOCK"] if body.get(10) == b"\1" else [],
-                "references": bool(body.get(11, 0)), **({"extensions": list(body[12])} if 12 in body else {}),
-                **({"quiet": True} if body.get(16) else {}), **({"is_hub": True} if body.get(17) else {})}
+                "references": bool(body.get(11, 0)), "extensions": list(body[12]),
+                **({"is_hub": True} if body.get(17) else {})}
     if number == 39:
         return {"id": body[1].hex(), "chunks": [at for at in range(8 * len(body[2])) if body[2][at // 8] >> at % 8 & 1]}
     if number == 17:
@@ -544,7 +545,7 @@ def registers():
     digest = bytes.fromhex(latest["digest"])
     hello, partial = message(frames["hello"][16]), message(frames["hello_chosen"][16])
     same([{35, 36, 37} <= set(hello[12]), 13 in hello], [True, False], "hello")
-    same([message(partial[13]), partial[9]], [{1: chosen}, 1], "hello_chosen")
+    same(message(partial[13]), {1: chosen}, "hello_chosen")
     sums = [bytes(8), bytes(8)]
     sums[register[0] * 2 // 256] = digest[::-1]
     same(message(frames["register_digest"][35]), {1: b"".join(sums)}, "register_digest")

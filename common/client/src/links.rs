@@ -124,14 +124,12 @@ fn describe_path(peer: &PeerInfo) -> String {
     if peer.path_advice.is_empty() { path } else { format!("{path}: {}", peer.path_advice) }
 }
 
-/// The last dial error, or what is wrong with a linked peer: its clock, its version.
+/// The last dial error, or what is wrong with a linked peer's clock.
 fn fault(peer: &PeerInfo) -> Cell {
     if !peer.last_error.is_empty() {
         return Cell::new(&peer.last_error);
     }
-    let too_old = (!peer.lacks.is_empty()).then(|| format!("too old for {}", peer.lacks.join(", ")));
-    let clock = (!peer.clock_fault.is_empty()).then(|| peer.clock_fault.clone());
-    Cell::toned(clock.into_iter().chain(too_old).collect::<Vec<_>>().join("; "), Tone::Warning)
+    Cell::toned(&peer.clock_fault, Tone::Warning)
 }
 
 fn round_trip(peer: &PeerInfo) -> Cell {

@@ -204,7 +204,6 @@ fn registers(console: &Console<'_>, status: &Status, options: &str) -> String {
         (counts.conflicts, "with a name conflict"),
         (counts.incomplete, "incomplete"),
         (counts.not_shared, "not shared with a member"),
-        (counts.outdated, "with a member that is too old"),
         (counts.to_recover, "without an owner or claimed (see `sorcha-peer register show`)"),
     ];
     let conditions: Vec<String> = conditions

@@ -73,6 +73,7 @@ codes! {
     NoLinks,                  Error,    60,  0, "A peer is not connected to any other peer.";
     FewLinks,                 Warning, 300,  0, "A peer cannot connect to some peers that are running.";
     PartnerNotLinked,         Warning,  60,  0, "No peer of a partner can be reached.";
+    PeerTooOld,               Error,     0,  0, "A peer runs a release that is too old to link with.";
     PeerRemoved,              Error,     0,  0, "A peer that was removed from its network is still running.";
     PeerBanned,               Error,     0,  0, "Other peers have banned a peer.";
     PeerDrained,              Warning,  60,  0, "A peer was drained, and refuses submissions.";
@@ -145,6 +146,7 @@ impl Code {
         /// Why a peer may lack links. A code in this list is explained only by those before it.
         const DISCONNECTED: &[Code] = &[
             Code::PeerRemoved,
+            Code::PeerTooOld,
             Code::CertificateInvalid,
             Code::PeerBanned,
             Code::PeerStuck,

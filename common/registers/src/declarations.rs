@@ -145,22 +145,6 @@ impl Declarations {
         sorted.into_iter().cloned().collect()
     }
 
-    /// Whether a declaration has a removal that counts although no remaining owner has signed it. A peer of
-    /// version 0.1.0 is not sent such a declaration: it would take the signer for an owner, or refuse it.
-    pub fn has_late_removal(&self, one: &KeptDeclaration) -> bool {
-        let is_signed = |peer: &str, role, removals: usize| {
-            self.resolution
-                .of_owners
-                .as_ref()
-                .is_some_and(|signed| signed.changes(peer, role).len() / 2 >= removals)
-        };
-        one.basis == Basis::Witnessed
-            && one
-                .declaration()
-                .entries()
-                .any(|changes| !is_signed(&changes[0].peer, changes[0].role, changes.len() / 2))
-    }
-
     /// Whether offering this declaration with this provenance would change nothing, because it is kept
     /// already.
     pub fn knows(&self, signed: &SignedDeclaration, provenance: Provenance) -> bool {

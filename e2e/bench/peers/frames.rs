@@ -11,7 +11,7 @@ use sorcha_peer_core::message::{
     Fingerprint, Frame, Hello, Message, Push, Sync, SyncBound, SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Coding, Codings, Payload};
-use sorcha_peer_core::register::Scope;
+use sorcha_peer_core::register::{OpenRegisters, Scope};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_proto::v1;
 
@@ -78,13 +78,9 @@ pub(crate) fn hello() -> v1::Frame {
             codings: Codings::ALL,
             references: false,
             offers: false,
-            witnesses: false,
-            removal_reports: false,
-            backlog_pages: false,
             traversal: false,
-            erasures: false,
-            holds: None,
-            quiet: false,
+            holds: OpenRegisters::All,
+            is_too_old: false,
             is_hub: false,
         }),
     )
@@ -126,7 +122,6 @@ pub(crate) fn frame(kind: Kind, number: u64, known: &Known) -> Result<v1::Frame>
             want: Vec::new(),
             opening: true,
             partial: false,
-            lists: 0,
         }),
         Kind::Records => Message::Records {
             records: (0..10).map(|_| Arc::new(ghost(&mut random, known))).collect(),
@@ -171,7 +166,6 @@ fn ghost(random: &mut rand::rngs::StdRng, known: &Known) -> SignedRecord {
         leaving: false,
         software: "ghost".to_owned(),
         is_partial: false,
-        knows_sites: false,
         is_partly_reachable: false,
         keeping: None,
         zone: String::new(),

@@ -29,10 +29,6 @@ pub struct ProtocolConfig {
     pub zone: String,
     /// The machine that the peer runs on, which other peers may share.
     pub node: Option<NodeId>,
-    /// Whether it spreads transactions by sites. Off only to simulate an earlier version.
-    pub knows_sites: bool,
-    /// Whether its record says how long it keeps transactions. Off only to simulate an earlier version.
-    pub announces_keeping: bool,
     /// Program and version, shown to other peers.
     pub software: String,
     /// The intervals of heartbeats and of the exchange of records, and whether to link on the LAN. A link is
@@ -60,11 +56,11 @@ pub struct ProtocolConfig {
     /// To save bandwidth, a sent transaction carries only a digest of its origin's certificate. The receiver
     /// finds the certificate in the origin's record (its signed description of itself). This peer sends
     /// digests once it has had both the link and that record for this long. `None`: never, and this peer
-    /// announces that it does not read such references, like older versions.
+    /// announces that it does not read such references.
     pub references_after: Option<Duration>,
     /// If this peer would have to send at least this many chunks of one body (chunks times receivers), the
     /// receivers exchange the chunks among themselves instead. `None`: never, and this peer announces that it
-    /// does not read offers of chunks, like older versions.
+    /// does not read offers of chunks.
     pub swarm_chunks_min: Option<usize>,
     /// Which registers accept submissions, and who declares private ones.
     pub registers: RegistersSection,
@@ -79,8 +75,7 @@ pub struct ProtocolConfig {
     /// Labels (names of open registers) under which an earlier version of this peer published. They stay open
     /// until a private register of that name is declared.
     pub kept_labels: BTreeSet<String>,
-    /// How this peer links to others if neither can be dialled. `None`: it announces no support for that,
-    /// like older versions.
+    /// How this peer links to others if neither can be dialled. `None`: it announces no support for that.
     pub traversal: Option<TraversalConfig>,
 }
 
@@ -94,8 +89,6 @@ impl Default for ProtocolConfig {
             site: String::new(),
             zone: String::new(),
             node: None,
-            knows_sites: true,
-            announces_keeping: true,
             software: String::new(),
             discovery: DiscoverySection::default(),
             // docs/internals/reconciliation.md.

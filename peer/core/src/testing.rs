@@ -51,7 +51,6 @@ pub(crate) fn record(name: &str, incarnation: u64, sequence: u64) -> Arc<SignedR
             leaving: false,
             software: String::new(),
             is_partial: false,
-            knows_sites: false,
             is_partly_reachable: false,
             keeping: None,
             zone: String::new(),

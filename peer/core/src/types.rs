@@ -334,9 +334,6 @@ pub mod bounds {
     pub const SHORT_IDS_PER_FRAME_MAX: usize = 1024;
     /// Ids listed in all ranges of one `Sync` together, so that it stays below `FRAME_BYTES_MAX`.
     pub const SYNC_IDS_MAX: usize = 1024;
-    /// Frames of id lists requested at once, and the most that answer one `Sync`. Four list as many
-    /// transactions as arrive in half a second with a fast disk.
-    pub const SYNC_LISTS_MAX: u32 = 4;
     /// Transactions that one request for a page of a backlog leaves out.
     pub const BACKLOG_HELD_MAX: usize = 6144;
     /// Registers in one `RegisterList` or `RegisterDeclarations`, and open registers that a partial peer

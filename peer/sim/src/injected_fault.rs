@@ -111,8 +111,6 @@ pub enum InjectedFault {
     ErasuresToAll,
     /// Erasures that other members send are dropped
     ErasuresDropped,
-    /// Erased transactions are listed to versions that cannot store a header alone
-    ErasedListed,
 }
 
 /// With `SwallowedLoads`, one in this many answers is lost.
@@ -199,7 +197,6 @@ impl InjectedFault {
             Self::UnpurgedServed => &[Property::ErasedStaysErased],
             Self::ErasedAnywhere => &[Property::OnlyOwnersErase],
             Self::ErasuresDropped => &[Property::ErasuresSpread],
-            Self::ErasedListed => &[Property::OldVersionsRest],
         }
     }
 

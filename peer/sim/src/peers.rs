@@ -120,11 +120,6 @@ pub struct Machine {
     pub distrusted: Vec<PeerId>,
     /// The open registers that it holds.
     pub holds: OpenRegisters,
-    /// It acts as an older version, which lacks private registers, partial holding of open registers, and
-    /// relays.
-    pub is_old: bool,
-    /// It acts as a version that has private registers but no erasures.
-    pub keeps_bodies: bool,
     /// The private registers as its running peer knows them.
     pub registers: BTreeMap<RegisterId, Arc<Declaration>>,
     /// Overrides the number of rows in its grid, the arrangement of peers by which transactions spread;
@@ -206,11 +201,6 @@ impl Machine {
     /// Whether its peer takes `peer` for a member of a private register.
     pub fn counts_as_member(&self, peer: &Self, register: &RegisterId) -> bool {
         self.registers.get(register).is_some_and(|known| known.has(&peer.identity.uri, Role::Member))
-    }
-
-    /// Whether its version knows erasures.
-    pub fn can_erase(&self) -> bool {
-        !self.is_old && !self.keeps_bodies
     }
 
     /// The addresses that it advertises.

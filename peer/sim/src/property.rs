@@ -103,10 +103,8 @@ pub enum Property {
     OnlyOwnersErase,
     /// a peer confirms an erasure only when the bytes have left its disk
     ConfirmedIsPurged,
-    /// every member that can erase has all erasures, has purged them, and sees who has confirmed
+    /// every member has all erasures, has purged them, and sees who has confirmed
     ErasuresSpread,
-    /// a version that cannot erase stops asking for erased transactions
-    OldVersionsRest,
     /// local addresses go only to peers with the same public address
     OnlyNeighboursLearn,
     /// a version that cannot link in LANs or through NATs gets no frame about that

@@ -214,7 +214,6 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
             leaving: proto.leaving,
             software: proto.software,
             is_partial: proto.is_partial,
-            knows_sites: proto.knows_sites,
             is_partly_reachable: proto.is_partly_reachable,
             keeping: proto.keeping.map(|keeping| Keeping {
                 age: keeping.age_seconds.map(Duration::from_secs),
@@ -391,7 +390,7 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         hello.codings.iter().filter_map(|coding| read_coding("hello.codings", *coding).ok().flatten());
     let codings = known.fold(Codings::NONE, Codings::with);
     let holds = registers::read_holds(&hello)?;
-    let chosen = hello.chosen.filter(|_| holds.is_some());
+    let chosen = hello.chosen;
     Ok(Hello {
         version: hello.version,
         version_min: hello.version_min,
@@ -405,12 +404,8 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         codings,
         references: hello.references,
         offers: Extension::ChunkOffer.is_in(&hello.extensions),
-        witnesses: Extension::WitnessedDeclarations.is_in(&hello.extensions),
-        erasures: Extension::ErasureExchange.is_in(&hello.extensions),
-        removal_reports: Extension::RemovalReports.is_in(&hello.extensions),
         traversal: Extension::Traversal.is_in(&hello.extensions),
-        backlog_pages: Extension::Backlog.is_in(&hello.extensions),
-        quiet: hello.quiet,
+        is_too_old: !hello.quiet || !Extension::REQUIRED.iter().all(|it| it.is_in(&hello.extensions)),
         is_hub: hello.is_hub,
     })
 }
@@ -439,7 +434,6 @@ fn sync(sync: v1::Sync) -> Result<Sync, FrameError> {
         scope: registers::read_scope(sync.scope)?,
         ranges,
         floor: WallTime::from_unix_ms(sync.floor_unix_ms),
-        lists: sync.lists,
         want: ids("sync.want", &sync.want)?,
         opening: sync.opening,
         partial: sync.partial,

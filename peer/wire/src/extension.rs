@@ -33,6 +33,15 @@ pub enum Extension {
 }
 
 impl Extension {
+    /// A peer that lacks one of these gets no link. Release 0.4.0 is the first to have them all.
+    pub const REQUIRED: [Self; 5] = [
+        Self::Registers,
+        Self::WitnessedDeclarations,
+        Self::ErasureExchange,
+        Self::RemovalReports,
+        Self::Backlog,
+    ];
+
     /// The field numbers of its frames.
     pub const fn fields(self) -> &'static [u32] {
         match self {

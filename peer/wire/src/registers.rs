@@ -13,7 +13,6 @@ use sorcha_peer_core::types::bounds::{REGISTER_SUMS_MAX, REGISTERS_PER_FRAME_MAX
 use sorcha_proto::{declaration, v1};
 
 use crate::error::FrameError;
-use crate::extension::Extension;
 use crate::fields::{at_most, exactly, list};
 
 /// The value of `register` in the header of a private transaction; the real name is in `private_name`.
@@ -28,14 +27,10 @@ fn read_ids(field: &'static str, bytes: &[u8]) -> Result<Vec<RegisterId>, FrameE
     Ok(list(field, bytes, REGISTERS_PER_FRAME_MAX)?.into_iter().map(RegisterId).collect())
 }
 
-/// The open registers that the sender of a Hello holds; `None` if the sender does not support the frames
-/// about registers.
-pub(crate) fn read_holds(hello: &v1::Hello) -> Result<Option<OpenRegisters>, FrameError> {
-    if !Extension::Registers.is_in(&hello.extensions) {
-        return Ok(None);
-    }
-    let Some(chosen) = &hello.chosen else { return Ok(Some(OpenRegisters::All)) };
-    Ok(Some(OpenRegisters::chosen(read_ids("hello.chosen.ids", &chosen.ids)?)))
+/// The open registers that the sender of a Hello holds.
+pub(crate) fn read_holds(hello: &v1::Hello) -> Result<OpenRegisters, FrameError> {
+    let Some(chosen) = &hello.chosen else { return Ok(OpenRegisters::All) };
+    Ok(OpenRegisters::chosen(read_ids("hello.chosen.ids", &chosen.ids)?))
 }
 
 pub(crate) fn scope(scope: Scope) -> v1::sync::Scope {

@@ -3,7 +3,7 @@
 use sorcha_registers::Basis::{Link, Own, Witnessed};
 use sorcha_registers::{
     Admission, Basis, Declaration, Declarations, Edit, EditError, Provenance, Role, Sender, SignerCheck,
-    TransactionNumber, correction, notice_of_removal,
+    correction, notice_of_removal,
 };
 
 use crate::support::{OWNER, READER, WRITER, changed, edit, founded, member, names, signed, uri};
@@ -67,25 +67,6 @@ fn a_member_lacks_proof_until_it_has_the_appointment_of_every_owner() {
     let without_alice = changed(&by_carol, "carol", &[("alice", None)]);
     assert!(member(&[&without_alice, &founded()]).lacks_proof());
     assert!(!member(&[&without_alice, &founded(), &by_bob]).lacks_proof());
-}
-
-#[test]
-fn a_removal_is_late_until_a_remaining_owner_has_signed_it() {
-    let find_late = |member: &Declarations| -> Vec<Declaration> {
-        member
-            .kept()
-            .iter()
-            .filter(|one| member.has_late_removal(one))
-            .map(|one| one.declaration().clone())
-            .collect()
-    };
-    let late = changed(&founded(), "alice", &[("will", None)]);
-    let mut member = member(&[&late, &changed(&founded(), "bob", &[("alice", None)])]);
-    assert_eq!(find_late(&member), [late]);
-    assert_eq!(member.merged().pending_removal(&uri("will")), None);
-    assert!(member.merged().last_valid(&uri("will")) < Some(TransactionNumber::MAX));
-    member.admit(signed(&changed(member.merged(), "bob", &[])), Provenance::Peer);
-    assert!(find_late(&member).is_empty());
 }
 
 #[test]

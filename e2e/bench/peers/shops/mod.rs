@@ -66,7 +66,7 @@ impl Args {
     fn find_baseline(&self) -> Result<PathBuf> {
         match &self.baseline {
             Some(program) => Ok(std::path::absolute(program)?),
-            None => Ok(Release::Third.programs().map_err(anyhow::Error::msg)?.peer.clone()),
+            None => Ok(Release::LATEST.programs().map_err(anyhow::Error::msg)?.peer.clone()),
         }
     }
 

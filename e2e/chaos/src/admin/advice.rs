@@ -12,7 +12,6 @@ pub(super) enum Remedy {
         line: String,
     },
     Restart(Peer),
-    Upgrade(Peer),
     /// Give the peer a new invitation.
     JoinAgain(Peer),
     /// Give a register a second member.
@@ -55,12 +54,13 @@ pub(super) fn read_next_step(
 
 /// What a warning of `register show` on a peer asks for.
 pub(super) fn read_warning(peer: Peer, warning: &str) -> Vec<Remedy> {
-    match warning.strip_prefix("a member is too old: upgrade ") {
-        Some(members) => find_peer(members).map(Remedy::Upgrade).into_iter().collect(),
+    if warning.starts_with("a removal is pending") {
         // The owner finishes such a removal by itself.
-        None if warning.starts_with("a removal is pending") => Vec::new(),
-        None if warning.starts_with("a removal waits for a restore") => vec![Remedy::RepeatRestore(peer)],
-        None => find_commands(peer, warning),
+        Vec::new()
+    } else if warning.starts_with("a removal waits for a restore") {
+        vec![Remedy::RepeatRestore(peer)]
+    } else {
+        find_commands(peer, warning)
     }
 }
 

@@ -185,9 +185,6 @@ impl<'a, 'w> Repair<'a, 'w> {
                 Remedy::Restart(peer) if terminal.is_running(peer) => {
                     terminal.world.machine(peer).restart()?;
                 }
-                Remedy::Upgrade(peer) if terminal.can_upgrade(peer) => {
-                    terminal.world.machine(peer).upgrade()?;
-                }
                 Remedy::JoinAgain(peer) if terminal.world.mishaps().is_empty() => {
                     self.members.invite(HEAD_OFFICE, peer)?;
                 }

@@ -17,9 +17,9 @@ fn upgrade(peer: Solo) -> Solo {
     peer.by(&programs::directory().join("sorcha-peer"))
 }
 
-/// A stopped peer whose store has one transaction under [`ORDERS`], and that transaction's id.
-fn with_old_label(first_release: &Path) -> anyhow::Result<(Solo, String)> {
-    let peer = Solo::prepare("shop")?.wholly_by(first_release);
+/// The stopped peer after it has stored one transaction under [`ORDERS`], and that transaction's id.
+fn with_old_label(peer: Solo, first_release: &Path) -> anyhow::Result<(Solo, String)> {
+    let peer = peer.wholly_by(first_release);
     let running = peer.start()?;
     let id = submit(&peer, ORDERS, b"old")?;
     running.stop()?;
@@ -37,11 +37,11 @@ fn all_old_labels_stay_readable_and_only_a_peers_own_stay_writable() -> anyhow::
         orders.push(submit(&shop, &format!("{ORDERS}&ack=1"), b"own")?);
         submit(&office, &format!("{INVOICES}&ack=1"), b"of another peer")?;
     }
-    let shop = &upgrade(shop);
+    let [shop, office] = &[shop, office].map(upgrade);
     for _start in 0..2 {
-        let _running = start_linked([shop, &office])?;
-        orders.extend([submit(shop, ORDERS, b"new")?, submit(&office, ORDERS, b"new")?]);
-        for peer in [shop, &office] {
+        let _running = start_linked([shop, office])?;
+        orders.push(submit(shop, ORDERS, b"new")?);
+        for peer in [shop, office] {
             await_delivered(peer, ORDERS, &orders)?;
         }
         ensure_refused(&try_submit(shop, INVOICES, b"secret")?, 409, "does not have the member list")?;
@@ -55,7 +55,7 @@ fn all_old_labels_stay_readable_and_only_a_peers_own_stay_writable() -> anyhow::
 fn an_old_label_is_kept_across_the_second_release() -> anyhow::Result<()> {
     let first = released_programs!("an_old_label_is_kept_across_the_second_release", Release::First);
     let second = released_programs!("an_old_label_is_kept_across_the_second_release", Release::Second);
-    let (peer, old) = with_old_label(&first.peer)?;
+    let (peer, old) = with_old_label(Solo::prepare("shop")?, &first.peer)?;
     let peer = peer.wholly_by(&second.peer);
     peer.start()?.stop()?;
     let peer = &upgrade(peer);
@@ -70,23 +70,24 @@ fn once_an_old_label_is_private_earlier_transactions_stay_readable_and_later_ope
         "once_an_old_label_is_private_earlier_transactions_stay_readable_and_later_open_ones_are_hidden",
         Release::First
     );
-    let (owner, old) = with_old_label(&released.peer)?;
-    let owner = &upgrade(owner);
-    let outsider = &owner.beside("outsider")?.wholly_by(&released.peer);
+    let (owner, old) = with_old_label(Solo::prepare("shop")?, &released.peer)?;
+    let (outsider, of_outsider) = with_old_label(owner.beside("outsider")?, &released.peer)?;
+    let [owner, outsider] = &[owner, outsider].map(upgrade);
     outsider.configure(&bootstrap([owner]))?;
     let [owner_runs, _outsider_runs] = start_linked([owner, outsider])?;
+    await_answer(owner, "/v1/status", |status| status["transactions"] == 2)?;
     create(owner, ORDERS, &[owner])?;
     let private = submit(owner, ORDERS, b"secret")?;
     assert_eq!(get(owner, &format!("/v1/transactions/{private}"))?["private"], true);
     submit(outsider, ORDERS, b"poses as private")?;
-    await_answer(owner, "/v1/status", |status| status["transactions"] == 3)?;
+    await_answer(owner, "/v1/status", |status| status["transactions"] == 4)?;
 
-    let readable = [old, private];
+    let readable = [old, of_outsider, private];
     await_delivered(owner, ORDERS, &readable)?;
     owner_runs.stop()?;
     let _running = owner.start()?;
     await_delivered(owner, ORDERS, &readable)?;
     let page = get(owner, &format!("/v1/transactions?latest=9&register={ORDERS}"))?;
-    ensure!(items(&page["transactions"]).len() == 2, "{page}");
+    ensure!(items(&page["transactions"]).len() == 3, "{page}");
     Ok(())
 }

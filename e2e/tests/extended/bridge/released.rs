@@ -195,43 +195,15 @@ fn new_bridges_work_beside_released_peers() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_site_of_the_third_release_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
+fn a_released_site_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
     skip_without_redis!();
-    share_privately_and_upgrade(released_programs!(
-        "a_site_of_the_third_release_shares_privately",
-        Release::Third
-    ))
-}
-
-#[test]
-fn a_site_of_the_fourth_release_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
-    skip_without_redis!();
-    share_privately_and_upgrade(released_programs!(
-        "a_site_of_the_fourth_release_shares_privately",
-        Release::Fourth
-    ))
-}
-
-#[test]
-fn a_site_of_the_fifth_release_shares_privately_with_a_new_one_and_is_upgraded() -> anyhow::Result<()> {
-    skip_without_redis!();
-    share_privately_and_upgrade(released_programs!(
-        "a_site_of_the_fifth_release_shares_privately",
-        Release::Fifth
-    ))
-}
-
-fn share_privately_and_upgrade(released: &Released) -> anyhow::Result<()> {
+    let released = released_programs!("a_released_site_shares_privately");
     for old in 0..2 {
         let mut sites = site::prepare(["home", "copy"])?;
         sites[old].bridge.program = released.bridge.clone().context("the release has a bridge")?;
         sites[old].peer.program.path.clone_from(&released.peer);
         site::launch_sharing(Sharing::Private, &mut sites)?;
         ensure_working(&sites[0], &sites[1])?;
-        if released.release < Release::LATEST {
-            sites[old].peer.program.path = programs::directory().join("sorcha-peer");
-            sites[old].peer.start()?;
-        }
         sites[old].bridge.program = programs::directory().join("sorcha-bridge");
         sites[old].bridge.start()?;
         sites[1].await_copy_of(&sites[0], REGISTER)?;

@@ -9,7 +9,6 @@ use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::{self, Lab, Ports};
 use sorcha_e2e::office::{Office, SOON, await_everywhere, await_mesh};
 use sorcha_e2e::peer_program::PeerProgram;
-use sorcha_e2e::released::Release;
 use sorcha_e2e::{programs, released_programs, skip, wait};
 
 const INIT: [&str; 4] = ["init", "acme", "--name", "office"];
@@ -351,7 +350,7 @@ fn an_issuer_whose_clock_jumps_ahead_signs_nothing_for_the_future() -> anyhow::R
 
 #[test]
 fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() -> anyhow::Result<()> {
-    let old = released_programs!("office_recovery::upgrade", Release::Second);
+    let old = released_programs!("office_recovery::upgrade");
     for order in [[0, 1, 2], [2, 1, 0]] {
         let lab = lab!("office_recovery::upgrade");
         let mut offices =

@@ -84,6 +84,32 @@ fn todays_commands_refuse_a_peer_that_is_older_than_the_latest_release() -> anyh
 }
 
 #[test]
+fn a_peer_that_is_older_than_the_latest_release_gets_no_link_until_it_is_upgraded() -> anyhow::Result<()> {
+    const TEST: &str = "an_older_peer_gets_no_link";
+    let [older, latest] = [released_programs!(TEST, Release::Fourth), released_programs!(TEST)];
+    let today = Solo::prepare("today")?;
+    let shop = today.beside("shop-3")?.wholly_by(&older.peer);
+    shop.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", today.peer_address()))?;
+    let _running = today.start()?;
+    let shop_runs = shop.start()?;
+    let is_reported = || {
+        let status = today.cli(&["status"]).ok()?;
+        Some(status.text().contains("shop-3 runs 0.3.0: upgrade it to 0.4.0 first"))
+    };
+    wait::until("the status names the peer", SOON, || is_reported()?.then_some(()))?;
+    shop.submit("waits in the outbox")?.ok()?;
+    assert_eq!(today.status()?["peersLinked"], 0);
+
+    shop_runs.stop()?;
+    let shop = shop.wholly_by(&latest.peer);
+    let _running = shop.start()?;
+    wait::until("the transaction arrives", SOON, || {
+        (today.status().ok()?["transactions"] == 1).then_some(())
+    })?;
+    wait::until("the problem ends", SOON, || (!is_reported()?).then_some(()))
+}
+
+#[test]
 fn a_released_peer_reads_the_configuration_that_todays_operator_writes() -> anyhow::Result<()> {
     let released = released_programs!("a_released_peer_reads_the_configuration_that_todays_operator_writes");
     let network = Network::start("configured", 2)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::DistrustCause;
+use sorcha_peer_core::view::TooOldPeer;
 use sorcha_peer_core::view::{DuplicateView, OutboxView};
 use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::telemetry::readiness::Exclusion;
@@ -91,6 +92,8 @@ pub(super) fn has_private_registers(status: &v1::Status) -> bool {
 pub(super) struct NetworkFacts {
     /// The peers of the own trust domain that should be there and are not.
     pub(super) away: Vec<AwayPeer>,
+    /// The peers whose links this peer refuses because of their version.
+    pub(super) too_old: Vec<TooOldPeer>,
     /// The trust domains of which no peer can be reached.
     pub(super) unlinked_partners: BTreeSet<String>,
     /// The URIs, or else the addresses, of the peers that refuse this one because of a ban.

@@ -9,7 +9,6 @@ pub(crate) enum RegisterCondition {
     RolesEnded,
     NoOwner,
     SingleHolder,
-    MemberTooOld,
     MemberLeft,
     /// All members have a `retention.privateAge` below the register's retention.
     NoFullMember,

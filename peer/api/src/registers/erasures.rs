@@ -98,7 +98,6 @@ pub(crate) async fn list(context: &RequestContext, name: &str, limit: u32) -> Re
     };
     let member = |member: &MemberErasures| {
         let state = match member.presence {
-            MemberPresence::Unsupported => "unsupported",
             _ if member.confirmed == count => "confirmed",
             MemberPresence::Online => "pending",
             MemberPresence::Away => "away",

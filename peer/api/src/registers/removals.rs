@@ -1,14 +1,13 @@
 //! Describes the removals of writers from a private register: which members they wait for, and which
 //! transactions they have affected here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_node::registers::{ShutOut, summarize_names};
 use sorcha_peer_store::RemovedWriterTransaction;
 use sorcha_proto::v1;
-use sorcha_registers::{Finality, Role};
 
 use super::condition::{RegisterCondition, RegisterWarning};
 use crate::context::RequestContext;
@@ -70,16 +69,13 @@ pub(super) async fn list_transactions(
     Ok(())
 }
 
-/// The warnings about removals that wait for members, and about members whose version cannot take part.
+/// The warnings about removals that wait for members.
 pub(super) fn warnings(view: &RegisterView) -> Vec<RegisterWarning> {
     let declaration = &view.declaration;
     let name = &view.declaration.name;
-    let is_old = |uri: &&str| view.not_reporting.contains(&PeerId::of_uri(uri));
     let mut warnings = Vec::new();
-    let mut old = BTreeSet::new();
     for writer in view.removals.writers() {
         let awaited = view.removals.awaited(declaration, writer).members;
-        old.extend(awaited.iter().copied().filter(is_old));
         let Some(members) = summarize_names(awaited) else { continue };
         let way_out = if declaration.is_of_operator() {
             "take it out of the register's members in the manifest".to_owned()
@@ -91,24 +87,6 @@ pub(super) fn warnings(view: &RegisterView) -> Vec<RegisterWarning> {
              writer; if such a member never returns, {way_out}, which discards the transactions that only that member holds"
         )));
     }
-    warnings.extend(summarize_names(old).map(|peers| {
-        RegisterCondition::MemberTooOld.warn(format!(
-            "a member is too old: upgrade {peers}, whose version cannot report what it holds of a removed writer; transactions that only \
-             such a member holds are delivered nowhere until then"
-        ))
-    }));
-    let removals = declaration.peers().filter_map(|peer| declaration.writer_removal(peer));
-    let removers: BTreeSet<&str> = removals
-        .filter(|removal| removal.finality == Finality::Unstated)
-        .map(|removal| &*removal.by)
-        .collect();
-    let old_owners = removers.into_iter().filter(is_old).filter(|uri| declaration.has(uri, Role::Owner));
-    warnings.extend(summarize_names(old_owners).map(|peers| {
-        RegisterCondition::MemberTooOld.warn(format!(
-            "a member is too old: upgrade the owner {peers}, whose version has removed a writer without waiting for the members; \
-             `sorcha-peer register show {name}` at each member lists what became void there"
-        ))
-    }));
     warnings
 }
 

@@ -3,7 +3,7 @@
 
 use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::types::PeerId;
-use sorcha_peer_core::view::{Feature, RegisterView};
+use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::registers::{ShutOut, summarize_names};
@@ -66,14 +66,6 @@ pub(crate) fn for_register(
              `sorcha-peer status` there says why"
         ))
     }));
-    for feature in Feature::ALL {
-        let peers = named(&|peer| view.outdated.contains(&(*peer, feature)));
-        warnings.extend(peers.map(|peers| {
-            let text =
-                format!("a member is too old: upgrade {peers}, whose version {}", consequence(feature));
-            RegisterCondition::MemberTooOld.warn(text)
-        }));
-    }
     warnings.extend(super::removals::warnings(view));
     warnings.extend(absent_owner_warning(view, own, shut_out).filter(|_| !is_claimed));
     let awaits_restore = node.transactions().running_restore().delays(&view.declaration.name);
@@ -247,16 +239,4 @@ pub(crate) fn for_submission(view: &RegisterView, own: &str, shut_out: &ShutOut)
 
 fn is_refused_by_all(view: &RegisterView) -> bool {
     !view.refusing.is_empty() && view.refusing == view.linked
-}
-
-/// What it means for a register that a member lacks a feature.
-const fn consequence(feature: Feature) -> &'static str {
-    match feature {
-        Feature::PrivateRegisters => {
-            "has no private registers, gets nothing of this one, and sends what is submitted there under its name to all peers"
-        }
-        Feature::LastingRemovals => {
-            "forgets a removal when the owner that made it is removed, and cannot follow a recovery"
-        }
-    }
 }

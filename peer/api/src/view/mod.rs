@@ -166,7 +166,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
             conflicts: view.registers.conflicts as u32,
             incomplete: view.registers.incomplete as u32,
             not_shared: view.registers.not_shared as u32,
-            outdated: view.registers.outdated as u32,
+            outdated: 0,
             to_recover: view.registers.to_recover as u32,
         }),
         refused_registers: view
@@ -336,7 +336,7 @@ pub(crate) fn peer(node: &NodeHandle, known: &PeerWithTraffic) -> v1::PeerInfo {
         sent_bytes: known.traffic.sent,
         received_bytes: known.traffic.received,
         clock_fault: link.and_then(|link| link.clock_fault.clone()).unwrap_or_default(),
-        lacks: link.iter().flat_map(|link| &link.lacks).map(|feature| feature.as_str().to_owned()).collect(),
+        lacks: Vec::new(),
         path: path_name(view).to_owned(),
         via: detour.and_then(|detour| detour.via.clone()).unwrap_or_default(),
         path_advice: detour.map_or_default(|detour| detour.obstacle.advice(port)),

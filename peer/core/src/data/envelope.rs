@@ -330,8 +330,6 @@ pub struct Record {
     pub software: String,
     /// The peer holds only some of the open registers.
     pub is_partial: bool,
-    /// The peer can spread transactions by sites.
-    pub knows_sites: bool,
     /// The peer has detected its addresses, and none is a public IPv4 address. Some members may be unable to
     /// dial a LAN address or an IPv6 address.
     pub is_partly_reachable: bool,

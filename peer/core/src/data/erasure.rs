@@ -42,8 +42,7 @@ pub struct Confirmation {
 
 impl Confirmation {
     /// The confirmation of a member that has left the register. The `version` here is a placeholder: the
-    /// member sets its next version before it sends the confirmation. A peer that runs release 0.2.0 does not
-    /// know this special `count`: it passes the confirmation on, and counts no erasure as confirmed.
+    /// member sets its next version before it sends the confirmation.
     pub(crate) const LEFT: Self = Self { version: 0, count: u64::MAX, sum: 0 };
 
     /// Whether the member has left the register, and its disk has no body of it at all.
@@ -116,8 +115,6 @@ pub enum MemberPresence {
     Online,
     /// It is not known to be online.
     Away,
-    /// It runs a release that does not support erasures.
-    Unsupported,
 }
 
 /// How far one member is with the erasures of a register.

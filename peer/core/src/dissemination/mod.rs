@@ -418,8 +418,7 @@ impl Dissemination {
                 stored.holders.extend(hub_routes::list_served(hub, net.links));
             }
             net.ctx.registers.note_stored(stored.push.envelope.header().private, hub.is_some());
-            // An erased transaction is not announced, because a member that runs version 0.1.0 would fetch it
-            // in vain.
+            // An erased transaction is not announced: its header is not urgent, and reconciliation brings it.
             if !net.ctx.erasures.covers(&stored.push.envelope) {
                 self.announcer.announce(&stored, &self.misses, net);
             }

@@ -22,15 +22,12 @@ pub(super) fn choose_link<'a>(
     candidates.choose(&mut ctx.rng).copied()
 }
 
-/// Whether the remote peer holds every open register that this one holds, and the two can compare them.
+/// Whether the remote peer holds every open register that this one holds.
 pub(super) fn holds_all_open(session: &Session, ctx: &Context) -> bool {
     match &ctx.config.holds {
         OpenRegisters::All => !session.capabilities.holds.is_partial(),
         ours @ OpenRegisters::Chosen(ids) => {
-            session.capabilities.knows_registers
-                && ours
-                    .shared_with(&session.capabilities.holds)
-                    .is_some_and(|shared| shared.len() == ids.len())
+            ours.shared_with(&session.capabilities.holds).is_some_and(|shared| shared.len() == ids.len())
         }
     }
 }

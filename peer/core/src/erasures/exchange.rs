@@ -40,14 +40,12 @@ const ANSWER_FRAMES_MAX: usize = 4;
 /// Most registers that are answered for one frame of summaries.
 const ANSWER_LISTS_MAX: usize = 16;
 
-/// Whether the remote peer of a link supports erasures, and may learn about this register.
+/// Whether the remote peer of a link may learn about this register.
 pub(super) fn may_exchange(link: LinkId, register: RegisterId, links: &Links, ctx: &Context) -> bool {
-    links
-        .get(link)
-        .is_some_and(|session| session.capabilities.reads_erasures && session.may_know(Some(register), ctx))
+    links.get(link).is_some_and(|session| session.may_know(Some(register), ctx))
 }
 
-/// The links to those members of a register that support erasures.
+/// The links to the members of a register.
 pub(super) fn member_links(register: RegisterId, links: &Links, ctx: &Context) -> Vec<LinkId> {
     let members = ctx.registers.get(&register).into_iter().flat_map(|register| register.members.iter());
     let linked = members.filter_map(|peer| links.active_link_to(peer)).map(|session| session.link);

@@ -38,13 +38,9 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
         codings: ctx.config.codings,
         references: ctx.config.references_after.is_some(),
         offers: ctx.config.swarm_chunks_min.is_some(),
-        witnesses: true,
-        removal_reports: true,
-        backlog_pages: true,
         traversal: ctx.config.traversal.is_some(),
-        erasures: true,
-        holds: Some(ctx.config.holds.clone()),
-        quiet: true,
+        holds: ctx.config.holds.clone(),
+        is_too_old: false,
         is_hub: ctx.holders.has_own_address(),
     }
 }
@@ -52,7 +48,7 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
 /// Adapts this peer's hello to one link. A restricted peer is told that this peer holds no open register, so
 /// that it neither sends nor requests any.
 fn adapt_hello(hello: Hello, session: &Session) -> Hello {
-    if session.is_restricted { Hello { holds: Some(OpenRegisters::chosen([])), ..hello } } else { hello }
+    if session.is_restricted { Hello { holds: OpenRegisters::chosen([]), ..hello } } else { hello }
 }
 
 /// Accepts or refuses a link that the transport has opened, and sends `hello` if this peer dialled. `ban` is
@@ -132,9 +128,15 @@ pub(crate) fn receive_hello(
         links.close(link, GoodbyeReason::Incompatible, &detail, ctx);
         return false;
     }
+    let peer = session.peer.id;
+    if theirs.is_too_old {
+        let uri = session.peer.uri.clone();
+        let detail = links.too_old.refuse(&uri, theirs, ctx.now.time).describe(&uri);
+        links.close(link, GoodbyeReason::Incompatible, &detail, ctx);
+        return false;
+    }
     session.phase = LinkPhase::Ready;
-    // If the remote peer supports it, the link is pinged less often while it is idle.
-    session.liveness.quiet = theirs.quiet.then(|| heartbeats.start_link(&session.peer.id, theirs, ctx));
+    session.liveness.quiet = Some(heartbeats.start_link(&peer, theirs, ctx));
     session.rows = theirs.rows;
     session.incarnation = theirs.incarnation;
     let ours = adapt_hello(ours, session);
@@ -150,6 +152,7 @@ pub(crate) fn receive_hello(
         let hello = Hello { session: theirs.session, ..ours };
         links.send(link, SendPriority::Control, Message::Hello(hello), ctx);
     }
+    links.too_old.forget(&peer);
     true
 }
 

@@ -31,15 +31,13 @@ impl Heartbeats {
         self.quiet_limits.size()
     }
 
-    /// Creates the heartbeat state of a new link to a peer that supports quiet links.
+    /// Creates the heartbeat state of a new link.
     pub(super) fn start_link(&self, peer: &PeerId, theirs: &Hello, ctx: &Context) -> QuietLink {
         let mut link = self.quiet_limits.start_link(peer, theirs.incarnation, ctx.now.time);
         // The two sides take turns at pinging. With double turns, each side sends two pings before the other
-        // side takes over. The hello has no flag for that, but every version that announces `backlog_pages`
-        // supports it. Each side needs a pong in every sync interval to skip its round of reconciliation (the
-        // comparison of both stores), so the four pings of both turns must fit in that interval.
-        link.has_double_turns =
-            theirs.backlog_pages && 4 * ctx.config.discovery.heartbeat_interval <= ctx.config.sync_interval;
+        // side takes over. Each side needs a pong in every sync interval to skip its round of
+        // reconciliation, so the four pings of both turns must fit in that interval.
+        link.has_double_turns = 4 * ctx.config.discovery.heartbeat_interval <= ctx.config.sync_interval;
         link
     }
 
@@ -224,9 +222,7 @@ impl Heartbeats {
 fn choose_watcher(links: &mut Links, ctx: &Context) {
     let now = ctx.now.time;
     let interval = ctx.config.discovery.heartbeat_interval;
-    let candidates = links
-        .active()
-        .filter(|session| session.liveness.quiet.is_some() && !session.is_suspect(now, interval));
+    let candidates = links.active().filter(|session| !session.is_suspect(now, interval));
     let watcher = candidates.min_by_key(|session| {
         // Sort key: first the hubs, then the other peers that can be dialled, then the ids above this peer's,
         // then the lowest id.

@@ -62,7 +62,6 @@ pub(crate) fn update(links: &mut Links, ctx: &mut Context) {
         let Some(session) = links.get_mut(link).filter(|session| session.phase == LinkPhase::Ready) else {
             continue;
         };
-        // Only peers that support quiet links read the notices in pings.
         let Some(quiet) = &mut session.liveness.quiet else { continue };
         quiet.shares_hub = used.intersects(&session.hubs.remote);
         session.hubs.joins_client_and_hub =

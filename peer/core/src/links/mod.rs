@@ -35,6 +35,7 @@ mod quiet;
 mod rtt;
 pub(crate) mod session;
 mod table;
+mod too_old;
 mod window;
 
 pub(crate) use clock::ClockWatch;

@@ -50,7 +50,6 @@ use super::clock::peer_fault;
 use super::line::LineEstimate;
 use super::quiet::QuietLink;
 use super::rtt::Rtt;
-use super::window::RequestWindow;
 use crate::context::Context;
 use crate::data::envelope::Header;
 use crate::data::register::RegisterId;
@@ -146,8 +145,6 @@ pub(crate) struct Session {
     fetches: bool,
     pub(crate) bulk: Bulk,
     pub(crate) downloads: LinkDownloads,
-    /// The limit on transactions that this peer has requested on the link and not yet received.
-    pub(crate) asks: RequestWindow,
     /// Whether the remote peer can be dialled, according to its record (its signed description of itself).
     pub(crate) reachable: bool,
     /// The remote peer's location, according to its record.
@@ -251,7 +248,6 @@ impl Session {
             since: self.since.wall,
             clock_fault: self.clock_offset_ms.and_then(peer_fault),
             silence: self.silence(now, interval),
-            lacks: self.capabilities.lacks(),
         }
     }
 
@@ -269,9 +265,7 @@ impl Session {
     pub(crate) fn may_know(&self, private: Option<RegisterId>, ctx: &Context) -> bool {
         match private {
             None => !self.is_restricted,
-            Some(_) => {
-                self.capabilities.knows_registers && ctx.registers.may_disclose(private, &self.peer.id)
-            }
+            Some(_) => ctx.registers.may_disclose(private, &self.peer.id),
         }
     }
 
@@ -284,11 +278,7 @@ impl Session {
     /// The private registers to compare with the remote peer, ordered by id. Registers that it has recently
     /// refused are left out.
     pub(crate) fn shared_registers(&self, ctx: &Context) -> Vec<RegisterId> {
-        let mut shared = if self.capabilities.knows_registers {
-            ctx.registers.shared_with(&self.peer.id)
-        } else {
-            Vec::new()
-        };
+        let mut shared = ctx.registers.shared_with(&self.peer.id);
         shared.retain(|id| self.registers.refused.get(id).is_none_or(|until| *until <= ctx.now.time));
         shared
     }
@@ -461,12 +451,6 @@ impl Session {
     pub(super) fn alarm_at(&self, interval: Duration) -> Option<Time> {
         let quiet = self.liveness.quiet.as_ref().filter(|_| self.phase == LinkPhase::Ready)?;
         quiet.alarm_at(self.liveness.last_received.time, self.rtt.timeout(), interval)
-    }
-
-    /// Whether the remote peer relays the periodic renewal of a peer record to its row. Support for quiet
-    /// links implies that.
-    pub(crate) fn relays_renewals(&self) -> bool {
-        self.liveness.quiet.is_some()
     }
 
     /// Records whether the remote peer requests anything in this round of reconciliation. Returns whether it

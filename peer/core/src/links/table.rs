@@ -22,6 +22,7 @@ use super::bulk_scheduler::BulkScheduler;
 use super::line::LIST_IDS_MIN;
 use super::rtt::MeanRtt;
 use super::session::{AckTiming, Acknowledged, LinkPhase, SentFrame, Session, Sessions};
+use super::too_old::TooOldPeers;
 use super::window::QUEUE_DELAY_TARGET;
 use crate::clock_trust::LinkedClocks;
 use crate::context::Context;
@@ -61,6 +62,7 @@ pub(crate) struct Links {
     acks: AckSchedule,
     bulk: BulkScheduler,
     mean_rtt: MeanRtt,
+    pub(crate) too_old: TooOldPeers,
 }
 
 /// The outcome for a link whose hello has arrived.
@@ -286,7 +288,7 @@ impl Links {
     /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
         let links = Size { name: "links", len: self.len(), max: ctx.config.limits.links_max };
-        self.iter().flat_map(Session::sizes).chain([self.bulk.black_holes.size(), links])
+        self.iter().flat_map(Session::sizes).chain([self.bulk.black_holes.size(), self.too_old.size(), links])
     }
 
     pub(crate) fn send(&mut self, link: LinkId, class: SendPriority, message: Message, ctx: &mut Context) {

@@ -8,7 +8,6 @@
 use std::time::Duration;
 
 use crate::types::Time;
-use crate::types::bounds::IDS_PER_FRAME_MAX;
 
 /// Queueing delay that bulk data may add. RFC 6817 § 2.5 allows 100 ms; half still fills a path, because
 /// windows adjust at once.
@@ -23,10 +22,6 @@ const SHRINK_DIVISOR_MAX: u32 = 4;
 /// Growth factor until the first late ping: the path is still unknown, and most carry more than the initial
 /// window. Guess: at worst this costs a second, once.
 const GROWTH_FACTOR_INITIAL: u32 = 8;
-/// Bounds of a `RequestWindow`: at least as many transactions as one message can request, and at most what
-/// the remote peer can queue (`QUEUE_ITEMS_MAX`) alongside other requests.
-const REQUESTED_MIN: u32 = IDS_PER_FRAME_MAX as u32;
-const REQUESTED_MAX: u32 = 3 * 1024;
 
 /// The minimum of a delay over the current and the previous `MINIMUM_PERIOD`. It estimates the delay of the
 /// idle path.
@@ -168,39 +163,6 @@ impl BulkWindow {
         } else if now.since(self.in_time) > sample.rtt && sample.bytes >= self.bytes / 2 {
             self.shrink(sample);
         }
-    }
-}
-
-/// The limit on transactions requested on one link and not yet received. It shrinks when responses slow down,
-/// because a backlog for the local CPU or disk would also delay new transactions.
-#[derive(Debug)]
-pub(crate) struct RequestWindow {
-    /// Counts transactions here, not bytes.
-    window: BulkWindow,
-    /// The shortest recent response time.
-    least: RecentMinimum,
-}
-
-impl Default for RequestWindow {
-    fn default() -> Self {
-        // Skip the fast initial growth: a backlog here would delay live traffic.
-        let window =
-            BulkWindow { settled: true, ..BulkWindow::new(REQUESTED_MIN, REQUESTED_MIN, REQUESTED_MAX) };
-        Self { window, least: RecentMinimum::default() }
-    }
-}
-
-impl RequestWindow {
-    pub(crate) fn limit(&self) -> usize {
-        self.window.bytes as usize
-    }
-
-    /// The first response to a request arrived after `took`. `outstanding` transactions were outstanding when
-    /// the request was sent.
-    pub(crate) fn note_response(&mut self, outstanding: usize, took: Duration, now: Time) {
-        // `true`: an old minimum may expire.
-        let least = self.least.measured(took, true, now);
-        self.window.update(WindowSample { bytes: outstanding as u32, rtt: took, least });
     }
 }
 

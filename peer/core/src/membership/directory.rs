@@ -199,8 +199,7 @@ impl Directory {
         let config = &ctx.config;
         let location = Location::of(&ctx.uri, &config.site, &config.advertise);
         let has_others = known.sites.keys().any(|site| *site != location.site);
-        // The network is split into sites only if every peer supports that.
-        let sites = if has_others && known.without_sites == 0 && config.knows_sites {
+        let sites = if has_others {
             let mut claimed = known.sites.clone();
             let me = Site::of_peer(location, !config.advertise.is_empty());
             claimed.entry(me.id).and_modify(|site| site.add(&me)).or_insert(me);

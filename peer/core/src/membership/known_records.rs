@@ -96,8 +96,6 @@ pub struct KnownRecords {
     pub(crate) partial: u16,
     /// The sites that the members' records name, with their member counts.
     pub(crate) sites: BTreeMap<SiteId, Site>,
-    /// Number of members whose software cannot spread transactions by sites.
-    pub(crate) without_sites: u16,
 }
 
 impl KnownRecords {
@@ -165,11 +163,9 @@ impl KnownRecords {
         let mark = mark(peer, &member.record.record);
         let partial = u16::from(member.record.record.is_partial);
         let one = Site::of_peer(member.location, member.is_reachable);
-        let without_sites = u16::from(!member.record.record.knows_sites);
         let site = self.sites.entry(one.id).or_insert(Site { id: one.id, ..Site::default() });
         if is_added {
             site.add(&one);
-            self.without_sites += without_sites;
             self.partial += partial;
             *members += 1;
             self.digest.add(&mark);
@@ -179,7 +175,6 @@ impl KnownRecords {
             if site.members == 0 {
                 self.sites.remove(&one.id);
             }
-            self.without_sites -= without_sites;
             self.partial -= partial;
             *members -= 1;
             self.digest.remove(&mark);

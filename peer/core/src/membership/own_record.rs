@@ -78,9 +78,8 @@ impl OwnRecord {
             leaving,
             software: ctx.config.software.clone(),
             is_partial: ctx.config.holds.is_partial(),
-            knows_sites: ctx.config.knows_sites,
             is_partly_reachable: ctx.is_partly_reachable(),
-            keeping: ctx.config.announces_keeping.then_some(keeping),
+            keeping: Some(keeping),
         };
         self.members_forgotten = 0;
         let op = self.operations.begin(reason, ctx);

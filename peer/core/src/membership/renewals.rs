@@ -45,7 +45,7 @@ pub(super) fn send_own(
             targets.push(session.link);
         } else {
             // Only a peer that can be dialled is linked to its whole row.
-            let head = session.filter(|session| session.reachable && session.relays_renewals());
+            let head = session.filter(|session| session.reachable);
             heads.entry(grid.row(peer)).or_default().extend(head.map(|session| session.link));
         }
     }

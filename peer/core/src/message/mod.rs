@@ -296,26 +296,17 @@ pub struct Hello {
     pub references: bool,
     /// The sender supports `Message::ChunkOffer`.
     pub offers: bool,
-    /// The sender supports `Message::WitnessedDeclarations`, and follows the recovery of a register.
-    pub witnesses: bool,
-    /// The sender sends and reads `Message::RemovalReports`.
-    pub removal_reports: bool,
-    /// The sender reads [`Message::Backlog`].
-    pub backlog_pages: bool,
     /// The sender reads [`Message::Traversal`].
     pub traversal: bool,
-    /// The sender reads erasures, and stores the headers of erased transactions.
-    pub erasures: bool,
-    /// The open registers that the sender holds. `None`: an older version, which holds all of them and knows
-    /// neither private registers nor relays.
-    pub holds: Option<OpenRegisters>,
-    /// The sender needs no heartbeat on an idle link, and follows a [`PingNotice`].
-    pub quiet: bool,
+    /// The open registers that the sender holds.
+    pub holds: OpenRegisters,
+    /// The sender lacks a required part of the protocol, as releases before 0.4.0 do.
+    pub is_too_old: bool,
     /// The sender has a configured address, and offers to spread the transactions of peers on thin lines.
     pub is_hub: bool,
 }
 
-/// What a ping tells a peer that supports quiet links, which are pinged seldom while they are idle.
+/// What a ping tells the other end of a link, which is pinged seldom while it is idle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PingNotice {
     /// Asks the receiver to keep the regular heartbeat on this link, so that it notices when the sender
@@ -463,9 +454,6 @@ pub struct Sync {
     pub opening: bool,
     /// The sender has left something out, so the receiver must not assume that an unmentioned range is equal.
     pub partial: bool,
-    /// In a request: how many more frames of id lists the sender accepts. In a response: how many more may
-    /// follow this one.
-    pub lists: u32,
 }
 
 /// A step of a download: the transfer of all transactions that a peer lacks from some point on, without an

@@ -2,13 +2,12 @@
 
 use super::holders::note_draining;
 use super::{Peer, link_events};
-use crate::data::register::Scope;
 use crate::dissemination::{self, ReceivedChunk};
 use crate::event::{EvidenceKind, SendPriority};
 use crate::links::budget::Lane;
 use crate::links::handshake;
 use crate::membership::{ReceivedRecord, RecordSource, RecordsRequest};
-use crate::message::{Frame, Message, Sync};
+use crate::message::{Frame, Message};
 use crate::sync::note_served;
 use crate::traversal::Topology;
 use crate::types::{LinkId, PeerId, Time};
@@ -33,21 +32,12 @@ pub(super) fn receive_frame(local: &mut Peer, link: LinkId, frame: Frame) {
 
 fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message: Message) {
     let Peer { context: ctx, links, membership, dissemination, sync, durability, registers, .. } = local;
-    let supports_registers = links.get(link).is_some_and(|session| session.capabilities.knows_registers);
     if let (Message::RegisterDigest { .. }, Some(session)) = (&message, links.get_mut(link)) {
         // Forget the remote peer's refusals of private registers once they have expired, because it may have
         // admitted these registers since. If not, this exchange ends in another refusal.
         session.registers.refused.retain(|_, until| *until > ctx.now.time);
     }
     match message {
-        // Ignored if the remote peer's hello announced no support for these messages: it could not read the
-        // answers.
-        Message::RegisterDigest { .. }
-        | Message::RegisterList { .. }
-        | Message::RegisterDeclarations { .. }
-        | Message::WitnessedDeclarations { .. }
-        | Message::Sync(Sync { scope: Scope::Chosen | Scope::Private, .. })
-            if !supports_registers => {}
         Message::Hello(hello) => link_events::receive_hello(local, link, peer, hello),
         Message::Goodbye { reason, detail } => {
             membership.connector.receive_goodbye(link, reason, &detail, links, ctx);

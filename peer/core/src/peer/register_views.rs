@@ -5,7 +5,7 @@
 //!
 //! - The register table has the members and their roles, taken from the lists that the owners sign
 //!   (*declarations*).
-//! - The links show which members are connected, run an outdated version, or refuse the register.
+//! - The links show which members are connected, and which refuse the register.
 //! - The *quarantine* holds transactions whose signer this peer does not trust. A register with such
 //!   transactions is reported as incomplete.
 
@@ -43,11 +43,6 @@ impl<'a> RegisterViews<'a> {
     pub(super) fn counts(&self) -> RegisterCounts {
         let links = self.links;
         let table = &self.ctx.registers;
-        let outdated: Vec<PeerId> = links
-            .active()
-            .filter(|session| !session.capabilities.lacks().is_empty())
-            .map(|session| session.peer.id)
-            .collect();
         let not_shared: BTreeSet<&RegisterId> = links
             .active()
             .flat_map(|session| {
@@ -77,8 +72,6 @@ impl<'a> RegisterViews<'a> {
                     counts.foreign_digest ^= u128::from_be_bytes(id.0);
                 }
                 counts.incomplete += usize::from(self.quarantined.contains_key(id));
-                counts.outdated +=
-                    usize::from(register.members.iter().any(|peer| outdated.binary_search(peer).is_ok()));
             } else {
                 counts.removed += 1;
             }
@@ -96,13 +89,9 @@ impl<'a> RegisterViews<'a> {
         let marks = known.marks_in_order();
         let member = |uri: &str| {
             let peer = PeerId::of_uri(uri);
-            let presence = match links.active_link_to(&peer) {
-                Some(session) if !session.capabilities.reads_erasures => MemberPresence::Unsupported,
-                None if peer != ctx.me && membership.directory.uri_of(&peer).is_none() => {
-                    MemberPresence::Away
-                }
-                _ => MemberPresence::Online,
-            };
+            let is_away =
+                !links.is_linked(&peer) && peer != ctx.me && membership.directory.uri_of(&peer).is_none();
+            let presence = if is_away { MemberPresence::Away } else { MemberPresence::Online };
             MemberErasures { uri: uri.to_owned(), confirmed: known.count_confirmed(&peer, &marks), presence }
         };
         let declaration = register.declaration();
@@ -161,11 +150,7 @@ impl<'a> RegisterViews<'a> {
                 session.registers.is_compared(ctx.now.time) && !session.registers.refused.contains_key(&id)
             }),
             refusing: linked_with(&|session| session.registers.refused.contains_key(&id)),
-            outdated: sessions()
-                .filter_map(|session| Some((session.peer.id, *session.capabilities.lacks().first()?)))
-                .collect(),
             removals,
-            not_reporting: linked_with(&|session| !session.capabilities.reports_removals),
             quarantined: self.quarantined.get(&id).into_iter().flatten().copied().collect(),
             refusal: ctx.refusals.reason(&register.name, &ctx.registers, ctx.now.time),
             is_owner_present: register.is_of_operator

@@ -76,13 +76,9 @@ fn hello(network: &str) -> Message {
         codings: Codings::NONE,
         references: false,
         offers: false,
-        witnesses: false,
-        removal_reports: false,
-        backlog_pages: false,
         traversal: false,
-        erasures: false,
-        holds: None,
-        quiet: false,
+        holds: ProtocolConfig::default().holds,
+        is_too_old: false,
         is_hub: false,
     })
 }
@@ -107,7 +103,7 @@ fn first_dial(peer: &mut Peer) -> Option<OpId> {
 /// A `Sync` message of a reconciliation round.
 fn sync(round: u64, ranges: Vec<SyncRange>, want: Vec<TxId>, opening: bool) -> Message {
     let floor = WallTime::default();
-    Message::Sync(Sync { round, scope: Scope::Open, ranges, floor, want, opening, partial: false, lists: 0 })
+    Message::Sync(Sync { round, scope: Scope::Open, ranges, floor, want, opening, partial: false })
 }
 
 /// A peer that is linked to `names` other peers and has received a hello from each; effects are not answered.
@@ -226,6 +222,28 @@ fn a_goodbye_is_the_reason_though_the_stream_ended_before_it_was_read() {
         });
         assert_eq!(ended, Some(format!("the other side said goodbye ({reason:?}): {detail}")));
     }
+}
+
+#[test]
+fn a_peer_that_is_too_old_is_refused_and_reported_until_it_is_upgraded_or_gone() {
+    let mut peer = peer(ProtocolConfig::default());
+    let Message::Hello(current) = hello("test") else { unreachable!() };
+    let greet = |peer: &mut Peer, link: u64, name: &str, is_too_old: bool| {
+        link_up(peer, link, name, None, now_at(0));
+        receive(peer, link, 1, Message::Hello(Hello { is_too_old, ..current.clone() }), now_at(0));
+        let status = peer.view().status();
+        (status.peers_linked, status.too_old.len())
+    };
+    assert_eq!(greet(&mut peer, 0, "a", true), (0, 1));
+    let goodbye = outputs(&mut peer).into_iter().find_map(|output| match output {
+        Output::Send { frame: Frame { message: Message::Goodbye { detail, .. }, .. }, .. } => Some(detail),
+        _ => None,
+    });
+    assert!(goodbye.is_some_and(|detail| detail.ends_with("upgrade it to 0.4.0 first")));
+    assert_eq!(greet(&mut peer, 1, "b", true), (0, 2));
+    assert_eq!(greet(&mut peer, 2, "a", false), (1, 1));
+    peer.handle(now_at(600_000), Input::Tick);
+    assert_eq!(peer.view().status().too_old, []);
 }
 
 #[test]
@@ -625,9 +643,7 @@ fn a_backlog_is_downloaded_although_the_next_round_overtakes_its_first_transacti
     let now = now_at(0);
     let mut peer = peer(ProtocolConfig::default());
     link_up(&mut peer, 0, "shop", None, now);
-    let Message::Hello(hello) = hello("test") else { panic!("it is a hello") };
-    let hello = Hello { backlog_pages: true, holds: Some(ProtocolConfig::default().holds), ..hello };
-    receive(&mut peer, 0, 1, Message::Hello(hello), now);
+    receive(&mut peer, 0, 1, hello("test"), now);
     outputs(&mut peer);
     let opening = |round, scope, content| {
         Message::Sync(Sync {
@@ -638,7 +654,6 @@ fn a_backlog_is_downloaded_although_the_next_round_overtakes_its_first_transacti
             want: Vec::new(),
             opening: true,
             partial: true,
-            lists: 0,
         })
     };
     let ids: Vec<TxId> = (0..64).map(|number| TxId::from_bytes([number; 32])).collect();

@@ -75,8 +75,6 @@ impl<'a> Rounds<'a> {
 
     /// Ends rounds of reconciliation that are over, and opens the next.
     pub(super) fn advance(&mut self) {
-        // A gap is a long run of missing transactions, which is requested piece by piece.
-        self.sync.fill_gap(self.dissemination, self.links, self.ctx);
         for (side, round) in self.sync.end_rounds(self.dissemination, self.links, self.ctx) {
             self.apply_result(side, &round);
             let has_outbox = self.durability.outbox.len() > 0;

@@ -52,7 +52,7 @@ pub(super) fn is_caught_up(peer: &Peer) -> bool {
 }
 
 /// Whether this peer lags in a private register, and is linked to a member from which it can catch up. That
-/// member must support private registers, and must not have refused this one.
+/// member must not have refused this one.
 ///
 /// A register that this peer has left or suspended is *withdrawn*, and does not count.
 fn is_catching_up(peer: &Peer, id: &RegisterId, register: &Register) -> bool {
@@ -60,9 +60,7 @@ fn is_catching_up(peer: &Peer, id: &RegisterId, register: &Register) -> bool {
     register.is_member
         && !register.is_caught_up
         && !peer.context.registers.participation(id).is_withdrawn()
-        && sessions.any(|session| {
-            session.capabilities.knows_registers && !session.registers.refused.contains_key(id)
-        })
+        && sessions.any(|session| !session.registers.refused.contains_key(id))
 }
 
 #[cfg(test)]

@@ -81,6 +81,7 @@ impl Views<'_> {
             held_back: dissemination.intake.held_back.len(),
             registers: self.register_views().counts(),
             refused_registers: ctx.refusals.views(&ctx.registers, ctx.now.time),
+            too_old: links.too_old.list(ctx.now.time),
         }
     }
 

@@ -11,7 +11,7 @@
 use std::ops::RangeInclusive;
 
 use rand::seq::IndexedRandom;
-use sorcha_registers::{Declarations, KeptDeclaration, correction, notice_of_removal};
+use sorcha_registers::{KeptDeclaration, correction, notice_of_removal};
 
 use crate::context::Context;
 use crate::context::register_table::Register;
@@ -50,20 +50,6 @@ fn sendable<'a>(id: &RegisterId, ctx: &'a Context) -> Option<&'a Register> {
         .filter(|register| !register.is_held_back && !ctx.registers.participation(id).is_withdrawn())
 }
 
-/// The declarations of `chosen` that a remote peer can use. `reads_witnessed`: the remote peer supports
-/// *witnessed* declarations, which a member stored before it learnt of their signer's removal.
-///
-/// A peer without that support gets no declaration with a removal that only a removed owner has signed. It
-/// would take the signer for an owner, or refuse the declaration.
-pub(super) fn select_usable(
-    declarations: &Declarations,
-    mut chosen: Vec<KeptDeclaration>,
-    reads_witnessed: bool,
-) -> Vec<KeptDeclaration> {
-    chosen.retain(|kept| reads_witnessed || !declarations.has_late_removal(kept));
-    chosen
-}
-
 fn bytes_of(KeptDeclaration { signed, .. }: &KeptDeclaration) -> usize {
     signed.signed.len() + signed.signature.len() + signed.certificate.len()
 }
@@ -82,8 +68,7 @@ impl Outgoing {
         let mut declarations = Vec::new();
         let mut bytes = 0;
         for register in shared.take(ANSWER_REGISTERS_MAX) {
-            let all = register.declarations();
-            let current = select_usable(&all, all.current(), session.capabilities.reads_witnessed);
+            let current = register.declarations().current();
             bytes += current.iter().map(|kept| bytes_of(kept) + OVERHEAD_BYTES).sum::<usize>();
             declarations.extend(current);
             if bytes >= ANSWER_BYTES_MAX {
@@ -99,8 +84,7 @@ impl Outgoing {
             let message = Message::RegisterDeclarations { declarations: Vec::new(), wanted, refused };
             links.send(link, SendPriority::Control, message, ctx);
         }
-        let reads_witnessed = links.get(link).is_some_and(|session| session.capabilities.reads_witnessed);
-        let is_witnessed = |kept: &KeptDeclaration| reads_witnessed && kept.basis == Basis::Witnessed;
+        let is_witnessed = |kept: &KeptDeclaration| kept.basis == Basis::Witnessed;
         let runs = declarations.chunk_by(|kept, next| is_witnessed(kept) == is_witnessed(next));
         for frame in runs.flat_map(|run| split_into_frames(run, |kept| bytes_of(kept))) {
             let declarations = frame.iter().map(|kept| kept.signed.clone()).collect();
@@ -141,7 +125,7 @@ pub(super) fn notify_if_removed(
     links: &mut Links,
     ctx: &mut Context,
 ) {
-    let Some(session) = links.get_mut(link).filter(|session| session.capabilities.knows_registers) else {
+    let Some(session) = links.get_mut(link) else {
         return;
     };
     let mut declarations = Vec::new();
@@ -153,7 +137,7 @@ pub(super) fn notify_if_removed(
             } else if register.is_member {
                 Vec::new()
             } else {
-                select_usable(&all, all.current(), session.capabilities.reads_witnessed)
+                all.current()
             }
         });
         if let Some(notice) = notice.filter(|notice| !notice.is_empty())

@@ -309,22 +309,18 @@ impl Registers {
         let declarations = register.declarations();
         let members = register.members.clone();
         for peer in members.iter().chain(removed) {
-            let Some(session) =
-                links.active_link_to_mut(peer).filter(|session| session.capabilities.knows_registers)
-            else {
+            let Some(session) = links.active_link_to_mut(peer) else {
                 continue;
             };
             session.registers.reset(id);
             let link = session.link;
-            let reads_witnessed = session.capabilities.reads_witnessed;
             if members.binary_search(peer).is_err() {
                 exchange::notify_if_removed(link, [id], links, ctx);
             } else if is_urgent {
                 // Send the declarations even if this peer has just removed itself, because no other peer may
                 // know of that yet.
-                let declarations =
-                    exchange::select_usable(&declarations, declarations.current(), reads_witnessed);
-                Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
+                Outgoing { declarations: declarations.current(), ..Outgoing::default() }
+                    .send(link, links, ctx);
             }
             self.digests_due.insert(*peer);
         }

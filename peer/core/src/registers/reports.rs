@@ -25,7 +25,7 @@ use crate::types::bounds::{FRAME_BYTES_MAX, REGISTERS_PER_FRAME_MAX};
 /// Sends the reports of the registers that are shared with the remote peer of a link. If they do not fit into
 /// one frame, a random part is sent, and later exchanges bring the rest.
 pub(crate) fn send_reports(link: LinkId, links: &mut Links, ctx: &mut Context) {
-    let Some(session) = links.get(link).filter(|session| session.capabilities.reports_removals) else {
+    let Some(session) = links.get(link) else {
         return;
     };
     let reports_of = |id: RegisterId| {
@@ -56,7 +56,7 @@ pub(super) fn merge_reports(
     links: &mut Links,
     ctx: &mut Context,
 ) -> Vec<RegisterId> {
-    let Some(session) = links.get(link).filter(|session| session.capabilities.reports_removals) else {
+    let Some(session) = links.get(link) else {
         return Vec::new();
     };
     let mut changed = Vec::new();

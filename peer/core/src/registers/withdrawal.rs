@@ -15,8 +15,7 @@ use crate::types::LinkId;
 pub(crate) fn notify_members(id: RegisterId, links: &mut Links, ctx: &mut Context) {
     let members = ctx.registers.get(&id).into_iter().flat_map(|register| register.members.iter());
     let sessions = members.filter_map(|peer| links.active_link_to(peer));
-    let linked: Vec<LinkId> =
-        sessions.filter(|session| session.capabilities.knows_registers).map(|session| session.link).collect();
+    let linked: Vec<LinkId> = sessions.map(|session| session.link).collect();
     for link in linked {
         send_refusal(link, id, links, ctx);
     }
@@ -28,9 +27,10 @@ pub(crate) fn notify_members(id: RegisterId, links: &mut Links, ctx: &mut Contex
 pub(super) fn send_refusal(link: LinkId, id: RegisterId, links: &mut Links, ctx: &mut Context) {
     Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
     let confirmation = ctx.erasures.confirmation_of(&id, &ctx.me);
-    let may_learn = links.get(link).zip(ctx.registers.get(&id)).is_some_and(|(session, register)| {
-        session.capabilities.reads_erasures && register.members.contains(&session.peer.id)
-    });
+    let may_learn = links
+        .get(link)
+        .zip(ctx.registers.get(&id))
+        .is_some_and(|(session, register)| register.members.contains(&session.peer.id));
     if may_learn && confirmation.has_left() {
         let message = ErasureMessage::Confirmations(Confirmations {
             register: id,

@@ -4,24 +4,18 @@
 //! `sync/mod.rs` receives the remote peer's ranges and queries the store. `ranges.rs` computes the
 //! differences. This file decides which of the missing transactions to request, updates the round, and sends
 //! the message.
-//!
-//! A *gap* is a long run of missing transactions (`gap.rs`). A *sweep* compares the whole store in many short
-//! rounds, its *steps* (`sweeps.rs`).
 
 use super::ranges::Step;
 use super::requests::{StepKind, send_step};
 use super::sweeps::StepRequests;
-use super::{
-    Comparison, Reconciliation, Side, SyncOperation, catch_up, gap, gap_messages, ranges, requests, scope,
-    sources,
-};
+use super::{Comparison, Reconciliation, Side, SyncOperation, catch_up, ranges, requests, scope, sources};
 use crate::context::timers::Timer;
 use crate::context::{Context, Signal};
 use crate::data::register::Scope;
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::RangeView;
 use crate::links::Links;
-use crate::message::{Sync, SyncBound};
+use crate::message::{Sync, SyncBound, SyncContent, SyncRange};
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, OpId};
 
@@ -54,9 +48,6 @@ impl Reconciliation {
                     ctx,
                 );
             }
-            Some(SyncOperation::MeasureGap(link)) => {
-                gap_messages::ask_for_lists(&mut self.schedule, link, views.pop(), links, ctx);
-            }
             Some(SyncOperation::Sweep(link, answer)) => {
                 self.continue_step(link, answer, views, transactions, links, ctx);
             }
@@ -76,7 +67,7 @@ impl Reconciliation {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let Comparison { link, side, round: number, mut ranges, listed, lists, list_ids } = comparison;
+        let Comparison { link, side, round: number, mut ranges, listed, list_ids } = comparison;
         let Some((_, round)) = self.schedule.find(link, number) else { return };
         round.awaits_store = false;
         if views.len() != ranges.len() {
@@ -90,38 +81,27 @@ impl Reconciliation {
             .is_some_and(|session| scope::hide_erased(&mut ranges, &mut views, round, session, ctx))
         {
             self.mark_awaiting_store(link, side, ctx);
-            return self
-                .compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
+            return self.compare(Comparison { link, side, round: number, ranges, listed, list_ids }, ctx);
         }
         let requested = round.asked;
         let peer = round.peer;
-        // A remote peer that sends pages serves a gap as a download instead (`downloads.rs`). A gap may also
-        // consist of refused transactions, which only a sweep remembers.
-        let may_fill_gap = links.get(link).is_some_and(|session| !session.capabilities.sends_pages)
-            && !(transactions.seen.has_refused() && self.sweeps.are_needed_for(round));
         let schedule = &self.schedule;
         let now = ctx.now.time;
         // Transactions that are dated in the future are already here and wait for their date.
         let is_held_back = transactions.intake.held_back(ctx.now.wall);
-        // While a gap is being filled, requests in other peers' rounds would split it into many small gaps.
-        let leaves_to_gap = side == Side::Answer && schedule.fills_gap(now);
         let wants = |id: &_, is_absent| {
-            requests::is_new(id, is_absent, transactions, now)
-                && !leaves_to_gap
-                && schedule.may_want(id)
-                && !is_held_back(id)
+            requests::is_new(id, is_absent, transactions, now) && schedule.may_want(id) && !is_held_back(id)
         };
-        let single_upper = gap::single_range_upper(&ranges);
-        let gap = gap::detect(&ranges).filter(|_| side == Side::Own);
+        let is_backlog = side == Side::Own && ranges.iter().any(is_too_long_to_request);
         let first_list = catch_up::first_list(&ranges);
         let mut step = ranges::answer(ranges, views, &listed, list_ids, wants);
         if let Some((round, session)) = self.schedule.get_mut(link, side).zip(links.get(link)) {
-            round.is_truncated |= step.partial || gap.is_some() || step.want.len() >= IDS_PER_FRAME_MAX;
+            round.is_truncated |= step.partial || is_backlog || step.want.len() >= IDS_PER_FRAME_MAX;
             round.missing_from = round.missing_from.into_iter().chain(step.missing_from).min();
             catch_up::note_missing(round, step.want.len(), first_list, session, ctx);
         }
-        // The length of a gap is not known yet, so it counts as larger than any limit.
-        let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
+        // The length of a backlog is not known yet, so it counts as larger than any limit.
+        let count = if is_backlog { usize::MAX } else { step.want.len() + requested };
         if !step.want.is_empty() && self.leaves_to_nearer_peer(link, side, count, links, ctx) {
             return self.record_and_send(link, side, Step::nothing_compared(), StepKind::Reply, links, ctx);
         }
@@ -141,24 +121,11 @@ impl Reconciliation {
         // bodies.
         ctx.signal(Signal::HeldBy { peer, ids: missing.iter().copied().filter(is_arriving).collect() });
         self.schedule.note_missing(link, side, &missing, is_arriving);
-        if let Some(from) = gap.filter(|_| may_fill_gap && !is_sample && ctx.store.fault.is_none()) {
-            self.schedule.begin_gap(link, from, missing);
-        }
         if ctx.store.fault.is_some() {
             // The store is failing. One requested transaction is enough to learn whether it works again.
             step.want.truncate(1);
         }
-        // If the remote peer has asked for several lists of one range, continue with the rest of the range.
-        let rest = single_upper.filter(|_| lists > 0).and_then(|upper| gap::rest(upper, &step));
-        step.lists = if rest.is_some() { lists } else { 0 };
         self.record_and_send(link, side, step, StepKind::Reply, links, ctx);
-        if let Some(range) = rest {
-            self.mark_awaiting_store(link, side, ctx);
-            let ranges = vec![range];
-            let listed = Vec::new();
-            let lists = lists - 1;
-            self.compare(Comparison { link, side, round: number, ranges, listed, lists, list_ids }, ctx);
-        }
     }
 
     /// Requests the transactions that a step of a sweep has found missing, given the store's `views` of the
@@ -246,4 +213,9 @@ impl Reconciliation {
         }
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }
+}
+
+/// Whether the range lists more ids than one message can request.
+fn is_too_long_to_request(range: &SyncRange) -> bool {
+    matches!(&range.content, SyncContent::Ids(ids) if ids.len() > IDS_PER_FRAME_MAX)
 }

@@ -62,8 +62,7 @@ impl Downloads {
             if side.is_download() || round.is_exchanging || round.is_sweep_step() || round.is_deferred {
                 continue;
             }
-            let wants_pages = round.has_begun_backlog()
-                && links.get(link).is_some_and(|session| session.capabilities.sends_pages);
+            let wants_pages = round.has_begun_backlog();
             // The remote peer is answering the requests: pushes alone do not explain what has arrived.
             let is_arriving = round.received > round.pushed;
             // A slow round also becomes a download, even without pages, so that other rounds can start.
@@ -102,8 +101,8 @@ impl Downloads {
         links: &Links,
         ctx: &mut Context,
     ) {
-        let Some((round, session)) = schedule.get(link, Side::Answer).zip(links.get(link)) else { return };
-        if round.scope == next_scope || !round.awaits_backlog() || !session.capabilities.sends_pages {
+        let Some(round) = schedule.get(link, Side::Answer) else { return };
+        if round.scope == next_scope || !round.awaits_backlog() {
             return;
         }
         // Until a transaction has arrived, any other download may be bringing the same backlog.

@@ -9,10 +9,9 @@
 //! A round compares either open or private registers (its *scope*). It covers only transactions published
 //! since the *floor*, the time before which retention keeps nothing.
 //!
-//! Two cases need more than a round. A long run of missing transactions (a *backlog* or *gap*), as after time
-//! offline, is fetched by a *download* (`downloads.rs`), or by id lists if the remote peer does not support
-//! downloads (`gap.rs`). If refused transactions keep rounds from getting further, a *sweep* compares the
-//! whole store in steps (`sweeps.rs`).
+//! Two cases need more than a round. A long run of missing transactions (a *backlog*), as after time offline,
+//! is fetched by a *download* (`downloads.rs`). If refused transactions keep rounds from getting further, a
+//! *sweep* compares the whole store in steps (`sweeps.rs`).
 //!
 //! The `Side` of a round says whether this peer has opened it (`Own`), answers it (`Answer`), or continues it
 //! as a download. A round is *partial* if one of the peers has left something out.
@@ -24,8 +23,6 @@ mod crossing;
 mod detours;
 mod downloads;
 mod floor;
-mod gap;
-mod gap_messages;
 mod pages;
 mod ranges;
 mod requests;
@@ -55,7 +52,7 @@ use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Event, Output, RangeQuery, SendPriority};
 use crate::links::{Links, Session};
 use crate::message::{BacklogMessage, Message, Sync, SyncBound, SyncRange};
-use crate::types::bounds::{SYNC_IDS_MAX, SYNC_LISTS_MAX};
+use crate::types::bounds::SYNC_IDS_MAX;
 use crate::types::{LinkId, PeerId, Time, TxId};
 
 pub(crate) use self::downloads::note_served;
@@ -71,8 +68,6 @@ pub(crate) enum SyncOperation {
         /// The store's count of changes at the time of the query.
         changes: u64,
     },
-    /// Finds the end of a gap.
-    MeasureGap(LinkId),
     Compare(Comparison),
     /// Compares the answer to a step of a sweep.
     Sweep(LinkId, Sync),
@@ -88,8 +83,6 @@ pub(crate) struct Comparison {
     ranges: Vec<SyncRange>,
     /// The ranges whose ids this peer listed in its previous message.
     listed: Vec<ListedRange>,
-    /// How many further frames of id lists the remote peer accepts after the answer.
-    lists: u32,
     /// How many ids the answer may list, given the speed of the connection.
     list_ids: usize,
 }
@@ -432,16 +425,12 @@ impl Reconciliation {
         let number = sync.round;
         let now = ctx.now.time;
         if sync.opening && sync.ranges.is_empty() {
-            // A request for the transactions of a gap has no ranges, and starts no round.
+            // A sweep's request for transactions has no ranges, and starts no round.
             if let Some(session) = links.get_mut(link) {
                 // Note that the remote peer is still fetching; see `has_finished_fetching`.
                 session.note_fetches(true);
             }
             return Some((sync.want, None));
-        }
-        if !sync.opening && self.schedule.gap_of(link).is_some_and(|gap| gap.awaits(number)) {
-            gap_messages::receive_list(&mut self.schedule, link, sync, ctx);
-            return None;
         }
         let nothing = Step::nothing_compared();
         let scope = sync.scope;
@@ -488,16 +477,15 @@ impl Reconciliation {
         } else {
             sync.ranges
         };
-        let lists = sync.lists.min(SYNC_LISTS_MAX - 1);
-        // A partial opening comes from a sweep, or from a peer that fills a gap with id lists. Both need
-        // lists of full length, which they get unless the connection is slow.
+        // A partial opening comes from a sweep. That needs lists of full length, which it gets unless the
+        // connection is slow.
         let line = &links.get(link)?.line;
         let list_ids = if sync.opening && sync.partial && !line.is_slow() {
             SYNC_IDS_MAX
         } else {
             line.list_ids(SYNC_IDS_MAX)
         };
-        let comparison = Comparison { link, side, round: number, ranges, listed, lists, list_ids };
+        let comparison = Comparison { link, side, round: number, ranges, listed, list_ids };
         Some((sync.want, Some(comparison)))
     }
 
@@ -524,18 +512,6 @@ impl Reconciliation {
     pub(crate) fn compare(&mut self, comparison: Comparison, ctx: &mut Context) {
         let queries = ranges::queries(&comparison.ranges, comparison.list_ids);
         self.summarize(comparison.link, comparison.side, queries, SyncOperation::Compare(comparison), ctx);
-    }
-
-    /// Requests the listed transactions of a long gap, and more lists, as far as there is room.
-    pub(crate) fn fill_gap(&mut self, transactions: &Dissemination, links: &mut Links, ctx: &mut Context) {
-        if let Some((link, lower)) =
-            gap_messages::request_listed(&mut self.schedule, transactions, links, ctx)
-        {
-            // Find the next stored transaction, which ends the gap. With `ids_max` and `parts` 0, the store
-            // lists nothing and only reports where its first transaction lies.
-            let query = RangeQuery { lower, upper: SyncBound::MAX, ids_max: 0, parts: 0, unless: None };
-            self.summarize(link, Side::Own, vec![query], SyncOperation::MeasureGap(link), ctx);
-        }
     }
 }
 

@@ -99,8 +99,6 @@ pub(crate) struct Step {
     pub(crate) missing: Vec<TxId>,
     /// Where the first range with such an id begins.
     pub(crate) missing_from: Option<SyncBound>,
-    /// How many more frames of id lists may follow this message, while a long gap is filled (`gap.rs`).
-    pub(crate) lists: u32,
 }
 
 /// The first message of a round about `lower..upper`: a fingerprint. An empty answer means that the remote

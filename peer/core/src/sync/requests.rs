@@ -55,8 +55,7 @@ pub(super) fn send_step(
     let floor = scope::floor(scope, ctx);
     let opening = kind == StepKind::Opening;
     let partial = step.partial;
-    let lists = step.lists;
     let ids = step.count_listed() + step.want.len();
-    let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
+    let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial };
     links.send_list(link, Message::Sync(sync), ids, ctx);
 }

@@ -54,14 +54,6 @@ pub(super) enum Purpose {
     },
 }
 
-/// The point from which `ROUND_MAX` counts.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct LimitStart {
-    pub(super) at: Time,
-    /// The value of `Round::received` at that time.
-    pub(super) received: u64,
-}
-
 /// One round, or the download that continues it.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
@@ -114,9 +106,8 @@ pub(crate) struct Round {
     pub(super) waiting: BTreeSet<TxId>,
     /// How many transactions the round has requested.
     pub(super) asked: usize,
-    /// Where `ROUND_MAX` counts from. Progress in a long gap (`gap.rs`) resets both of its fields. A download
-    /// resets only the time, with each arrival.
-    pub(super) limit_start: LimitStart,
+    /// In a download: when its latest transaction arrived. `ROUND_MAX` counts from then.
+    pub(super) arrived_at: Time,
     /// When the round last made progress. The idle timeout counts from here.
     pub(super) progress: Time,
     /// Timeout for the remote peer's next message.
@@ -196,14 +187,14 @@ impl Round {
 
     /// When the round ends even if the link makes progress.
     pub(super) fn time_limit(&self) -> Time {
-        self.began.max(self.limit_start.at) + ROUND_MAX
+        self.began.max(self.arrived_at) + ROUND_MAX
     }
 
     /// Records that a requested transaction, or a part of it, has arrived.
     pub(super) fn note_arrival(&mut self, side: Side, now: Time) {
         self.progress = now;
         if side.is_download() {
-            self.limit_start.at = now;
+            self.arrived_at = now;
         }
     }
 

@@ -1,6 +1,6 @@
 //! Decides with which peer to reconcile and when, and tracks the rounds in progress and the transactions that
 //! they wait for. A round is one comparison of stored transactions with a linked peer; `sync/mod.rs`
-//! exchanges its messages. A gap is a long run of missing transactions.
+//! exchanges its messages.
 //!
 //! This peer opens one round at a time (its "own" round), so that after time offline it catches up from one
 //! peer and not from all at once. It answers a few rounds of other peers concurrently.
@@ -15,14 +15,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::gap::{Gap, WANTED_MAX};
-use super::round::{ANSWER_TIMEOUT_MAX, LimitStart, MISSING_REMOTELY_MAX, OUTSTANDING_FEW_MAX, Round, Side};
+use super::round::{ANSWER_TIMEOUT_MAX, MISSING_REMOTELY_MAX, OUTSTANDING_FEW_MAX, Round, Side};
 use crate::data::register::RegisterKind;
-use crate::message::SyncBound;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId};
 use crate::view::Size;
 
+/// Most ids that may be requested and still outstanding, in all rounds together.
+const WANTED_MAX: usize = 8192;
 /// Most rounds of other peers that are answered at once. A further one gets an empty, partial answer.
 const ANSWERING_MAX: usize = 4;
 /// Most downloads at a time. Further backlogs are fetched by ordinary rounds. Guess: the number of shops that
@@ -45,10 +45,6 @@ const TIMEOUTS_MAX: u32 = TIMEOUTS_WITHOUT_BACKOFF + 3;
 /// is most of one request, because a round takes about as long as those transactions take to arrive. The next
 /// id list (`SYNC_IDS_MAX`) begins with them and still has as many new ids.
 const NEXT_ROUND_AT: usize = IDS_PER_FRAME_MAX / 8 * 7;
-/// A gap fills too slowly below this many transactions a second, once `GAP_RATE_CHECKED_AFTER` has passed.
-/// Guess: other peers would do at least as well.
-pub(super) const GAP_RATE_MIN: f64 = 100.0;
-pub(super) const GAP_RATE_CHECKED_AFTER: Duration = Duration::from_secs(3);
 
 /// The queue of peers, the rounds in progress, and the transactions that they wait for.
 #[derive(Debug, Default)]
@@ -60,8 +56,6 @@ pub(crate) struct Schedule {
     rounds: BTreeMap<(LinkId, Side), Round>,
     /// Each awaited transaction, with the key of the round that waits for it.
     wanted: BTreeMap<TxId, (LinkId, Side)>,
-    /// The gap that the own round has found.
-    gap: Option<Gap>,
     /// Transactions that the last timed-out round found, and that were then fetched by id.
     pub(super) fetched_by_id: BTreeSet<TxId>,
     /// Consecutive own rounds that timed out.
@@ -72,7 +66,7 @@ pub(crate) struct Schedule {
 
 impl Schedule {
     /// Current sizes and limits.
-    pub(crate) fn sizes(&self) -> [Size; 6] {
+    pub(crate) fn sizes(&self) -> [Size; 5] {
         [
             Size {
                 name: "members waiting for a round",
@@ -83,7 +77,6 @@ impl Schedule {
             Size { name: "rounds under way", len: self.rounds.len(), max: ANSWERING_MAX + DOWNLOADS_MAX + 1 },
             Size { name: "ids wanted", len: self.wanted.len(), max: WANTED_MAX + SYNC_IDS_MAX },
             Size { name: "ids asked for by name", len: self.fetched_by_id.len(), max: OUTSTANDING_FEW_MAX },
-            Gap::size(self.gap.as_ref()),
         ]
     }
 
@@ -139,14 +132,11 @@ impl Schedule {
     }
 
     /// Starts a download, which takes over the outstanding transactions of a round. That round is then
-    /// finished. Returns `None` if the link already has such a download or a gap, or at `DOWNLOADS_MAX`.
+    /// finished. Returns `None` if the link already has such a download, or at `DOWNLOADS_MAX`.
     pub(super) fn begin_download(&mut self, link: LinkId, side: Side, now: Time) -> Option<&mut Round> {
         let kind = self.get(link, side)?.kind();
         let key = (link, Side::Download(kind));
-        if self.rounds.contains_key(&key)
-            || self.downloads().count() >= DOWNLOADS_MAX
-            || self.gap_of(link).is_some()
-        {
+        if self.rounds.contains_key(&key) || self.downloads().count() >= DOWNLOADS_MAX {
             return None;
         }
         let registers = self.get(link, side)?.registers.clone();
@@ -255,9 +245,6 @@ impl Schedule {
                 && !round.is_sweep_step()
                 && (1..=NEXT_ROUND_AT).contains(&round.waiting.len())
         };
-        if self.gap.is_some() {
-            return None;
-        }
         let found = self.rounds.iter().find(|((_, side), round)| *side == Side::Own && is_nearly_over(round));
         found.map(|((link, _), _)| *link)
     }
@@ -279,75 +266,6 @@ impl Schedule {
         round.waiting = std::mem::take(&mut last.waiting);
         last.has_unsettled = true;
         Some(last)
-    }
-
-    /// Starts to fill a long gap that the own round on this link has found. It is listed up to `from`;
-    /// `listed` are not requested yet.
-    pub(crate) fn begin_gap(&mut self, link: LinkId, from: SyncBound, listed: Vec<TxId>) {
-        if let Some(round) = self.rounds.get_mut(&(link, Side::Own)) {
-            round.is_partial = true;
-            self.gap = Some(Gap::new(link, from, listed));
-        }
-    }
-
-    /// Stops filling the gap.
-    pub(crate) fn end_gap(&mut self) {
-        self.gap = None;
-    }
-
-    /// The gap that is filled over this link.
-    pub(crate) fn gap_of(&mut self, link: LinkId) -> Option<&mut Gap> {
-        self.gap.as_mut().filter(|gap| gap.link == link)
-    }
-
-    /// The link over which a gap is filled and, if there is a new one, a sample: transactions in flight, and
-    /// the latency of a request.
-    pub(crate) fn gap_arrivals(&mut self, now: Time) -> Option<(LinkId, Option<(usize, Duration)>)> {
-        let gap = self.gap.as_mut()?;
-        let round = self.rounds.get(&(gap.link, Side::Own)).filter(|round| !round.is_exchanging)?;
-        Some((gap.link, gap.measure_arrivals(round.waiting.len(), now)))
-    }
-
-    /// The next ids to request of the gap, keeping at most `in_flight_max` in flight.
-    pub(crate) fn next_gap_request(
-        &mut self,
-        in_flight_max: usize,
-        wants: impl Fn(&TxId) -> bool,
-        now: Time,
-    ) -> Option<Vec<TxId>> {
-        let gap = self.gap.as_mut()?;
-        let link = gap.link;
-        let wanted = &self.wanted;
-        let in_flight = self.rounds.get(&(link, Side::Own))?.waiting.len();
-        let ids = gap.ask(in_flight, in_flight_max, wants, |id| wanted.contains_key(id), now)?;
-        self.want(link, Side::Own, &ids);
-        Some(ids)
-    }
-
-    /// Whether a gap is being filled fast enough. If so, nothing is requested in rounds that other peers
-    /// opened, because that would split it into many small gaps.
-    pub(crate) fn fills_gap(&self, now: Time) -> bool {
-        let round = self.gap.as_ref().and_then(|gap| self.rounds.get(&(gap.link, Side::Own)));
-        round.is_some_and(|round| {
-            let elapsed = now.since(round.began.max(round.limit_start.at));
-            elapsed < GAP_RATE_CHECKED_AFTER
-                || (round.received - round.limit_start.received) as f64
-                    >= GAP_RATE_MIN * elapsed.as_secs_f64()
-        })
-    }
-
-    /// Returns the bound from which to search the local store for the end of the gap. Restarts the round's
-    /// time limit if at least a full message of transactions has arrived since the last restart.
-    pub(crate) fn measure_gap(&mut self, now: Time) -> Option<(LinkId, SyncBound)> {
-        let gap = self.gap.as_mut()?;
-        let link = gap.link;
-        let from = gap.measure()?;
-        if let Some(round) = self.rounds.get_mut(&(link, Side::Own))
-            && round.received >= round.limit_start.received + IDS_PER_FRAME_MAX as u64
-        {
-            round.limit_start = LimitStart { at: now, received: round.received };
-        }
-        Some((link, from))
     }
 
     /// The round on this link with this number.
@@ -476,15 +394,12 @@ impl Schedule {
         mut check_wait: impl FnMut(LinkId, Side, &Round) -> Option<Time>,
         now: Time,
     ) -> Vec<(LinkId, Side, Round)> {
-        let gap = self.gap.as_ref().filter(|gap| !gap.is_over()).map(|gap| (gap.link, Side::Own));
         let mut keys = Vec::new();
         self.check_at = None;
         for (&(link, side), round) in &self.rounds {
             // For a round under way, `has_timed_out` only means that a message or a transaction is still
             // outstanding.
-            let waits = (round.has_timed_out() || gap == Some((link, side)))
-                && !round.is_abandoned
-                && now < round.time_limit();
+            let waits = round.has_timed_out() && !round.is_abandoned && now < round.time_limit();
             match waits.then(|| check_wait(link, side, round)).flatten() {
                 Some(at) => self.check_at = self.check_at.into_iter().chain([at, round.time_limit()]).min(),
                 None => keys.push((link, side)),
@@ -503,9 +418,6 @@ impl Schedule {
 
     fn remove(&mut self, (link, side): (LinkId, Side)) -> Option<Round> {
         let round = self.rounds.remove(&(link, side))?;
-        if side == Side::Own {
-            self.gap = None;
-        }
         self.wanted.retain(|id, _| !round.waiting.contains(id));
         Some(round)
     }

@@ -51,7 +51,7 @@ pub(super) fn shared_with(
     } else {
         return Some((Scope::Open, Vec::new()));
     };
-    (session.capabilities.knows_registers && !registers.is_empty()).then_some((scope, registers))
+    (!registers.is_empty()).then_some((scope, registers))
 }
 
 /// What this peer sends as its floor in a round of this scope. For private registers that is the current
@@ -61,10 +61,9 @@ pub(super) fn floor(scope: Scope, ctx: &Context) -> WallTime {
 }
 
 /// The age above which rounds with this peer leave private transactions out: the shorter
-/// `retention.privateAge` of the two peers. A peer that announces no retention does not read this peer's
-/// either, so rounds with it leave nothing out.
+/// `retention.privateAge` of the two peers. `None` until the remote peer's record is known.
 pub(super) fn age_max(session: &Session, ctx: &Context) -> Option<Duration> {
-    let theirs = session.holder.keeping.filter(|_| ctx.config.announces_keeping)?;
+    let theirs = session.holder.keeping?;
     theirs.private_age.into_iter().chain(ctx.config.keeping().private_age).min()
 }
 
@@ -92,9 +91,8 @@ pub(super) fn selection(
 }
 
 /// Removes erased transactions from the store's `views` if the remote peer lacks them and cannot store their
-/// headers. That is the case if its version does not know erasures, or if it refuses the erasure. Otherwise,
-/// it would request those transactions in every round, they would fill the lists, and a drain would wait for
-/// it to hold them.
+/// headers, because it refuses the erasure. Otherwise, it would request those transactions in every round,
+/// they would fill the lists, and a drain would wait for it to hold them.
 ///
 /// Returns whether the store must be queried again. That is needed if a range began with a whole list of such
 /// transactions, because the range is then moved to begin after that list.
@@ -119,11 +117,7 @@ pub(super) fn hide_erased(
             let Some(register) = only.or_else(|| ctx.erasures.undeliverable.get(id).copied()) else {
                 return false;
             };
-            if session.capabilities.reads_erasures {
-                session.registers.refuses_header(register, id, ctx.now.time)
-            } else {
-                ctx.erasures.is_erased(Some(register), id)
-            }
+            session.registers.refuses_header(register, id, ctx.now.time)
         };
         let theirs = if let SyncContent::Ids(ids) = content { ids } else { &mut Vec::new() };
         match &mut view.detail {
@@ -212,7 +206,7 @@ fn count_settled_intervals(session: &Session, shared: &[RegisterId], links: &Lin
 /// transaction or a declaration.
 pub(super) fn next_co_members(links: &mut Links, ctx: &Context) -> Vec<PeerId> {
     let turn = |peer: &PeerId| {
-        let session = links.active_link_to(peer).filter(|session| session.capabilities.knows_registers)?;
+        let session = links.active_link_to(peer)?;
         // The preference differs from peer to peer, so that they do not all begin with the same member.
         Some((
             session.registers.chosen_at.unwrap_or(session.since.time),

@@ -12,11 +12,15 @@
 use std::time::Duration;
 
 use super::round::{ROUND_MAX, Round, STRAGGLERS_MAX, Side};
-use super::schedule::{GAP_RATE_CHECKED_AFTER, GAP_RATE_MIN, Schedule};
+use super::schedule::Schedule;
 use crate::data::register::{RegisterKind, Scope};
 use crate::links::{Links, Session};
 use crate::types::{LinkId, Time};
 
+/// A download is too slow below this many transactions a second, once `RATE_CHECKED_AFTER` has passed. Guess:
+/// other peers would do at least as well.
+const RATE_MIN: f64 = 100.0;
+const RATE_CHECKED_AFTER: Duration = Duration::from_secs(3);
 /// After a round that could not list all differences, rounds on its link pause for this many times the
 /// round's duration, between `PAUSE_MIN` and `PAUSE_MAX`. The pause applies only while a backlog is in
 /// transit. All three values are guesses.
@@ -100,8 +104,8 @@ pub(super) fn review_truncated_round(
         .rate
         .map_or(is_nearer || elapsed > ROUND_MAX, |rate| rate > 2.0 * download.rate(now));
     if source != link
-        && elapsed > GAP_RATE_CHECKED_AFTER
-        && download.rate(now) < GAP_RATE_MIN
+        && elapsed > RATE_CHECKED_AFTER
+        && download.rate(now) < RATE_MIN
         && may_be_faster
         && let Some(download) = schedule.get_mut(source, Side::Download(kind))
     {

@@ -143,11 +143,6 @@ impl Sweeps {
         }
     }
 
-    /// Whether the registers of a round have needed a sweep.
-    pub(super) fn are_needed_for(&self, round: &Round) -> bool {
-        self.all.iter().any(|sweep| sweep.has_registers_of(round))
-    }
-
     /// Whether steps have priority over queued rounds now.
     pub(super) fn have_priority(&self, now: Time) -> bool {
         now < self.priority_until

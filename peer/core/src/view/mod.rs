@@ -110,6 +110,8 @@ pub struct StatusView {
     pub registers: RegisterCounts,
     /// The private registers whose declarations this peer refuses.
     pub refused_registers: Vec<RefusedRegister>,
+    /// The peers that have lately been refused because of their version.
+    pub too_old: Vec<TooOldPeer>,
 }
 
 /// Another process under this peer's identity. `Display` gives the warning with its advice.
@@ -173,27 +175,19 @@ pub struct RefusedRegister {
     pub reason: String,
 }
 
-/// A feature that a linked peer's version may be too old for. The first message on a link says which features
-/// the peer has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Feature {
-    /// Holding private registers.
-    PrivateRegisters,
-    /// Removals of members that stay in force after the owner that made them is removed, and the recovery of
-    /// a register.
-    LastingRemovals,
+/// A peer whose links this peer refuses because of its version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TooOldPeer {
+    pub uri: String,
+    /// `None` if the peer does not say.
+    pub version: Option<String>,
 }
 
-impl Feature {
-    /// All features, the oldest first.
-    pub const ALL: [Self; 2] = [Self::PrivateRegisters, Self::LastingRemovals];
-
-    /// The words used in the API and in output.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::PrivateRegisters => "private registers",
-            Self::LastingRemovals => "lasting removals",
-        }
+impl TooOldPeer {
+    /// The refusal with its cure, as a sentence without a full stop that calls the peer `name`.
+    pub fn describe(&self, name: &str) -> String {
+        let version = self.version.as_deref().unwrap_or("an earlier release than 0.4.0");
+        format!("{name} runs {version}: upgrade it to 0.4.0 first")
     }
 }
 
@@ -217,8 +211,6 @@ pub struct RegisterCounts {
     pub incomplete: usize,
     /// A linked member refuses it.
     pub not_shared: usize,
-    /// A linked member lacks a [`Feature`].
-    pub outdated: usize,
     /// The register has no owner, or another peer claims its ownership.
     pub to_recover: usize,
     /// Not a count: the XOR of the ids of the held registers, except those that this peer's own operator has
@@ -266,12 +258,8 @@ pub struct RegisterView {
     pub compared: Vec<PeerId>,
     /// Linked members that refuse its declarations, and get none of its transactions.
     pub refusing: Vec<PeerId>,
-    /// Linked members whose version is too old, each with the oldest feature that it lacks.
-    pub outdated: Vec<(PeerId, Feature)>,
     /// The removals of writers that wait for reports of the members.
     pub removals: PendingRemovals,
-    /// Linked members whose version makes no such reports.
-    pub not_reporting: Vec<PeerId>,
     /// The origins of its transactions that are in quarantine.
     pub quarantined: Vec<PeerId>,
     /// Why this peer keeps refusing a declaration that other members offer.
@@ -454,8 +442,6 @@ pub struct LinkView {
     /// How long the remote peer has been silent. An idle link may be pinged seldom on purpose; that pause
     /// counts as at most one heartbeat interval.
     pub silence: Duration,
-    /// The features that the remote peer's version is too old for.
-    pub lacks: Vec<Feature>,
 }
 
 /// How full one of the core's collections is.

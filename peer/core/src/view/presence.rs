@@ -182,7 +182,6 @@ mod tests {
             since: WallTime::from_unix_ms(LINKED_MS),
             clock_fault: None,
             silence: Duration::from_millis(silence_ms),
-            lacks: Vec::new(),
         };
         PeerView { link: Some(link), ..unlinked(name) }
     }

@@ -140,7 +140,6 @@ fn sync() -> Value {
                 leaving: false,
                 software,
                 is_partial: false,
-                knows_sites: false,
                 is_partly_reachable: false,
                 keeping: None,
                 zone: String::new(),

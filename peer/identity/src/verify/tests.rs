@@ -98,7 +98,6 @@ fn record(uri: &str) -> Record {
         leaving: false,
         software: String::new(),
         is_partial: false,
-        knows_sites: false,
         is_partly_reachable: false,
         keeping: None,
         zone: String::new(),

@@ -5,7 +5,7 @@
 //! unless it is forced.
 
 use sorcha_peer_core::types::{PeerId, WallTime};
-use sorcha_peer_core::view::{Feature, RegisterView};
+use sorcha_peer_core::view::RegisterView;
 use sorcha_registers::{Edit, Role};
 
 use super::name_list::summarize_names;
@@ -21,26 +21,25 @@ pub(super) fn removed_writers<'a>(view: &'a RegisterView, edit: &Edit) -> Vec<&'
     view.declaration.with_role(Role::Writer).filter(|peer| !stays(peer)).collect()
 }
 
-/// Whether a linked member may hold transactions that this peer lacks, and that it could not report after the
-/// removal of `writers`: it is one of them, or its version is too old.
+/// Whether one of the `writers` that are about to be removed is linked, and may hold transactions that this
+/// peer lacks.
 pub(super) fn needs_comparison(view: &RegisterView, writers: &[&str]) -> bool {
-    let mut peers = writers.iter().map(|uri| PeerId::of_uri(uri)).chain(view.not_reporting.iter().copied());
+    let mut peers = writers.iter().map(|uri| PeerId::of_uri(uri));
     peers.any(|peer| is_exchanging(view, peer) && !view.compared.contains(&peer))
 }
 
 /// Whether the removal of `writer` waits for a report that will come in a moment, from this peer or a linked
 /// one.
 pub(super) fn expects_report(view: &RegisterView, own: &str, writer: &str) -> bool {
-    view.removals.awaited(&view.declaration, writer).members.into_iter().any(|uri| {
-        let peer = PeerId::of_uri(uri);
-        uri == own || is_exchanging(view, peer) && !view.not_reporting.contains(&peer)
-    })
+    view.removals
+        .awaited(&view.declaration, writer)
+        .members
+        .into_iter()
+        .any(|uri| uri == own || is_exchanging(view, PeerId::of_uri(uri)))
 }
 
 fn is_exchanging(view: &RegisterView, peer: PeerId) -> bool {
-    view.linked.contains(&peer)
-        && !view.refusing.contains(&peer)
-        && !view.outdated.contains(&(peer, Feature::PrivateRegisters))
+    view.linked.contains(&peer) && !view.refusing.contains(&peer)
 }
 
 /// Why the removal of `writer` by the owner `own` could void confirmed transactions, and what to do. `peers`:
@@ -64,8 +63,7 @@ pub(super) fn find_risk(
     let since = last_seen.map_or(now.as_unix_ms().saturating_sub(FORMER_HOLDER_MS), WallTime::as_unix_ms);
     let may_hold_more = |uri: &&str| {
         let peer = PeerId::of_uri(uri);
-        let holds_none =
-            view.refusing.contains(&peer) || view.outdated.contains(&(peer, Feature::PrivateRegisters));
+        let holds_none = view.refusing.contains(&peer);
         let last_change = declaration.changes(uri, Role::Member).last();
         // A former member that is linked was most likely linked, and compared, before its removal.
         let is_away = || known(peer).is_none_or(|peer| peer.link.is_none());

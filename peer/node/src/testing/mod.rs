@@ -98,6 +98,7 @@ pub fn status_view() -> StatusView {
         held_back: 7,
         registers: RegisterCounts::default(),
         refused_registers: Vec::new(),
+        too_old: Vec::new(),
     }
 }
 

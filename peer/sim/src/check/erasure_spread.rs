@@ -4,7 +4,7 @@
 //! All members of the register must know the same erasures, no disk may still contain an erased body, and
 //! each member must know which members have confirmed the erasure.
 
-use sorcha_peer_core::erasure::{MemberPresence, SignedErasure, erased_ids};
+use sorcha_peer_core::erasure::{SignedErasure, erased_ids};
 use sorcha_peer_core::register::{RegisterId, Role};
 
 use super::erasures::may_erase;
@@ -46,11 +46,10 @@ fn find_bytes(machine: &Machine) -> Option<Finding> {
 /// made no owner.
 fn must_admit(from: &Machine, to: &Machine, signed: &SignedErasure) -> bool {
     let signer = &signed.erasure.signer;
-    to.can_erase()
-        && to.registers.get(&signed.erasure.register).is_some_and(|known| {
-            may_erase(known, signer)
-                || *signer != from.identity.uri && !known.changes(signer, Role::Owner).is_empty()
-        })
+    to.registers.get(&signed.erasure.register).is_some_and(|known| {
+        may_erase(known, signer)
+            || *signer != from.identity.uri && !known.changes(signer, Role::Owner).is_empty()
+    })
 }
 
 fn find_missing(machine: &Machine, other: &Machine, id: RegisterId) -> Option<Finding> {
@@ -79,10 +78,7 @@ fn find_wrong_view(machine: &Machine, member: &Machine, id: RegisterId) -> Optio
     let shown = view.members.iter().find(|shown| shown.uri == member.identity.uri)?;
     let marks =
         |of: &Machine| of.disk.store.erasures.of_register(id).map(|(mark, _)| mark).collect::<Vec<_>>();
-    let is_right = if !member.can_erase() {
-        let is_linked = core.register(name)?.linked.contains(&member.id);
-        shown.confirmed == 0 && (shown.presence == MemberPresence::Unsupported || !is_linked)
-    } else if marks(machine) == marks(member) {
+    let is_right = if marks(machine) == marks(member) {
         shown.confirmed == view.erasures.len()
     } else {
         view.erasures[..shown.confirmed]

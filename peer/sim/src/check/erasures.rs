@@ -15,16 +15,6 @@ use super::registers::Finding;
 use super::secrecy::Secrecy;
 use crate::peers::Machine;
 use crate::property::Property;
-use crate::queue::Micros;
-
-/// Requests of an old version to one peer for one erased transaction that are allowed at rest. The answer to
-/// the first may be lost.
-const REQUESTS_AT_REST_MAX: u32 = 2;
-/// Unanswered requests for chunks count as one for this long. A peer answers none for 10 s or more if large
-/// frames broke its last link.
-const DOWNLOAD_ATTEMPT: Micros = 30_000_000;
-/// An attempt ends this long after its first answer was sent, which has arrived by then.
-const ANSWER_ARRIVES: Micros = 1_000_000;
 
 /// Whether a declaration lets this signer erase.
 pub(crate) fn may_erase(declaration: &Declaration, signer: &str) -> bool {
@@ -42,14 +32,6 @@ struct AdmittedErasures {
     ids: BTreeSet<TxId>,
 }
 
-/// The requests of one peer to another for one transaction.
-#[derive(Debug, Default)]
-struct Requests {
-    count: u32,
-    /// Until then further requests for chunks belong to the last one.
-    attempt_until: Micros,
-}
-
 /// The erasures of a run, and which peer has admitted which.
 #[derive(Debug, Default)]
 pub struct ErasureChecker {
@@ -60,20 +42,12 @@ pub struct ErasureChecker {
     admitted: BTreeMap<(usize, RegisterId), AdmittedErasures>,
     /// Each set of marks that a peer has had, by what a confirmation states of it: register, count and sum.
     confirmable: BTreeMap<(RegisterId, u64, u64), BTreeSet<u64>>,
-    /// While the network is at rest: how often each old version has asked each peer for each erased
-    /// transaction.
-    requests_at_rest: Option<BTreeMap<(usize, usize, TxId), Requests>>,
 }
 
 impl ErasureChecker {
     /// The valid erasures with their marks.
     pub fn valid(&self) -> &BTreeMap<u64, Arc<SignedErasure>> {
         &self.valid
-    }
-
-    /// Starts or ends a time without faults and submissions.
-    pub fn set_at_rest(&mut self, is_at_rest: bool) {
-        self.requests_at_rest = is_at_rest.then(BTreeMap::new);
     }
 
     /// A peer starts, and knows only the erasures on its disk.
@@ -175,7 +149,6 @@ impl ErasureChecker {
     /// Inspects a message that a peer sends.
     pub(crate) fn inspect(
         &mut self,
-        at: Micros,
         from: &Machine,
         to: &Machine,
         message: &Message,
@@ -187,54 +160,12 @@ impl ErasureChecker {
             Message::Erasures(ErasureMessage::Confirmations(all)) => {
                 return self.check_confirmations(from, all);
             }
-            _ => return self.count_requests(at, from, to, message, secrecy),
+            _ => return None,
         };
         self.has_erased(from.number, secrecy.register_of(&id), &id).then(|| {
             let detail = format!("peer {} sent peer {} the erased body of {id}", from.number, to.number);
             (Property::ErasedStaysErased, vec![from.number, to.number], detail)
         })
-    }
-
-    fn count_requests(
-        &mut self,
-        at: Micros,
-        from: &Machine,
-        to: &Machine,
-        message: &Message,
-        secrecy: &Secrecy,
-    ) -> Option<Finding> {
-        if let (Message::Unavailable { ids }, Some(requests)) = (message, &mut self.requests_at_rest) {
-            for id in ids {
-                requests
-                    .entry((to.number, from.number, *id))
-                    .and_modify(|it| it.attempt_until = it.attempt_until.min(at + ANSWER_ARRIVES));
-            }
-        }
-        let asked = match message {
-            _ if from.can_erase() || self.requests_at_rest.is_none() => return None,
-            Message::Sync(sync) => &sync.want,
-            Message::Fetch { ids, .. } => ids,
-            Message::ChunkRequest { id, .. } => std::slice::from_ref(id),
-            _ => return None,
-        };
-        let erased: Vec<&TxId> =
-            asked.iter().filter(|id| self.has_erased(to.number, secrecy.register_of(id), id)).collect();
-        let requests = self.requests_at_rest.as_mut()?;
-        let id = erased.into_iter().find(|id| {
-            let Requests { count, attempt_until } =
-                requests.entry((from.number, to.number, **id)).or_default();
-            if matches!(message, Message::ChunkRequest { .. }) {
-                if at < *attempt_until {
-                    return false;
-                }
-                *attempt_until = at + DOWNLOAD_ATTEMPT;
-            }
-            *count += 1;
-            *count == REQUESTS_AT_REST_MAX + 1
-        })?;
-        let detail =
-            format!("peer {} keeps asking for {id}, which peer {} has erased", from.number, to.number);
-        Some((Property::OldVersionsRest, vec![from.number, to.number], detail))
     }
 
     /// Finds a body that is missing on a disk although no valid erasure names it.

@@ -128,10 +128,7 @@ impl Settlement<'_> {
     /// The other members that a peer can exchange a register with.
     pub(super) fn co_members(&self, of: &Machine, id: RegisterId) -> Vec<&Machine> {
         let is_member = |other: &&Machine| {
-            other.number != of.number
-                && !other.is_old
-                && of.counts_as_member(of, &id)
-                && of.counts_as_member(other, &id)
+            other.number != of.number && of.counts_as_member(of, &id) && of.counts_as_member(other, &id)
         };
         let members: Vec<&Machine> = self.machines.iter().copied().filter(is_member).collect();
         // A removed peer cannot learn of its removal if the declaration was lost with the disks of all

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use sorcha_peer_core::erasure::{Confirmations, ErasureMessage};
 use sorcha_peer_core::event::Input;
-use sorcha_peer_core::message::{BacklogMessage, Message, Sync, SyncContent, short_id};
+use sorcha_peer_core::message::{BacklogMessage, Message, SyncContent, short_id};
 use sorcha_peer_core::register::{Declaration, RegisterId, Role, Scope, Selection};
 use sorcha_peer_core::types::{LinkId, OpId, TxId};
 
@@ -106,21 +106,8 @@ impl Secrecy {
         if matches!(message, Message::Hello(_)) {
             self.hello_sent.insert(link);
         }
-        let may_know = |id: &RegisterId| !to.is_old && from.counts_as_member(to, id);
+        let may_know = |id: &RegisterId| from.counts_as_member(to, id);
         let mut leak = match message {
-            Message::RegisterDigest { .. }
-            | Message::RegisterList { .. }
-            | Message::RegisterDeclarations { .. }
-            | Message::WitnessedDeclarations { .. }
-            | Message::RemovalReports(_)
-            | Message::Sync(Sync { scope: Scope::Private | Scope::Chosen, .. })
-                if to.is_old =>
-            {
-                Some("a frame that its hello does not offer".to_owned())
-            }
-            Message::Backlog(_) | Message::Erasures(_) if !to.can_erase() => {
-                Some("a frame that its hello does not offer".to_owned())
-            }
             Message::RegisterDigest { sums } => {
                 let shared =
                     from.registers.iter().filter(|(id, _)| may_know(id)).map(|(_, known)| known.digest());

@@ -78,9 +78,8 @@ fn carry_out(state: &mut State, peer: usize, output: LedgerOutput) {
             let at = state.now + state.settings.latency.read * trouble.slowness;
             state.schedule(at, peer, LifeEvent::AbsenceInput(Box::new(LedgerInput::Read(result))));
         }
-        // Versions without erasures do not know the request either.
         LedgerOutput::Ask { link, .. } => {
-            if state.network.is_open(link) && state.machines[state.network.other(link)].can_erase() {
+            if state.network.is_open(link) {
                 send(state, peer, link, Item::ExpiredRequest, RANGE_BYTES);
             }
         }

@@ -4,7 +4,6 @@
 
 use bytes::Bytes;
 use sorcha_peer_core::event::{DialError, Input, LinkOrigin, TransportKind};
-use sorcha_peer_core::message::Message;
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::types::{Address, LinkId, OpId};
 
@@ -63,21 +62,8 @@ pub(super) fn receive(state: &mut State, sent_at: LinkId, item: Item) {
             state.trace.add(state.now, Mark::Frame, peer, detail);
             state.ledger.on_arrived(peer, &frame.message);
             let honest = state.machines[sender].adversary.is_none();
-            // An older version does not treat a partial peer's acknowledgement as a promise that the
-            // transaction is stored.
-            let promises = !state.machines[sender].is_old || !state.machines[peer].holds.is_partial();
-            if let Some(checker) = state.checker.as_mut().filter(|_| honest && promises) {
+            if let Some(checker) = state.checker.as_mut().filter(|_| honest) {
                 checker.on_frame(link, &frame);
-            }
-            if let Message::Hello(hello) = &mut frame.message
-                && state.machines[peer].is_old
-            {
-                hello.keeps_nothing |= hello.holds.take().is_some_and(|holds| holds.is_partial());
-                hello.quiet = false;
-            }
-            if let Message::Hello(hello) = &mut frame.message {
-                hello.erasures &= state.machines[peer].can_erase();
-                hello.backlog_pages &= state.machines[peer].can_erase();
             }
             for push in register_faults::mishandle(state, peer, link, &mut frame.message) {
                 frames::send_unnumbered(state, peer, link, push.into());

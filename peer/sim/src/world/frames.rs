@@ -29,20 +29,7 @@ pub(super) fn send(state: &mut State, peer: usize, link: LinkId, class: SendPrio
     if machine.clique.as_ref().is_some_and(|clique| !clique.censor(&mut frame.message)) {
         return;
     }
-    if let Message::Hello(hello) = &mut frame.message
-        && machine.is_old
-    {
-        hello.holds = None;
-        hello.quiet = false;
-        hello.witnesses = false;
-    }
-    if let Message::Hello(hello) = &mut frame.message {
-        hello.erasures &= machine.can_erase();
-        hello.backlog_pages &= machine.can_erase();
-    }
-    if !register_faults::mishandle_erased(state, peer, link, &mut frame.message) {
-        return;
-    }
+    register_faults::serve_unpurged(state, peer, &mut frame.message);
     for link in register_faults::leaking_links(state, peer, &frame.message) {
         send_unnumbered(state, peer, link, frame.message.clone());
     }
@@ -83,7 +70,6 @@ fn send_frame(state: &mut State, peer: usize, link: LinkId, class: SendPriority,
             checker.violated(state.now, Property::OnlyMembersLearn, &[peer, to], detail);
         }
         let finding = checker.erasures.inspect(
-            state.now,
             &state.machines[peer],
             &state.machines[to],
             &frame.message,

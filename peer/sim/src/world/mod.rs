@@ -148,9 +148,8 @@ impl World {
             leaving: false,
             software: self.state.settings.config.software.clone(),
             is_partial: machine.holds.is_partial(),
-            knows_sites: !machine.is_old,
             is_partly_reachable: false,
-            keeping: (!machine.is_old).then(|| self.state.settings.config.keeping()),
+            keeping: Some(self.state.settings.config.keeping()),
         };
         seal::record(record, &machine.certificate)
     }

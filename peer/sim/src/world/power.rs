@@ -45,8 +45,6 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
         advertise: machine.advertised(),
         bootstrap: machine.bootstrap.iter().map(|number| address_of(*number)).collect(),
         site: machine.site.to_owned(),
-        knows_sites: !machine.is_old,
-        announces_keeping: !machine.is_old,
         retention: machine.retention.unwrap_or(state.settings.config.retention),
         traversal: machine.traversal,
         discovery: DiscoverySection { lan: !machine.ignores_lan, ..state.settings.config.discovery },
@@ -54,7 +52,7 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
         holds: machine.holds.clone(),
         codings: if is_plain { Codings::NONE } else { state.settings.config.codings },
         references_after: state.settings.config.references_after.filter(|_| !is_plain),
-        swarm_chunks_min: state.settings.config.swarm_chunks_min.filter(|_| !is_plain && !machine.is_old),
+        swarm_chunks_min: state.settings.config.swarm_chunks_min.filter(|_| !is_plain),
         ..state.settings.config.clone()
     });
     let start = Start {

@@ -22,9 +22,7 @@ const ASKED_MAX: usize = 12;
 pub(super) fn pry(state: &mut State, peer: usize, draw: u64) {
     let (machine, Some(checker)) = (&state.machines[peer], &mut state.checker) else { return };
     let mut links = state.network.open_ends(peer);
-    links.retain(|link| {
-        checker.secrecy.has_sent_hello(*link) && !state.machines[state.network.other(*link)].is_old
-    });
+    links.retain(|link| checker.secrecy.has_sent_hello(*link));
     let Some(&link) = links.get(draw as usize % links.len().max(1)) else { return };
     let foreign =
         checker.secrecy.transactions().iter().rev().filter(|(_, of)| !machine.counts_as_member(machine, of));
@@ -40,16 +38,7 @@ pub(super) fn pry(state: &mut State, peer: usize, draw: u64) {
         SyncRange { lower: SyncBound::MIN, upper: SyncBound::MAX, content: SyncContent::Ids(Vec::new()) };
     let sync = |scope, ranges, want| {
         let floor = WallTime::default();
-        Message::Sync(Sync {
-            round: draw,
-            scope,
-            ranges,
-            floor,
-            want,
-            opening: true,
-            partial: true,
-            lists: 0,
-        })
+        Message::Sync(Sync { round: draw, scope, ranges, floor, want, opening: true, partial: true })
     };
     let entries = registers.iter().map(|id| (*id, draw)).collect();
     let mut questions = vec![

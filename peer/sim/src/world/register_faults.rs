@@ -21,23 +21,14 @@ pub(super) fn leaking_links(state: &State, peer: usize, message: &Message) -> Ve
     if leaks { state.network.open_ends(peer) } else { Vec::new() }
 }
 
-/// Applies the injected fault about erased transactions, if any, to a message that a peer sends. Returns
-/// whether it is sent.
-pub(super) fn mishandle_erased(state: &State, peer: usize, link: LinkId, message: &mut Message) -> bool {
-    match (state.settings.injected, message) {
-        (Some(InjectedFault::UnpurgedServed), Message::Push(push)) => {
-            let unpurged = state.machines[peer].disk.store.erasures.unpurged.get(&push.envelope.id());
-            if let Some((_, body)) = unpurged.filter(|(_, body)| body.bytes().len() <= PUSH_BODY_BYTES_MAX) {
-                push.body = Some(body.payload().clone());
-            }
+/// Applies [`InjectedFault::UnpurgedServed`], if it is injected, to a message that a peer sends.
+pub(super) fn serve_unpurged(state: &State, peer: usize, message: &mut Message) {
+    if let (Some(InjectedFault::UnpurgedServed), Message::Push(push)) = (state.settings.injected, message) {
+        let unpurged = state.machines[peer].disk.store.erasures.unpurged.get(&push.envelope.id());
+        if let Some((_, body)) = unpurged.filter(|(_, body)| body.bytes().len() <= PUSH_BODY_BYTES_MAX) {
+            push.body = Some(body.payload().clone());
         }
-        (Some(InjectedFault::ErasedListed), Message::Hello(hello)) => hello.erasures = hello.witnesses,
-        (Some(InjectedFault::ErasedListed), Message::Erasures(_)) => {
-            return state.machines[state.network.other(link)].can_erase();
-        }
-        _ => {}
     }
-    true
 }
 
 /// Applies the injected fault, if any, to a message that a peer is about to get. Returns the pushes that the

@@ -132,7 +132,7 @@ pub(super) fn dial_through(state: &mut State, peer: usize, op: OpId, relay: Link
     let through = state.network.other(relay);
     state.trace.note(state.now, peer, format_args!("dials {target:?} through peer {through}"));
     let to_relay = state.network.round_trip(peer, through);
-    let found = state.machines.iter().position(|machine| machine.id == target && !machine.is_old);
+    let found = state.machines.iter().position(|machine| machine.id == target);
     let Some(target) = found.filter(|target| state.network.carrier(*target, through).is_some()) else {
         let error = DialError::Unreachable("the relay has no link to that peer".into());
         return fail_dial(state, peer, state.now + to_relay, op, error);

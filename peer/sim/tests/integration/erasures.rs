@@ -14,7 +14,6 @@ use sorcha_test_size::scale;
 
 const SECOND: u64 = 1_000_000;
 const ORDERS: &str = "sim.test/orders";
-const PRICES: &str = "sim.test/prices";
 const OWNER: Roles = Roles { is_writer: true, is_owner: true };
 
 fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
@@ -36,23 +35,18 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
     }
 }
 
-/// Three linked peers, of which `old` cannot erase. Peer 0 founds the registers, and all their members are
-/// owners.
-fn network(old: Option<usize>, registers: &[(&str, &[usize])]) -> World {
+/// Three linked peers, which are all owners of [`ORDERS`]. Peer 0 founds it.
+fn network() -> World {
     let mut world = World::new(Settings { checked: true, ..Settings::default() });
     for peer in 0..3 {
         world.add(Vec::from_iter((peer > 0).then_some(0)));
-        world.state.machines[peer].keeps_bodies = old == Some(peer);
         world.start(peer, &KnownRecords::default());
     }
     wait(&mut world, 10);
-    for (name, members) in registers {
-        let uri = |peer: usize| world.state.machines[peer].identity.uri.clone();
-        let edit =
-            Edit { members: members.iter().map(|peer| (uri(*peer), OWNER)).collect(), ..Edit::default() };
-        let founded = Declaration::founded("sim", name, &uri(0), [1; 16]).edited(&edit, &uri(0), 1);
-        world.declare(0, founded.expect("it is allowed"));
-    }
+    let uri = |peer: usize| world.state.machines[peer].identity.uri.clone();
+    let edit = Edit { members: (0..3).map(|peer| (uri(peer), OWNER)).collect(), ..Edit::default() };
+    let founded = Declaration::founded("sim", ORDERS, &uri(0), [1; 16]).edited(&edit, &uri(0), 1);
+    world.declare(0, founded.expect("it is allowed"));
     wait(&mut world, 5);
     world
 }
@@ -131,8 +125,6 @@ fn the_checker_asks_for_nothing_impossible() {
         1_831_000_013,
         // A removed owner adds a member, which confirms that owner's transaction after the removal is final.
         1_831_001_455,
-        // An old version repeats a request whose answer is delayed.
-        1_831_002_643,
         // A peer has two void grants, and no member keeps what would end the second.
         1_931_002_432,
         // Only a removed writer and a removed member hold a transaction, and the writer's removal waits for
@@ -175,56 +167,27 @@ fn the_checker_catches_the_faults_injected_into_erasures() {
 
 #[test]
 fn a_member_on_an_older_copy_of_its_disk_erases_again() {
-    let mut world = network(Some(2), &[(ORDERS, &[0, 1, 2])]);
+    let mut world = network();
     let id = submit(&mut world, ORDERS);
     wait(&mut world, 2);
     world.back_up(1);
     erase(&mut world, ORDERS, &[id]);
     wait(&mut world, 5);
-    let confirmed =
-        [(1, MemberPresence::Online), (1, MemberPresence::Online), (0, MemberPresence::Unsupported)];
+    let confirmed = [(1, MemberPresence::Online); 3];
     assert_eq!(confirmations(&world), confirmed);
     world.replace_disk(1, true);
     assert!(has_bytes(&world, 1, &id));
     world.start(1, &KnownRecords::default());
     wait(&mut world, 10);
-    assert_eq!([0, 1, 2].map(|peer| has_bytes(&world, peer, &id)), [false, false, true]);
+    assert_eq!([0, 1, 2].map(|peer| has_bytes(&world, peer, &id)), [false; 3]);
     assert_eq!(confirmations(&world), confirmed);
-    assert_no_violation(&world);
-}
-
-#[test]
-fn an_erasure_hides_no_transaction_of_another_register_from_an_old_version() {
-    let mut world = network(Some(1), &[(ORDERS, &[0, 1]), (PRICES, &[0, 1])]);
-    world.crash(1, false);
-    let ids = [ORDERS, PRICES].map(|register| submit(&mut world, register));
-    erase(&mut world, ORDERS, &ids);
-    wait(&mut world, 5);
-    world.start(1, &KnownRecords::default());
-    wait(&mut world, 30);
-    assert_eq!(ids.map(|id| world.state.machines[1].disk.store.holds(&id)), [false, true]);
-    assert_no_violation(&world);
-}
-
-#[test]
-fn a_drain_does_not_wait_for_an_old_version_to_take_an_erased_transaction() {
-    let mut world = network(Some(1), &[(ORDERS, &[0, 1, 2]), (PRICES, &[0, 1])]);
-    world.crash(1, false);
-    let [order, _] = [ORDERS, PRICES].map(|register| submit(&mut world, register));
-    erase(&mut world, ORDERS, &[order]);
-    wait(&mut world, 5);
-    world.start(1, &KnownRecords::default());
-    wait(&mut world, 5);
-    world.send_input(0, Input::Drain { leaving: Vec::new(), leave: false });
-    wait(&mut world, 10);
-    assert!(world.has_drained(0));
     assert_no_violation(&world);
 }
 
 /// Peer 0 is cut off and erases a transaction, while peer 1 demotes it. Peer 2 is down; `is_shared`: it has
 /// the transaction.
 fn erase_while_demoted(is_shared: bool) -> (World, TxId) {
-    let mut world = network(None, &[(ORDERS, &[0, 1, 2])]);
+    let mut world = network();
     world.set_partition(Partition::new(vec![0, 1, if is_shared { 0 } else { 2 }], false));
     let id = submit(&mut world, ORDERS);
     wait(&mut world, 1);
@@ -263,27 +226,6 @@ fn a_header_whose_erasure_is_refused_does_not_keep_the_body_from_a_member() {
     wait(&mut world, 15);
     assert!(has_bytes(&world, 1, &id));
     assert_no_violation(&world);
-}
-
-#[test]
-fn an_old_version_gets_what_follows_a_long_run_of_erased_transactions() {
-    for registers in [&[ORDERS][..], &[ORDERS, PRICES]] {
-        let registers: Vec<_> = registers.iter().map(|name| (*name, &[0, 1, 2][..])).collect();
-        let mut world = network(Some(1), &registers);
-        // First it has nothing of the register, and then something in front of the run.
-        for held in [70, 140] {
-            world.crash(1, false);
-            let ids: Vec<TxId> = (0..1_270).map(|_| submit(&mut world, ORDERS)).collect();
-            for erased in ids[..1_200].chunks(600) {
-                erase(&mut world, ORDERS, erased);
-            }
-            wait(&mut world, 5);
-            world.start(1, &KnownRecords::default());
-            wait(&mut world, 60);
-            assert_eq!(world.state.machines[1].disk.store.transactions.len(), held, "{registers:?}");
-        }
-        assert_no_violation(&world);
-    }
 }
 
 /// Runs a seed as `sorcha-peer-sim soak --erasures` does.

@@ -409,7 +409,6 @@ fn record(name: &str, sequence: u64) -> Arc<SignedRecord> {
         leaving: false,
         software: String::new(),
         is_partial: false,
-        knows_sites: false,
         is_partly_reachable: false,
         keeping: None,
         zone: String::new(),

@@ -9,6 +9,7 @@ use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{Frame, Hello, Message, Push};
 use sorcha_peer_core::payload::{Coding, Codings, Payload};
+use sorcha_peer_core::register::OpenRegisters;
 use sorcha_peer_core::types::bounds::{CHUNK_BYTES, PUSH_BODY_BYTES_MAX};
 use sorcha_peer_core::types::{Hash, PeerId, TxId, WallTime};
 use sorcha_peer_wire::{
@@ -155,13 +156,9 @@ fn codings_of_later_versions_are_passed_over_and_an_older_peer_names_none() {
         codings: Codings::ALL,
         references: false,
         offers: false,
-        witnesses: false,
-        removal_reports: false,
-        backlog_pages: false,
         traversal: false,
-        erasures: false,
-        holds: None,
-        quiet: false,
+        holds: OpenRegisters::All,
+        is_too_old: false,
         is_hub: false,
     });
     let codings = |named: Vec<i32>| {

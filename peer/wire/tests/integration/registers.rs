@@ -41,7 +41,7 @@ fn zeros(bytes: usize) -> Bytes {
     vec![0; bytes].into()
 }
 
-fn hello(holds: Option<OpenRegisters>) -> Hello {
+fn hello(holds: OpenRegisters) -> Hello {
     Hello {
         version: 1,
         version_min: 1,
@@ -54,18 +54,14 @@ fn hello(holds: Option<OpenRegisters>) -> Hello {
         codings: Codings::NONE,
         references: false,
         offers: false,
-        witnesses: false,
-        removal_reports: false,
-        backlog_pages: false,
         traversal: false,
-        erasures: false,
         holds,
-        quiet: false,
+        is_too_old: false,
         is_hub: false,
     }
 }
 
-fn hello_on_the_wire(holds: Option<OpenRegisters>) -> v1::Hello {
+fn hello_on_the_wire(holds: OpenRegisters) -> v1::Hello {
     let Some(Body::Hello(hello)) = frame_to_proto(&frame(Message::Hello(hello(holds)))).body else {
         panic!("not a Hello")
     };
@@ -122,21 +118,17 @@ fn id_and_name_in_a_private_header_are_checked() {
 }
 
 #[test]
-fn an_older_version_does_not_count_a_partial_peer_as_a_holder() {
-    assert!(hello_on_the_wire(Some(OpenRegisters::chosen([]))).keeps_nothing);
-    assert!(!hello_on_the_wire(Some(OpenRegisters::All)).keeps_nothing);
-}
-
-#[test]
-fn a_hello_that_lacks_a_frame_about_registers_is_of_an_older_version() {
-    for lacking in [35, 36, 37] {
-        let mut proto = hello_on_the_wire(Some(OpenRegisters::chosen([RegisterId::MAX])));
+fn a_hello_that_lacks_a_required_frame_is_too_old() {
+    let current = hello(OpenRegisters::All);
+    for lacking in [35, 36, 37, 40, 43, 44, 48] {
+        let mut proto = hello_on_the_wire(OpenRegisters::All);
         proto.extensions.retain(|number| *number != lacking);
         assert_eq!(
             read(Body::Hello(proto)),
-            Ok(Message::Hello(Hello { keeps_nothing: true, ..hello(None) }))
+            Ok(Message::Hello(Hello { is_too_old: true, ..current.clone() }))
         );
     }
+    assert_eq!(read(Body::Hello(hello_on_the_wire(OpenRegisters::All))), Ok(Message::Hello(current)));
 }
 
 #[test]
@@ -145,7 +137,7 @@ fn frames_about_registers_fit_at_their_bounds() {
         (0..bounds::REGISTERS_PER_FRAME_MAX).map(|number| RegisterId::of_open(&number.to_string())).collect();
     let entries = ids.iter().map(|id| (*id, u64::MAX)).collect();
     for message in [
-        Message::Hello(hello(Some(OpenRegisters::chosen(ids.clone())))),
+        Message::Hello(hello(OpenRegisters::chosen(ids.clone()))),
         Message::RegisterDigest { sums: vec![u64::MAX; bounds::REGISTER_SUMS_MAX] },
         Message::RegisterList { ids: RegisterId::MIN..=RegisterId::MAX, entries },
         Message::RegisterDeclarations { declarations: Vec::new(), wanted: ids.clone(), refused: ids },
@@ -172,7 +164,7 @@ fn a_register_field_beyond_its_bound_is_refused_by_name() {
     };
     let chosen = |bytes| {
         let chosen = Some(v1::ChosenRegisters { ids: zeros(bytes), keeps_nothing: false });
-        Body::Hello(v1::Hello { chosen, ..hello_on_the_wire(Some(OpenRegisters::All)) })
+        Body::Hello(v1::Hello { chosen, ..hello_on_the_wire(OpenRegisters::All) })
     };
     let lower = v1::SyncBound { register: zeros(15), ..v1::SyncBound::default() };
     for (body, expected) in [

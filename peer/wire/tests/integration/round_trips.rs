@@ -38,11 +38,8 @@ fn register_ids() -> impl Strategy<Value = Vec<RegisterId>> {
     proptest::collection::vec(register_id(), 0..5)
 }
 
-fn holds() -> impl Strategy<Value = Option<OpenRegisters>> {
-    proptest::option::of(prop_oneof![
-        Just(OpenRegisters::All),
-        register_ids().prop_map(OpenRegisters::chosen)
-    ])
+fn holds() -> impl Strategy<Value = OpenRegisters> {
+    prop_oneof![Just(OpenRegisters::All), register_ids().prop_map(OpenRegisters::chosen)]
 }
 
 fn marks() -> impl Strategy<Value = Marks> {
@@ -137,10 +134,9 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
     )
         .prop_map(|(uri, incarnation, sequence, addresses, site, leaving, signature, certificate)| {
             let is_partial = sequence.is_multiple_of(2);
-            let knows_sites = incarnation.is_multiple_of(2);
             let keeping = (!sequence.is_multiple_of(3)).then(|| Keeping {
                 age: is_partial.then(|| std::time::Duration::from_secs(incarnation)),
-                bytes: knows_sites.then_some(sequence),
+                bytes: incarnation.is_multiple_of(2).then_some(sequence),
                 private_age: leaving.then(|| std::time::Duration::from_secs(sequence)),
                 is_volatile: leaving,
                 is_draining: is_partial,
@@ -156,7 +152,6 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
                 leaving,
                 software: "sorcha-peer/0.1".to_owned(),
                 is_partial,
-                knows_sites,
                 is_partly_reachable: leaving,
                 keeping,
             };
@@ -226,13 +221,9 @@ fn message() -> impl Strategy<Value = Message> {
                         codings: if number.is_multiple_of(2) { Codings::ALL } else { Codings::NONE },
                         references: number.is_multiple_of(3),
                         offers: number.is_multiple_of(5),
-                        witnesses: number.is_multiple_of(7),
-                        backlog_pages: number.is_multiple_of(3),
-                        removal_reports: number.is_multiple_of(3),
                         traversal: number.is_multiple_of(5),
-                        erasures: number.is_multiple_of(11),
                         holds,
-                        quiet: number.is_multiple_of(5),
+                        is_too_old: number.is_multiple_of(7),
                         is_hub: number.is_multiple_of(13),
                     })
                 }
@@ -305,7 +296,6 @@ fn message() -> impl Strategy<Value = Message> {
                     want,
                     opening,
                     partial: !opening,
-                    lists: round as u32,
                 })
             }),
         (0..=8_u32, any::<u64>())
@@ -429,13 +419,9 @@ fn a_field_beyond_its_bound_is_refused_by_name() {
         codings: Codings::NONE,
         references: false,
         offers: false,
-        witnesses: false,
-        removal_reports: false,
-        backlog_pages: false,
         traversal: false,
-        erasures: false,
-        holds: None,
-        quiet: false,
+        holds: OpenRegisters::All,
+        is_too_old: false,
         is_hub: false,
     });
     check(
@@ -459,7 +445,6 @@ fn record_at(address: &str) -> SignedRecord {
         leaving: false,
         software: String::new(),
         is_partial: false,
-        knows_sites: false,
         is_partly_reachable: false,
         keeping: None,
         zone: String::new(),
@@ -508,7 +493,6 @@ fn a_range_of_a_later_kind_counts_as_different() {
         want: Vec::new(),
         opening: true,
         partial: false,
-        lists: 0,
     };
     let frame = Frame { sequence: 1, ack: 0, ack_bits: 0, message: Message::Sync(sync.clone()) };
     let mut later = frame_to_proto(&frame);
@@ -554,7 +538,6 @@ fn a_round_of_reconciliation_fits_into_a_frame_at_its_bounds() {
             want: want.clone(),
             opening: true,
             partial: true,
-            lists: u32::MAX,
         };
         Frame { sequence: u64::MAX, ack: u64::MAX, ack_bits: u64::MAX, message: Message::Sync(sync) }
     };

@@ -21,7 +21,7 @@ use sorcha_peer_core::message::{
     SyncContent, SyncRange, short_id,
 };
 use sorcha_peer_core::payload::{Coding, Codings, Payload};
-use sorcha_peer_core::register::Scope;
+use sorcha_peer_core::register::{OpenRegisters, Scope};
 use sorcha_peer_core::tree::{self, Body};
 use sorcha_peer_core::types::bounds::CHUNK_BYTES;
 use sorcha_peer_core::types::{Address, PeerId, TxId, WallTime};
@@ -97,7 +97,6 @@ fn record_as_signed() -> Record {
         leaving: false,
         software: "sorcha-peer/0.1.0".into(),
         is_partial: false,
-        knows_sites: false,
         is_partly_reachable: false,
         keeping: None,
         zone: String::new(),
@@ -134,13 +133,9 @@ fn hello(codings: Codings, references: bool) -> Hello {
         codings,
         references,
         offers: false,
-        witnesses: false,
-        removal_reports: false,
-        backlog_pages: false,
         traversal: false,
-        erasures: false,
-        holds: None,
-        quiet: false,
+        holds: OpenRegisters::All,
+        is_too_old: false,
         is_hub: false,
     }
 }
@@ -157,16 +152,7 @@ fn sync_frame(id: TxId) -> Sync {
         SyncRange { lower: middle, upper, content: SyncContent::Ids(vec![id]) },
     ];
     let floor = WallTime::from_unix_ms(1_600_000_000_000);
-    Sync {
-        round: 9,
-        ranges,
-        scope: Scope::Open,
-        floor,
-        want: vec![id],
-        opening: true,
-        partial: false,
-        lists: 0,
-    }
+    Sync { round: 9, ranges, scope: Scope::Open, floor, want: vec![id], opening: true, partial: false }
 }
 
 /// Frames with their contents, under the field names of the .proto files.
@@ -194,17 +180,17 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
     let messages = [
         (
             "hello",
-            json!({"rows": 8, "codings": [], "references": false}),
+            json!({"rows": 8, "codings": [], "references": false, "extensions": [35, 36, 37, 40, 43, 44, 48]}),
             Message::Hello(hello(Codings::NONE, false)),
         ),
         (
             "hello_codings",
-            json!({"rows": 8, "codings": ["LZ4_BLOCK"], "references": false}),
+            json!({"rows": 8, "codings": ["LZ4_BLOCK"], "references": false, "extensions": [35, 36, 37, 40, 43, 44, 48]}),
             Message::Hello(hello(Codings::ALL, false)),
         ),
         (
             "hello_references",
-            json!({"rows": 8, "codings": ["LZ4_BLOCK"], "references": true}),
+            json!({"rows": 8, "codings": ["LZ4_BLOCK"], "references": true, "extensions": [35, 36, 37, 40, 43, 44, 48]}),
             Message::Hello(hello(Codings::ALL, true)),
         ),
         ("ack", json!({"ack": 12, "acknowledges": [9, 11, 12]}), Message::Ack),
@@ -321,18 +307,13 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
         ),
         (
             "hello_offers",
-            json!({"rows": 8, "codings": [], "references": false, "extensions": [39]}),
+            json!({"rows": 8, "codings": [], "references": false, "extensions": [35, 36, 37, 39, 40, 43, 44, 48]}),
             Message::Hello(Hello { offers: true, ..hello(Codings::NONE, false) }),
         ),
         (
             "chunk_offer",
             json!({"id": long_id.to_string(), "chunks": [0, 2, 3]}),
             Message::ChunkOffer { id: long_id, chunks: ChunkSet::from_iter([0, 2, 3]) },
-        ),
-        (
-            "hello_quiet",
-            json!({"rows": 8, "codings": [], "references": false, "quiet": true}),
-            Message::Hello(Hello { quiet: true, ..hello(Codings::NONE, false) }),
         ),
         notice("ping_watch", "NOTICE_WATCH", PingNotice::Watch),
         notice("ping_unwatch", "NOTICE_UNWATCH", PingNotice::Unwatch),
@@ -349,8 +330,8 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
         ),
         (
             "hello_hub",
-            json!({"rows": 8, "codings": [], "references": false, "quiet": true, "is_hub": true}),
-            Message::Hello(Hello { quiet: true, is_hub: true, ..hello(Codings::NONE, false) }),
+            json!({"rows": 8, "codings": [], "references": false, "extensions": [35, 36, 37, 40, 43, 44, 48], "is_hub": true}),
+            Message::Hello(Hello { is_hub: true, ..hello(Codings::NONE, false) }),
         ),
         (
             "ping_hubs",

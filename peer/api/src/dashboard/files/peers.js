@@ -12,8 +12,7 @@ const PING_MS = 7_000;
 const DRAWN_MAX = 100;
 const PATHS = { nat: "through NAT", indirect: "via other peers" };
 
-const tooOld = (peer) => (peer.lacks?.length ? `too old for ${peer.lacks.join(", ")}` : "");
-const fault = (peer) => peer.lastError || [peer.clockFault, tooOld(peer)].filter(Boolean).join("; ");
+const fault = (peer) => peer.lastError || peer.clockFault || "";
 const path = (peer) => (peer.via ? `via ${peer.via}` : (PATHS[peer.path] ?? peer.path ?? ""));
 
 function linkState({ banned, linked }) {

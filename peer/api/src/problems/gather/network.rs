@@ -206,6 +206,7 @@ impl<'a> Survey<'a> {
         }
         NetworkFacts {
             away,
+            too_old: self.status.too_old.clone(),
             unlinked_partners: self.list_unlinked_partners(),
             banned_by: self.list_banning_peers(),
             automatic_bans: self.bans.iter().filter(|ban| ban.by == BannedBy::Evidence).cloned().collect(),

@@ -1,6 +1,7 @@
 //! Problems with other peers: absences, missing links and bans.
 
 use sorcha_peer_core::ban::Ban;
+use sorcha_peer_core::view::TooOldPeer;
 use sorcha_peer_node::registers::summarize_names;
 use sorcha_problems::wording::{count, sentence, span};
 use sorcha_problems::{Code, Command, Problem, Severity};
@@ -17,11 +18,14 @@ pub(super) fn find(facts: &Facts) -> Vec<Problem> {
         return Vec::new();
     }
     let away = network.away.iter().filter(|peer| !network.banned_by.contains(&peer.uri));
+    let away = away.filter(|peer| network.too_old.iter().all(|old| old.uri != peer.uri));
     let mut problems: Vec<Problem> = away.map(|peer| peer_away(facts, peer)).collect();
     problems.extend(network.unlinked_partners.iter().map(|partner| partner_not_linked(facts, partner)));
     // If only one peer or partner is missing, it is probably off. If several are, this peer is probably cut
     // off.
-    if state == State::Offline && (problems.len() != 1 || facts.duplicate.is_some()) {
+    if !network.too_old.is_empty() {
+        problems.extend(network.too_old.iter().map(|peer| too_old(facts, peer)));
+    } else if state == State::Offline && (problems.len() != 1 || facts.duplicate.is_some()) {
         problems = vec![no_links(facts)];
     } else if problems.is_empty() {
         problems.extend(few_links(facts));
@@ -62,6 +66,13 @@ fn peer_away(facts: &Facts, peer: &AwayPeer) -> Problem {
     Problem::new(Code::PeerAway, name, format!("{message} {hint}"))
         .with_command(step, Command::peer(["status"]))
         .since(peer.since_unix_ms)
+}
+
+fn too_old(facts: &Facts, peer: &TooOldPeer) -> Problem {
+    let name = facts.peer_name(&peer.uri);
+    Problem::new(Code::PeerTooOld, name, format!("{}.", peer.describe(name))).with_step(format!(
+        "Install 0.4.0 on {name} and start it. It then links with newer peers, and can be upgraded further."
+    ))
 }
 
 fn partner_not_linked(facts: &Facts, partner: &str) -> Problem {

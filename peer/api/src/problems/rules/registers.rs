@@ -40,7 +40,6 @@ fn describe(facts: &Facts, register: &RegisterFacts) -> Option<Problem> {
         Condition::RolesEnded => {
             (Code::RegisterNotShared, "has not been exchanged since the network removed this peer")
         }
-        Condition::MemberTooOld => (Code::RegisterNotShared, "has a member whose version is too old"),
         Condition::MemberLeft => {
             (Code::RegisterNotShared, "still lists a member that has discarded its copy")
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::view::TooOldPeer;
 use sorcha_peer_core::view::{DuplicateView, OutboxRoute, OutboxView};
 use sorcha_peer_node::handle::ConfigWarning;
 use sorcha_peer_node::telemetry::readiness::Exclusion;
@@ -159,6 +160,7 @@ const MISHAPS: &[(Code, &str, Change, Change)] = &[
     (Code::FewLinks, "berlin", |it| it.status.set_state(State::Degraded), recover),
     (Code::FewLinks, "berlin", |it| it.serves_alone = true, recover),
     (Code::PartnerNotLinked, "b.org", |it| it.network.unlinked_partners = ["b.org".to_owned()].into(), recover),
+    (Code::PeerTooOld, "paris", |it| { it.status.peers_linked = 1; lose(it, "paris"); it.network.too_old.push(TooOldPeer { uri: uri("paris"), version: None }); }, recover),
     (Code::PeerRemoved, "berlin", |it| { cut_off(it); it.status.removed = true; it.reload_error = Some("revoked".into()); }, recover),
     (Code::PeerBanned, "berlin", |it| { lose(it, "paris"); it.network.banned_by.push(uri("paris")); }, recover),
     (Code::PeerDrained, "berlin", |it| it.status.set_state(State::Draining), |it| it.status.set_state(State::Online)),

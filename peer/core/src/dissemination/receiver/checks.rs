@@ -9,7 +9,6 @@ use crate::context::Signal;
 use crate::data::envelope::Carried;
 use crate::data::tree::Body;
 use crate::event::EvidenceKind;
-use crate::links::session::AckTiming;
 use crate::membership::Network;
 use crate::message::Push;
 use crate::types::bounds::{BODY_BYTES_MAX, PUSH_BODY_BYTES_MAX};
@@ -55,12 +54,7 @@ pub(super) fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net
 
 /// Whether this peer holds the register of a push, and the sender and the origin may publish it there. A
 /// failure is not reported against the sender: one of the two peers may know a later declaration.
-pub(super) fn check_register(
-    link: LinkId,
-    sequence: u64,
-    push: &Push<Carried>,
-    net: &mut Network<'_>,
-) -> bool {
+pub(super) fn check_register(link: LinkId, push: &Push<Carried>, net: &mut Network<'_>) -> bool {
     let header = push.envelope.header();
     let ctx = &mut *net.ctx;
     let Some(session) = net.links.get(link) else { return false };
@@ -70,11 +64,6 @@ pub(super) fn check_register(
     };
     if !is_accepted {
         ctx.signal(Signal::Arrived { id: push.envelope.id(), is_kept: false });
-        // Older versions push every register even to a peer that holds only some, and would retry without an
-        // acknowledgement. They do not count such a peer as a holder.
-        if !session.capabilities.knows_registers && header.private.is_none() {
-            net.links.acknowledge(link, sequence, AckTiming::Soon, ctx);
-        }
     }
     is_accepted
 }

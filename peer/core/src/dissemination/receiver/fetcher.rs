@@ -22,7 +22,7 @@ use crate::dissemination::tables::Tables;
 use crate::dissemination::tables::intake::Intake;
 use crate::dissemination::tables::seen::RecentTransactions;
 use crate::event::{EvidenceKind, SendPriority};
-use crate::links::{Links, Session};
+use crate::links::Links;
 use crate::message::{Message, Push, short_id};
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, TxId};
@@ -82,11 +82,7 @@ impl Fetcher {
         links: &Links,
         ctx: &mut Context,
     ) {
-        // A peer that holds only some registers ignores announcements of older versions, which announce every
-        // register.
-        let is_selective =
-            |session: &&Session| session.capabilities.knows_registers || !ctx.config.holds.is_partial();
-        let Some(session) = links.get(link).filter(is_selective) else { return };
+        let Some(session) = links.get(link) else { return };
         if !salts::is_salt(&ctx.config.network, ctx.now.wall, salt) {
             // The salt is of another epoch: the clocks differ by more than ten minutes. Reconciliation brings
             // these transactions.

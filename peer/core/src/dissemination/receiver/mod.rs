@@ -71,7 +71,7 @@ impl Receiver {
         }
         let from = session.peer.id;
         let is_from_client = session.hubs.is_client;
-        if !check_header(link, &push, from, net) || !check_register(link, sequence, &push, net) {
+        if !check_header(link, &push, from, net) || !check_register(link, &push, net) {
             return;
         }
         if push.envelope.header().private.is_some() {

@@ -444,11 +444,8 @@ fn send_push(
     {
         return;
     }
-    // Of an erased transaction only the header is sent, and only to a peer that can store a header alone.
+    // Of an erased transaction only the header is sent.
     if net.ctx.erasures.covers(&push.envelope) {
-        if !net.links.get(link).is_some_and(|session| session.capabilities.reads_erasures) {
-            return;
-        }
         let erased = Arc::make_mut(&mut push);
         erased.body = None;
         erased.chunks_follow = false;

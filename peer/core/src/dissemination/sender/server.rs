@@ -269,19 +269,16 @@ fn send_item(
         Loaded::Chunk { private, .. } => session.may_know(*private, net.ctx),
         Loaded::Untrusted { .. } => false,
     });
-    // Of an erased transaction only the header is sent, and only to a peer that can store a header without
-    // its body.
+    // Of an erased transaction only the header is sent.
     let found = found.and_then(|found| match found {
         Loaded::Envelope { envelope, .. } if net.ctx.erasures.covers(&envelope) => {
-            // If the remote peer cannot store the header alone, mark the transaction as undeliverable.
+            // If the remote peer refuses the header alone, mark the transaction as undeliverable.
             // Reconciliation then hides it, or the remote peer would request it again and again.
             let register = envelope.header().register_id();
-            if !session.capabilities.reads_erasures
-                || session.registers.refuses_header(register, &id, net.ctx.now.time)
-            {
+            if session.registers.refuses_header(register, &id, net.ctx.now.time) {
                 net.ctx.erasures.undeliverable.insert(id, register);
             }
-            session.capabilities.reads_erasures.then_some(Loaded::Envelope { envelope, body: None })
+            Some(Loaded::Envelope { envelope, body: None })
         }
         Loaded::Chunk { private, .. } if net.ctx.erasures.is_erased(private, &id) => None,
         found => Some(found),

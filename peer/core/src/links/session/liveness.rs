@@ -60,8 +60,7 @@ pub(crate) struct Liveness {
     pinged: Option<Time>,
     /// When the first ping since the last pong was sent.
     first_unanswered_ping: Option<Time>,
-    /// State for pinging an idle link seldom. `None` if the remote peer expects the usual heartbeat, or no
-    /// hello has arrived.
+    /// State for pinging an idle link seldom. `None` until the hello has arrived.
     pub(in crate::links) quiet: Option<QuietLink>,
     /// The number of frames that expect an acknowledgement and were sent since the last sign of life.
     unanswered: u32,

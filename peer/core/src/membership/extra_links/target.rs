@@ -131,9 +131,7 @@ fn rank_relays<'a>(
     links: &'a Links,
     sites: &Sites,
 ) -> Vec<&'a Session> {
-    let serves = |session: &&Session| {
-        session.capabilities.knows_registers && session.transport != TransportKind::Relayed
-    };
+    let serves = |session: &&Session| session.transport != TransportKind::Relayed;
     let mut relays: Vec<&Session> = links.active().filter(serves).collect();
     let any_reachable = relays.iter().any(|relay| relay.reachable);
     relays.retain(|relay| relay.reachable || !any_reachable || directory.is_dialable(peer, sites));

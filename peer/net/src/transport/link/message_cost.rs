@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use sorcha_peer_core::message::{BacklogMessage, Message, Sync};
 use sorcha_peer_core::types::TxId;
-use sorcha_peer_core::types::bounds::SYNC_LISTS_MAX;
 use sorcha_rate_limit::RateLimit;
 
 /// Cost units a second. One unit is a transaction that the remote peer lacks and asks for; the other costs
@@ -28,6 +27,8 @@ const FETCH_COST: usize = 10;
 const FETCH_WHOLE_COST: usize = 100;
 /// Starting a reconciliation (guess: 1,000 a second took a fifth of a processor).
 const SYNC_START_COST: usize = 200;
+/// A page of a backlog, for which the store lists four times as many ids as for a reconciliation.
+const PAGE_COST: usize = 4 * SYNC_START_COST;
 /// A range of a reconciliation (measured: 64 of them take 0.3 to 2.5 ms).
 const SYNC_RANGE_COST: usize = 5;
 /// A request for records (guess: all members are compared).
@@ -55,13 +56,10 @@ fn cost(message: &Message) -> usize {
         Message::Announce { short_ids, .. } => ID_COST * (1 + short_ids.len()),
         Message::HoldsRequest { ids } => ID_COST * (1 + ids.len()),
         Message::ChunkRequest { count, .. } => ID_COST * (1 + *count as usize),
-        // A page is listed as the longest answer of a reconciliation is.
-        Message::Backlog(BacklogMessage::Request(_)) => SYNC_LISTS_MAX as usize * SYNC_START_COST,
+        Message::Backlog(BacklogMessage::Request(_)) => PAGE_COST,
         Message::RecordsRequest { .. } => RECORDS_COST,
-        Message::Sync(Sync { ranges, opening, lists, .. }) => {
-            // Each list that is accepted in the answer costs as much as the start of a round.
-            let starts = usize::from(*opening) * (1 + *lists as usize).min(SYNC_LISTS_MAX as usize);
-            starts * SYNC_START_COST + SYNC_RANGE_COST * ranges.len()
+        Message::Sync(Sync { ranges, opening, .. }) => {
+            usize::from(*opening) * SYNC_START_COST + SYNC_RANGE_COST * ranges.len()
         }
         // Its bitmap is compared with others, about 64 bytes in the time of a lookup (guess).
         Message::ChunkOffer { chunks, .. } => ID_COST * (2 + chunks.0.len() / 64),
@@ -185,7 +183,6 @@ mod tests {
             let message = Message::Sync(Sync {
                 want,
                 opening: true,
-                lists: 4,
                 round: 1,
                 ranges: Vec::new(),
                 scope: Scope::Open,

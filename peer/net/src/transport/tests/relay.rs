@@ -10,6 +10,7 @@ use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{DialError, LinkOrigin, LinkUp, SendPriority, TransportKind};
 use sorcha_peer_core::message::{Frame, Hello, Message};
 use sorcha_peer_core::payload::Codings;
+use sorcha_peer_core::register::OpenRegisters;
 use sorcha_peer_core::types::{LinkId, OpId, PeerId};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
@@ -47,12 +48,8 @@ pub(super) fn hello() -> Frame {
         codings: Codings::NONE,
         references: false,
         offers: false,
-        witnesses: false,
-        removal_reports: false,
-        backlog_pages: false,
-        erasures: false,
-        holds: None,
-        quiet: false,
+        holds: OpenRegisters::All,
+        is_too_old: false,
         is_hub: false,
         traversal: false,
     };

@@ -219,9 +219,9 @@ impl Gauges {
                 "Number of private registers in each condition. A register can be in several conditions. `held`: this peer is a \
                  member. `single_holder`: this peer is the only member. `unlinked`: no other member is connected. `removed`: this \
                  peer was removed. `conflict`: another register has the same name. `incomplete`: some transactions are in \
-                 quarantine. `not_shared`: a connected member refuses to exchange the register with this peer. `outdated`: a \
-                 connected member needs an upgrade. `refused`: this peer has rejected an update to the register's members or \
-                 settings. `to_recover`: the register has no owner, or a peer has asked to take it over.",
+                 quarantine. `not_shared`: a connected member refuses to exchange the register with this peer. `refused`: this \
+                 peer has rejected an update to the register's members or settings. \
+                 `to_recover`: the register has no owner, or a peer has asked to take it over.",
                 &["condition"],
             ),
             reach: registry.gauges(
@@ -291,7 +291,6 @@ impl Gauges {
                 ("conflict", conflicts),
                 ("incomplete", status.registers.incomplete),
                 ("not_shared", status.registers.not_shared),
-                ("outdated", status.registers.outdated),
                 ("to_recover", status.registers.to_recover),
                 ("refused", status.refused_registers.len()),
             ] {

@@ -9,20 +9,11 @@ use sorcha_peer_core::register::{Declaration, Role};
 use sorcha_peer_core::types::TxId;
 
 use super::client::{Client, Draft};
-use super::mix::ErasureMix;
 use super::registers::Register;
 use crate::check::erasures::may_erase;
 use crate::peers::Machine;
 use crate::random;
 use crate::world::World;
-
-/// Makes some machines act as a version that cannot erase, but never the first. Call before any is started.
-pub(super) fn cast(world: &mut World, shares: ErasureMix, seed: u64) {
-    let rng = &mut random::child(seed, "soak versions", 0);
-    for machine in &mut world.state.machines[1..] {
-        machine.keeps_bodies = rng.random_bool(shares.old);
-    }
-}
 
 /// The running peers that know the register, each with what it knows.
 fn informed(world: &World, register: Register) -> impl Iterator<Item = (&Machine, &Declaration)> {
@@ -44,9 +35,7 @@ pub(super) fn submit(world: &mut World, client: &mut Client, register: Register,
 pub(super) fn erase(world: &mut World, register: Register, draw: u64) {
     let rng = &mut random::child(draw, "erase", 0);
     let owners = informed(world, register).filter(|(machine, known)| {
-        machine.can_erase()
-            && known.has(&machine.identity.uri, Role::Member)
-            && may_erase(known, &register.signer(machine, world))
+        known.has(&machine.identity.uri, Role::Member) && may_erase(known, &register.signer(machine, world))
     });
     let Some((at, known)) = owners.choose(rng) else { return };
     let peer = at.number;
@@ -58,8 +47,8 @@ pub(super) fn erase(world: &mut World, register: Register, draw: u64) {
 /// peers.
 pub(super) fn erase_without_right(world: &mut World, register: Register, draw: u64) {
     let rng = &mut random::child(draw, "erase", 0);
-    let others = informed(world, register)
-        .filter(|(machine, known)| machine.can_erase() && !may_erase(known, &machine.identity.uri));
+    let others =
+        informed(world, register).filter(|(machine, known)| !may_erase(known, &machine.identity.uri));
     let (former, never): (Vec<_>, Vec<_>) =
         others.partition(|(machine, known)| !known.changes(&machine.identity.uri, Role::Owner).is_empty());
     let others = if former.is_empty() || rng.random_bool(0.3) { never } else { former };
@@ -99,15 +88,5 @@ fn draft(world: &World, at: &Machine, known: &Declaration, signer: String, rng: 
         issued_unix_ms: at.now(world.state.now).wall.as_unix_ms(),
         reason: "a request".to_owned(),
         ids: ids.iter().map(|id| *id.as_bytes()).collect(),
-    }
-}
-
-/// Restarts a peer that cannot erase with a version that can.
-pub(super) fn upgrade(world: &mut World, client: &mut Client, peer: usize) {
-    let machine = &mut world.state.machines[peer];
-    if machine.keeps_bodies && machine.runs() {
-        machine.keeps_bodies = false;
-        world.crash(peer, false);
-        client.start_again(world, peer);
     }
 }

@@ -117,9 +117,6 @@ pub struct RouterMix {
 pub struct ErasureMix {
     /// An owner erases transactions. Other peers try it a third as often.
     pub erase_every_seconds: f64,
-    /// Share of the peers that act as a version with private registers and without erasures. Some of them are
-    /// upgraded.
-    pub old: f64,
 }
 
 /// Peers in several regions.
@@ -144,8 +141,6 @@ pub struct RegisterMix {
     pub pry_every_seconds: f64,
     /// Share of the peers that hold only some open registers.
     pub partial: f64,
-    /// Share of the peers that act as a version without private registers.
-    pub old: f64,
 }
 
 impl Mix {
@@ -270,11 +265,12 @@ impl Mix {
         let mut share =
             |of_seeds: f64| if rng.random_bool(of_seeds) { rng.random_range(0.2..0.6) } else { 0.0 };
         let partial = share(0.5);
-        let old = share(0.3) / 2.0;
+        // Without this draw, the seeds that tests name would play other scenarios.
+        share(0.3);
         let nat = share(0.6);
         let change_every_seconds =
             rng.random_range(1.0..4.0) * if self.retention_seconds > 0 { 4.0 } else { 1.0 };
-        let registers = Some(RegisterMix { change_every_seconds, pry_every_seconds: 1.0, partial, old });
+        let registers = Some(RegisterMix { change_every_seconds, pry_every_seconds: 1.0, partial });
         Self { registers, nat, malicious: Vec::new(), ..self }
     }
 
@@ -284,8 +280,7 @@ impl Mix {
         let rng = &mut random::child(seed, "soak erasures", 0);
         let erase_every_seconds =
             rng.random_range(0.5..4.0) * if self.retention_seconds > 0 { 4.0 } else { 1.0 };
-        let old = if rng.random_bool(0.5) { rng.random_range(0.1..0.4) } else { 0.0 };
-        Self { erasures: Some(ErasureMix { erase_every_seconds, old }), ..self }
+        Self { erasures: Some(ErasureMix { erase_every_seconds }), ..self }
     }
 
     /// Spreads the peers over two to five regions.
@@ -404,8 +399,6 @@ impl Mix {
             ("late", self.late),
             ("nat", self.nat),
             ("registers.partial", registers.partial),
-            ("registers.old", registers.old),
-            ("erasures.old", erasures.old),
             ("sites.lying", sites.lying),
             ("routers.old", routers.old),
         ] {

@@ -30,8 +30,6 @@ const BYTES_WITH_REGISTERS_MAX: usize = 80_000;
 
 /// The transactions of backlogs are numbered from here, far above all other submissions.
 const FIRST_BACKLOG_NUMBER: u64 = 1 << 32;
-/// An old version is upgraded, if the random peer is one.
-const UPGRADE_EVERY_SECONDS: f64 = 20.0;
 
 /// The kind of fault, for reports; `None` if the action is not a fault.
 type Fault = Option<&'static str>;
@@ -234,9 +232,6 @@ impl Plan {
             plan.act(at, Some("erasures by non-owners"), move |world, _| {
                 erasures::erase_without_right(world, register, draw);
             });
-        });
-        self.each("soak upgrade", UPGRADE_EVERY_SECONDS, |plan, _, at, peer| {
-            plan.act(at, None, move |world, client| erasures::upgrade(world, client, peer));
         });
     }
 

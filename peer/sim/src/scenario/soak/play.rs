@@ -13,7 +13,7 @@ use super::client::{Client, Draft};
 use super::mix::{BOOTSTRAP_PEERS, Mix};
 use super::plan::{Act, NOWHERE, STOP_AFTER, hidden, late};
 use super::timeline::{CHECK_INTERVAL, Timeline};
-use super::{erasures, failover, recovery, registers, routers, workers};
+use super::{failover, recovery, registers, routers, workers};
 use crate::adversary::Adversary;
 use crate::check::registers::describe;
 use crate::check::{EFFECT_MAX, counts, floor};
@@ -42,9 +42,6 @@ const DRAINED_MAX: Micros = 60_000_000;
 const FORGOTTEN_MAX: Micros = 20_000_000;
 /// On a healthy network all members know of a removal within this time (docs/guides/private-registers.md).
 const REMOVAL_KNOWN_MAX: Micros = 10_000_000;
-/// How long old versions are watched for requests for erased transactions: twelve mean intervals of
-/// reconciliation.
-const REST: Micros = 120_000_000;
 
 /// Runs the whole plan. Returns the time of healing and the time of convergence.
 pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Micros, Micros) {
@@ -69,9 +66,6 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
     let converged = world.state.now;
     if let Some(mix) = &mix.workers {
         workers::finish(world, mix);
-    }
-    if mix.erasures.is_some_and(|shares| shares.old > 0.0) {
-        rest(world);
     }
     if mix.registers.is_some() {
         remove_member(world, seed);
@@ -118,9 +112,6 @@ fn begin(world: &mut World, mix: &Mix, seed: u64) {
     }
     if let Some(shares) = mix.registers {
         registers::cast(world, shares, BOOTSTRAP_PEERS, seed);
-    }
-    if let Some(shares) = mix.erasures {
-        erasures::cast(world, shares, seed);
     }
     let first_late = late(mix).start;
     match mix.routers {
@@ -311,18 +302,6 @@ fn report_room(world: &mut World, peer: usize) {
     }
 }
 
-/// Lets the converged network run, while the checker counts requests for erased transactions.
-fn rest(world: &mut World) {
-    let set_at_rest = |world: &mut World, is_at_rest| {
-        if let Some(checker) = &mut world.state.checker {
-            checker.erasures.set_at_rest(is_at_rest);
-        }
-    };
-    set_at_rest(world, true);
-    world.run_until(world.state.now + REST);
-    set_at_rest(world, false);
-}
-
 /// On the healed network an owner removes a member, and all members must learn of it in time.
 fn remove_member(world: &mut World, seed: u64) {
     let until = world.state.now + CONVERGENCE_MAX;
@@ -424,13 +403,10 @@ fn is_drained(world: &mut World, leaver: usize) -> bool {
     let mut kept = machines[leaver].disk.store.index.since(floor(machines)).to_vec();
     for (id, known) in machine.registers.iter().filter(|(id, _)| machine.counts_as_member(machine, id)) {
         let store = &machine.disk.store;
-        let has_old = others.iter().any(|other| other.keeps_bodies);
-        // A drain does not wait for an old version to take an erased transaction, nor for members that all
-        // refuse its erasure.
+        // A drain does not wait for members that all refuse the erasure of a transaction.
         let is_unshared = |tx: &TxId| !others.iter().any(|other| other.disk.store.erasures.names(*id, tx));
         let held = store.of_register(*id).map(|held| held.key());
-        let held =
-            held.filter(|key| !(store.erasures.names(*id, &key.id) && (has_old || is_unshared(&key.id))));
+        let held = held.filter(|key| !(store.erasures.names(*id, &key.id) && is_unshared(&key.id)));
         kept.extend(held.filter(|key| known.retention.age_ms.is_none() || key.published >= floor(machines)));
     }
     let mut left_behind =

@@ -40,16 +40,19 @@ pub(super) struct Register {
     founder: Option<usize>,
 }
 
-/// Assigns machines to organisations, and makes some of those after the first `full` ones partial or old.
-/// Call before any is started.
+/// Assigns machines to organisations, and makes some of those after the first `full` ones partial. Call
+/// before any is started.
 pub(super) fn cast(world: &mut World, shares: RegisterMix, full: usize, seed: u64) {
     let rng = &mut random::child(seed, "soak organisations", 0);
     for peer in 0..world.state.machines.len() {
         world.set_trust_domain(peer, DOMAINS[peer % DOMAINS.len()]);
         let machine = &mut world.state.machines[peer];
-        if peer >= full && rng.random_bool(shares.old) {
-            machine.is_old = true;
-        } else if peer >= full && rng.random_bool(shares.partial) {
+        if peer < full {
+            continue;
+        }
+        // Without this draw, the seeds that tests name would play other scenarios.
+        rng.random::<u64>();
+        if rng.random_bool(shares.partial) {
             let chosen = OPEN.into_iter().filter(|_| rng.random_bool(0.5));
             machine.holds = OpenRegisters::chosen(chosen.map(RegisterId::of_open));
         }
@@ -65,7 +68,6 @@ pub(super) fn choose_register(rng: &mut ChaCha8Rng) -> &'static str {
 
 fn shares(one: &Machine, other: &Machine, id: &RegisterId) -> bool {
     one.number != other.number
-        && !other.is_old
         && !other.gone
         && one.counts_as_member(one, id)
         && one.counts_as_member(other, id)

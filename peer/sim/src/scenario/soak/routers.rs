@@ -29,7 +29,7 @@ pub(super) fn cast(world: &mut World, shares: RouterMix, hidden: Range<usize>, s
         }
     }
     for machine in &mut world.state.machines {
-        if rng.random_bool(shares.old) || !machine.can_erase() {
+        if rng.random_bool(shares.old) {
             machine.traversal = None;
         }
     }

@@ -183,28 +183,6 @@ fn a_path_that_drops_idle_connections_loses_one_link_and_then_keeps_its_heartbea
 }
 
 #[test]
-fn a_peer_of_an_earlier_version_gets_a_heartbeat_on_every_link_and_no_notice() {
-    let mut network = Network::new(6);
-    network.probe.tamper = Some(Box::new(|from, to, frame| {
-        if let Message::Hello(hello) = &mut frame.message {
-            hello.quiet &= from != 2 && to != 2;
-        }
-        true
-    }));
-    for _ in 0..30 {
-        network.run_for(10 * SECOND);
-        for other in [0, 1, 3, 4, 5] {
-            let peers = network.machines[other].peer().view().peers(network.now_at(other));
-            let view = peers.iter().find(|peer| peer.id == network.machines[2].id).expect("it is known");
-            let last_seen = view.last_seen.expect("it is linked");
-            assert!(network.now_at(0).wall.as_unix_ms() - last_seen.as_unix_ms() < 6_000);
-        }
-    }
-    let is_notice = |message: &Message| matches!(message, Message::Ping { notice: Some(_), .. });
-    assert!(!network.probe.sent.iter().any(|(_, to, message)| *to == 2 && is_notice(message)));
-}
-
-#[test]
 fn endless_alarms_cost_little_more_than_a_heartbeat_on_every_link_and_end_with_their_cause() {
     let mut network = at_rest(10);
     network.probe.tamper = Some(Box::new(|from, _, frame| {

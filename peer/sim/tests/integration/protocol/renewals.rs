@@ -57,20 +57,11 @@ fn no_member_is_forgotten_if_no_peer_relays_a_renewal_to_its_row() {
 }
 
 #[test]
-fn no_member_is_forgotten_among_peers_of_an_earlier_version_and_peers_that_cannot_be_dialled() {
+fn no_member_is_forgotten_among_peers_that_cannot_be_dialled() {
     let mut network = Network::with(40, |at, config| {
         if at % 3 == 1 {
             config.advertise.clear();
         }
     });
-    network.probe.tamper = Some(Box::new(|from, to, frame| {
-        let has_old_end = from % 2 == 0 || to % 2 == 0;
-        match &mut frame.message {
-            Message::Hello(hello) => hello.quiet &= !has_old_end,
-            Message::Records { routed, .. } => *routed &= !has_old_end,
-            _ => {}
-        }
-        true
-    }));
     copies_of_renewals(&mut network);
 }

@@ -29,7 +29,7 @@ fn a_restricted_peer_gets_nothing_even_if_it_ignores_the_hello_and_knows_an_id()
     let mut pings = 0;
     network.probe.tamper = Some(Box::new(move |from, _, frame| {
         match (from, &mut frame.message) {
-            (0, Message::Hello(hello)) => hello.holds = Some(OpenRegisters::All),
+            (0, Message::Hello(hello)) => hello.holds = OpenRegisters::All,
             (1, Message::Ping { .. } | Message::Pong { .. }) => {
                 pings += 1;
                 frame.message = match pings % 4 {

@@ -13,7 +13,7 @@ use sorcha_peer_core::message::{
 };
 use sorcha_peer_core::path::LinkPath;
 use sorcha_peer_core::payload::Codings;
-use sorcha_peer_core::register::Scope;
+use sorcha_peer_core::register::{OpenRegisters, Scope};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, LinkId, Now, PeerId, Time, TxId, WallTime};
 use sorcha_peer_core::{Identity, Input, Output, Peer, ProtocolConfig, Start};
@@ -96,7 +96,6 @@ impl Script {
             leaving: false,
             software: String::new(),
             is_partial: false,
-            knows_sites: false,
             is_partly_reachable: false,
             keeping: None,
             zone: String::new(),
@@ -120,13 +119,9 @@ impl Script {
                 codings: Codings::NONE,
                 references: false,
                 offers: false,
-                witnesses: false,
-                removal_reports: false,
-                backlog_pages: false,
                 traversal: false,
-                erasures: false,
-                holds: None,
-                quiet: false,
+                holds: OpenRegisters::All,
+                is_too_old: false,
                 is_hub: false,
             }),
         );
@@ -189,7 +184,6 @@ impl Script {
                     want,
                     opening,
                     partial: false,
-                    lists: 0,
                 }),
             );
         }

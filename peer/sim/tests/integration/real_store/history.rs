@@ -351,7 +351,6 @@ impl History {
             leaving: false,
             software: String::new(),
             is_partial: false,
-            knows_sites: true,
             is_partly_reachable: false,
             keeping: None,
         };

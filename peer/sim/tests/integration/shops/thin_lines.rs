@@ -115,20 +115,6 @@ fn an_office_that_is_no_member_gets_nothing_to_pass_on() {
 }
 
 #[test]
-fn a_till_of_an_earlier_version_gets_its_copy_directly() {
-    let mut chain = Chain::new(settings(3, 20.0), &[Router::default(); 3], 1);
-    chain.world.state.probe.tamper = Some(Box::new(|from, to, frame| {
-        if let Message::Hello(hello) = &mut frame.message {
-            hello.quiet &= from != 3 && to != 3;
-        }
-        true
-    }));
-    let mut chain = open(chain);
-    chain.expect_delivery(200 * MILLISECOND, PRIVATE, 1, &[OFFICE, 2, 3]);
-    assert_eq!([2..3, 3..4].map(|shop| count_frames(&chain, &(1..2), &shop, is_push)), [0, 1]);
-}
-
-#[test]
 fn sales_reach_all_shops_within_two_seconds_from_the_moment_the_office_fails() {
     for register in [PRIVATE, OPEN] {
         for is_silent in [false, true] {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use sorcha_peer_core::Input;
-use sorcha_peer_core::config::{ProtocolConfig, RetentionSection};
+use sorcha_peer_core::config::RetentionSection;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_sim::network::lans::Router;
 use sorcha_peer_sim::network::partition::Partition;
@@ -153,30 +153,6 @@ fn no_member_deletes_anything_if_all_keep_only_a_week() {
     chain.run_for(3 * WEEK);
     assert_eq!(count_stored(&chain), [5; 3]);
     expect_caught_up_without_losses(&chain);
-}
-
-#[test]
-fn tills_keep_everything_while_a_member_announces_no_retention() {
-    let mut chain = prepare_shop(6);
-    let defaults = chain.world.state.settings.config.clone();
-    let office = &mut chain.world.state.machines[OFFICE];
-    office.config = Some(Box::new(ProtocolConfig {
-        advertise: vec![office.address.clone()],
-        traversal: office.traversal,
-        announces_keeping: false,
-        ..defaults
-    }));
-    let mut chain = open(chain);
-    sell(&mut chain, 1, 5);
-    chain.run_for(3 * WEEK);
-    assert_eq!(count_stored(&chain), [5; 3]);
-    assert_eq!(ALL.map(|peer| count_arrivals(&chain, peer)), [5; 3]);
-    expect_caught_up_without_losses(&chain);
-
-    chain.world.crash(OFFICE, false);
-    chain.world.state.machines[OFFICE].config = None;
-    chain.start(OFFICE);
-    expect_stored(&mut chain, [5, 0, 0]);
 }
 
 #[test]

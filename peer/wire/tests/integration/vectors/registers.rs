@@ -69,7 +69,7 @@ fn frames() -> Vec<(&'static str, Frame)> {
         signature: Bytes::new(),
         certificate: signed("/origin/certificate"),
     };
-    let greet = |holds| Message::Hello(Hello { holds: Some(holds), ..hello(Codings::ALL, true) });
+    let greet = |holds| Message::Hello(Hello { holds, ..hello(Codings::ALL, true) });
     let declare =
         |declarations, wanted, refused| Message::RegisterDeclarations { declarations, wanted, refused };
     let sync = |scope, register| {
@@ -83,7 +83,6 @@ fn frames() -> Vec<(&'static str, Frame)> {
             want: Vec::new(),
             opening: true,
             partial: false,
-            lists: 0,
         })
     };
     let all = RegisterId::MIN..=RegisterId::MAX;
