@@ -40,7 +40,7 @@ pub enum RegisterVerb {
         /// 'berlin-*'. A pattern does not apply to peers that join later
         #[arg(long, value_name = "PEERS", value_delimiter = ',')]
         members: Vec<String>,
-        /// Peers that may publish [default: all members]
+        /// Peers that may publish. They become members, and so read too [default: all members]
         #[arg(long, value_name = "PEERS", value_delimiter = ',')]
         writers: Vec<String>,
         /// Additional owners. An owner may change the register's members, roles and retention

@@ -198,6 +198,7 @@ impl From<SubmitRefused> for ApiError {
             }
             SubmitRefused::Undeclared { .. }
             | SubmitRefused::NotPrivate { .. }
+            | SubmitRefused::Ambiguous { .. }
             | SubmitRefused::NotListed { .. }
             | SubmitRefused::NotHeld { .. } => {
                 Self { field: Some("register"), ..Self::new(ErrorKind::Conflict, message) }

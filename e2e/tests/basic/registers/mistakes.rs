@@ -2,7 +2,9 @@
 //! publishes it.
 
 use anyhow::ensure;
-use sorcha_e2e::client::{await_answer, get, request, run_register_command, submit, text, try_submit};
+use sorcha_e2e::client::{
+    await_answer, await_count, await_register, get, request, run_register_command, submit, text, try_submit,
+};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::peers::{bootstrap, network, start_linked};
 
@@ -98,6 +100,47 @@ fn a_name_with_a_domain_is_open_only_where_it_was_created() -> anyhow::Result<()
     for label in [UNRELATED, "sensors/7", "news"] {
         submit(one, label, b"text")?;
     }
+    Ok(())
+}
+
+#[test]
+fn a_member_of_two_new_registers_of_one_name_refuses_submissions_until_the_first_is_in_use()
+-> anyhow::Result<()> {
+    let [office, paris, berlin] = &network(["office", "paris", "berlin"])?;
+    let _running = start_linked([office, paris, berlin])?;
+    create(office, ORDERS, &[berlin])?;
+    run_register_command(paris, &["create", ORDERS, "--members", &berlin.uri()])?;
+    await_register(berlin, ORDERS, |known| known["warnings"].to_string().contains("name conflict"))?;
+    ensure_refused(&try_submit(berlin, ORDERS, b"secret")?, 409, "two private registers are named")?;
+
+    // The creator knows which one it means, and a register that came first stays usable once it is in use.
+    submit(office, &format!("{ORDERS}&ack=1"), b"of the office")?;
+    submit(berlin, ORDERS, b"secret")?;
+    await_count(office, 2)?;
+    assert_eq!(get(paris, "/v1/status")?["transactions"], 0);
+    Ok(())
+}
+
+#[test]
+fn a_member_that_has_the_later_of_two_registers_refuses_submissions_until_it_changes_over()
+-> anyhow::Result<()> {
+    let [paris, office, berlin] = &network(["paris", "office", "berlin"])?;
+    let [_paris_runs, office_runs, berlin_runs] = start_linked([paris, office, berlin])?;
+    berlin_runs.stop()?;
+    run_register_command(office, &["create", ORDERS, "--members", &berlin.uri(), "--yes"])?;
+    office_runs.stop()?;
+    let _berlin_runs = berlin.start()?;
+    run_register_command(paris, &["create", ORDERS, "--members", &berlin.uri(), "--yes"])?;
+    submit(paris, ORDERS, b"in use")?;
+    await_count(berlin, 1)?;
+
+    let _office_runs = office.start()?;
+    await_register(berlin, ORDERS, |known| known["warnings"].to_string().contains("refuses submissions"))?;
+    ensure_refused(&try_submit(berlin, ORDERS, b"secret")?, 409, "two private registers are named")?;
+    run_register_command(berlin, &["recover", ORDERS, "--owner", &office.uri(), "--yes"])?;
+    submit(berlin, ORDERS, b"secret")?;
+    await_count(office, 1)?;
+    assert_eq!(get(paris, "/v1/status")?["transactions"], 1);
     Ok(())
 }
 

@@ -202,7 +202,14 @@ fn recovery_warning(view: &RegisterView) -> Option<RegisterWarning> {
 
 fn conflict_warning(view: &RegisterView, own: &str) -> Option<RegisterWarning> {
     let signer = view.conflict.as_ref()?;
-    let text = if &*view.declaration.founder == own && is_refused_by_all(view) {
+    let text = if view.is_ambiguous {
+        let Declaration { name, founder, .. } = &*view.declaration;
+        format!(
+            "name conflict: this register is of {founder}, and {signer} has another one of its name, so this peer refuses submissions; to use \
+             the other one, run `sorcha-peer register recover {name} --owner {signer}`; to keep this one, have {signer} remove this peer from \
+             the other"
+        )
+    } else if &*view.declaration.founder == own && view.is_later_namesake && is_refused_by_all(view) {
         format!(
             "name conflict: the members keep an earlier register of this name, so what is submitted here reaches none of them; save what \
              `sorcha-peer outbox list` shows with `sorcha-peer get ID FILE`, run `sorcha-peer register recover {} --owner {signer}`, and \

@@ -468,6 +468,14 @@ pub enum SubmitRefused {
         /// The submitted label.
         register: String,
     },
+    /// Two private registers have this name, and the submission may be meant for the one that is ignored.
+    #[error(
+        "two private registers are named {register}: `sorcha-peer register show {register}` says how to keep the right one"
+    )]
+    Ambiguous {
+        /// Their full name.
+        register: String,
+    },
     /// This peer may not publish in the private register.
     #[error(
         "this peer is not a writer of register {register}: submit to a peer that is a writer, or ask an owner to give this peer that role"

@@ -146,6 +146,8 @@ impl<'a> RegisterViews<'a> {
             linked: linked_with(&|_| true),
             is_caught_up: register.is_caught_up || register.members.len() == 1,
             conflict: register.conflict.as_ref().map(|conflict| conflict.signer.clone()),
+            is_later_namesake: register.is_later_namesake(),
+            is_ambiguous: register.is_ambiguous(&ctx.uri),
             compared: linked_with(&|session| {
                 session.registers.is_compared(ctx.now.time) && !session.registers.refused.contains_key(&id)
             }),

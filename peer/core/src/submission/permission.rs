@@ -61,6 +61,9 @@ impl Permissions {
             return if is_held { Ok(None) } else { Err(SubmitRefused::NotHeld { register: register() }) };
         };
         ctx.registers.check_takes_part(&submit.register).map_err(SubmitRefused::Withdrawn)?;
+        if private.is_ambiguous(&ctx.uri) {
+            return Err(SubmitRefused::Ambiguous { register: register() });
+        }
         if !private.is_writer(&ctx.me) {
             return Err(SubmitRefused::NotAWriter { register: register() });
         }

@@ -254,6 +254,10 @@ pub struct RegisterView {
     pub is_caught_up: bool,
     /// The signer of another register of this name that lists this peer.
     pub conflict: Option<Arc<str>>,
+    /// That other register was created before this one.
+    pub is_later_namesake: bool,
+    /// This peer refuses submissions, because they may be meant for that other register.
+    pub is_ambiguous: bool,
     /// Linked members that hold nothing that this peer lacks, according to a recent round of reconciliation.
     pub compared: Vec<PeerId>,
     /// Linked members that refuse its declarations, and get none of its transactions.

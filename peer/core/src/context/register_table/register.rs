@@ -153,6 +153,26 @@ impl Register {
         is_valid(&self.last_valid, peer, TransactionNumber::MAX)
     }
 
+    /// Whether the other register of a name conflict was created before this one.
+    pub(crate) fn is_later_namesake(&self) -> bool {
+        let created = |declaration: &Declaration| {
+            let grants =
+                declaration.peers().filter_map(|peer| declaration.changes(peer, Role::Member).first());
+            grants.map(|grant| grant.at_unix_ms).min()
+        };
+        self.conflict
+            .as_ref()
+            .is_some_and(|other| created(&other.offered.declaration) < created(&self.declaration()))
+    }
+
+    /// Whether a submission at the peer `me` may be meant for the other register of a name conflict. It is not
+    /// if that peer has created this register, or if this one came first and is in use.
+    pub(crate) fn is_ambiguous(&self, me: &str) -> bool {
+        self.conflict.is_some()
+            && *self.declaration().founder != *me
+            && (!self.has_transactions || self.is_later_namesake())
+    }
+
     /// The declarations that this peer would follow if its administrator consented.
     pub(crate) fn offers(&self) -> impl Iterator<Item = &Arc<SignedDeclaration>> {
         self.claims.iter().chain(self.conflict.as_ref().map(|conflict| &conflict.offered))

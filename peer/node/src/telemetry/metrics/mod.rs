@@ -299,6 +299,7 @@ impl Metrics {
             | SubmitRefused::BadKey { .. } => "invalid",
             SubmitRefused::Undeclared { .. }
             | SubmitRefused::NotPrivate { .. }
+            | SubmitRefused::Ambiguous { .. }
             | SubmitRefused::NotListed { .. } => "undeclared",
             SubmitRefused::NotAWriter { .. } | SubmitRefused::Withdrawn(_) => "not_a_writer",
             SubmitRefused::TooFewHolders { .. } => "too_few_holders",
