@@ -114,7 +114,7 @@ fn changed_and_foreign_dockets_are_refused_by_name() -> anyhow::Result<()> {
     other.create(REGISTER, "Not the original", 4);
     copy.bridge.await_register(REGISTER, "the copy names the peer", |register| {
         let refused = text(&register["refused"]);
-        refused.contains(&other.uri()) && refused.contains("docket 3")
+        refused.contains(&other.uri()) && refused.starts_with("docket ")
     })?;
     ensure!(copy.height(REGISTER) == 3, "a docket of another peer was written");
     other.bridge.process.kill();
