@@ -163,23 +163,29 @@ fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_d
 }
 
 #[test]
-fn a_replaced_member_that_starts_offline_does_not_publish_a_short_name() -> anyhow::Result<()> {
+fn a_replaced_member_that_meets_no_other_member_does_not_publish_a_short_name() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::replaced_offline");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let mut shop = office.admit("shop", lab.public.host()?)?;
-    await_mesh(&[&office, &shop])?;
+    let outsider = office.admit("outsider", lab.public.host()?)?;
+    outsider.manage(&["promote", "--code-file", &office.recovery_code()?])?.ok()?;
+    await_mesh(&[&office, &shop, &outsider])?;
     office.cli(&["register", "create", "wages", "--members", "shop"])?.ok()?;
     shop.stop()?;
 
     let mut new = Office::prepare(&shop.program, "shop", lab.public.host()?)?;
     let config = new.path("peer.yaml");
     let state = new.path("state");
-    new.cli(&["join", &office.invite("shop")?, "--no-start", "--config", &config, "--state", &state])?
+    new.cli(&["join", &outsider.invite("shop")?, "--no-start", "--config", &config, "--state", &state])?
         .ok()?;
     office.stop()?;
     new.restart()?;
+    new.await_state("outsider", "connected")?;
     let refused = new.cli(&["submit", "--register", "wages", "--text", "secret"])?;
-    ensure!(refused.code == Some(4) && refused.err.contains("must first reach another peer"), "{refused:?}");
+    ensure!(
+        refused.code == Some(4) && refused.err.contains("must first reach all other members"),
+        "{refused:?}"
+    );
     Ok(())
 }
 

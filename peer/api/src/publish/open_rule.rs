@@ -67,8 +67,10 @@ async fn object_to_new_registers(context: &RequestContext) -> Result<Option<Obje
     if !context.node.store().private_names().is_empty() {
         return Ok(Some(Objection::Unknown));
     }
-    let has_met_peers =
-        context.inheritance == Some(Inheritance::FromPeers) && context.node.status().await?.peers_known > 0;
+    // Any member that is away may be the only other one in a private register.
+    let has_met_peers = context.inheritance == Some(Inheritance::FromPeers)
+        && context.node.status().await?.peers_known > 0
+        && context.node.network().members().members.iter().all(|member| member.state != "away");
     Ok(context.inheritance.filter(|_| !has_met_peers).map(Objection::Uninformed))
 }
 
@@ -175,7 +177,7 @@ impl Objection {
                 describe_unknown(context, label, "run `sorcha-peer backup restore` first.")
             }
             Self::Uninformed(Inheritance::FromPeers) => {
-                describe_unknown(context, label, "this new machine must first reach another peer.")
+                describe_unknown(context, label, "this new machine must first reach all other members.")
             }
         };
         ApiError { field: Some("register"), ..ApiError::new(ErrorKind::Conflict, message) }

@@ -160,6 +160,10 @@ pub(in crate::cli) fn rehearse_recovery(
 fn print_next_steps(location: &LocationArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let location = location.to_shell_words();
     writeln!(console.out, "\nRestore the transactions next: sorcha-peer backup restore {location}")?;
+    writeln!(
+        console.out,
+        "Private registers return with the backup's members, so repeat each later `sorcha-peer register remove`."
+    )?;
     writeln!(console.out, "Then replace each lost machine: sorcha-peer invite NAME")?;
     Ok(writeln!(console.out, "To continue the backup, set backup.to in this peer's configuration file.")?)
 }

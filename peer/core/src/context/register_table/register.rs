@@ -165,8 +165,8 @@ impl Register {
             .is_some_and(|other| created(&other.offered.declaration) < created(&self.declaration()))
     }
 
-    /// Whether a submission at the peer `me` may be meant for the other register of a name conflict. It is not
-    /// if that peer has created this register, or if this one came first and is in use.
+    /// Whether a submission at the peer `me` may be meant for the other register of a name conflict. It is
+    /// not if that peer has created this register, or if this one came first and is in use.
     pub(crate) fn is_ambiguous(&self, me: &str) -> bool {
         self.conflict.is_some()
             && *self.declaration().founder != *me
