@@ -301,6 +301,7 @@ fn sync_body(sync: &Sync) -> v1::Sync {
         scope: registers::scope(sync.scope).into(),
         ranges: sync.ranges.iter().map(range).collect(),
         floor_unix_ms: sync.floor.as_unix_ms(),
+        lists: 0,
         want: concat_ids(&sync.want),
         opening: sync.opening,
         partial: sync.partial,
