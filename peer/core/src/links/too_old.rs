@@ -1,5 +1,5 @@
 //! `TooOldPeers`: the peers whose links this peer has refused because of their version. The status names
-//! them, so that somebody upgrades them.
+//! them, so that their administrators upgrade them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
