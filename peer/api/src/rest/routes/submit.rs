@@ -65,7 +65,7 @@ pub(super) fn routes() -> Vec<Route> {
             .example("curl --data-binary @FILE 'http://HOST/v1/transactions?register=R'"),
         Route::post("/v1/private-transactions", "submitPrivate", Permission::Application, submit_private)
             .summary("Submit a transaction only if the register is private")
-            .description("As `POST /v1/transactions`, but the response is 409 unless `register` is the full name of a private register that this peer knows. Peers before 0.2.0 respond with 404.")
+            .description("As `POST /v1/transactions`, but the response is 409 unless `register` is the full name of a private register that this peer knows.")
             .responds(201, JSON)
             .also_responds(OTHER_SUCCESSES)
             .binary_body()

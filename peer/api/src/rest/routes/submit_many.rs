@@ -36,7 +36,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::post("/v1/submissions", "submitMany", Permission::Application, submit_many)
             .summary("Submit many transactions in order")
-            .description("Takes at most 1,000 submissions and 4 MiB of JSON. Each result has the `status` and the fields of the response to a single submission. After a result with 429, 503 or 507, the later submissions get that status too: send them again with the same keys. Any other refusal affects only its own submission. Peers up to 0.2.0 respond with 404.")
+            .description("Takes at most 1,000 submissions and 4 MiB of JSON. Each result has the `status` and the fields of the response to a single submission. After a result with 429, 503 or 507, the later submissions get that status too: send them again with the same keys. Any other refusal affects only its own submission.")
             .json_body::<SubmissionList>()
             .schema::<SubmissionResults>()
             .parameters(&[ACK, WAIT, TIME])
