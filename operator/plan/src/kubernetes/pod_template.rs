@@ -18,6 +18,7 @@ use crate::names::{
     self, ANNOTATION_CONFIG, APPLICATIONS_VOLUME, CONTAINER, ORDINAL_VARIABLE, PORT_ADMIN, PORT_APPLICATIONS,
     PORT_PEER,
 };
+use crate::version::Version;
 
 /// Default CPU request of a peer (a guess).
 const CPU_REQUEST: &str = "50m";
@@ -182,16 +183,11 @@ fn environment(network: &Validated, observed: &ObservedNetwork, pool: &Pool, ima
     variables.push(json!({"name": "SORCHA_ADVERTISE", "value": advertise}));
     // Kubernetes copies the label from the node since 1.35 (KEP-4742). Without it the variable is empty.
     variables.push(of_pod("SORCHA_ZONE", &format!("metadata.labels['{LABEL_ZONE}']")));
-    if !is_of_0_4(image) {
+    // A peer of 0.4 takes the variable for a misspelling, and reports it as a problem.
+    if Version::from_image(image) != Some(Version::OLDEST_SUPPORTED) {
         variables.push(of_pod("SORCHA_NODE", "spec.nodeName"));
     }
     variables
-}
-
-/// Whether the image's tag names the release 0.4, which takes `SORCHA_NODE` for a misspelling, and reports it
-/// as a problem.
-fn is_of_0_4(image: &str) -> bool {
-    image.contains(":0.4.")
 }
 
 /// Node selector and affinity. They keep peers on nodes whose processor architecture their image supports,
