@@ -193,14 +193,19 @@ fn erase_while_demoted(is_shared: bool) -> (World, TxId) {
     wait(&mut world, 1);
     world.crash(2, false);
     erase(&mut world, ORDERS, &[id]);
+    demote_first(&mut world);
+    (world, id)
+}
+
+/// Peer 1 takes the role of an owner from peer 0, which is cut off.
+fn demote_first(world: &mut World) {
     let [demoted, signer] = [0, 1].map(|peer| world.state.machines[peer].identity.uri.clone());
     let known = world.state.machines[1].registers.values().next().expect("it is founded").clone();
     let mut edit = Edit::of(&known);
     edit.members.insert(demoted, Roles { is_owner: false, ..OWNER });
     world.declare(1, known.edited(&edit, &signer, 2).expect("it is allowed"));
     // The links of peer 0 end, and with them the frames that were under way.
-    wait(&mut world, 60);
-    (world, id)
+    wait(world, 60);
 }
 
 #[test]
@@ -225,6 +230,22 @@ fn a_header_whose_erasure_is_refused_does_not_keep_the_body_from_a_member() {
     world.start(2, &KnownRecords::default());
     wait(&mut world, 15);
     assert!(has_bytes(&world, 1, &id));
+    assert_no_violation(&world);
+}
+
+#[test]
+fn a_member_gets_what_follows_a_long_run_of_headers_whose_erasure_it_refuses() {
+    let mut world = network();
+    world.crash(2, false);
+    world.set_partition(Partition::new(vec![0, 1, 2], false));
+    let ids: Vec<TxId> = (0..1_270).map(|_| submit(&mut world, ORDERS)).collect();
+    for erased in ids[..1_200].chunks(600) {
+        erase(&mut world, ORDERS, erased);
+    }
+    demote_first(&mut world);
+    world.set_partition(Partition::none());
+    wait(&mut world, 180);
+    assert_eq!(world.state.machines[1].disk.store.transactions.len(), 70);
     assert_no_violation(&world);
 }
 
