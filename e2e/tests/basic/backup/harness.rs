@@ -119,8 +119,18 @@ impl History {
     pub(crate) fn await_at(&self, peer: &Solo) -> anyhow::Result<()> {
         await_count(peer, self.count())?;
         let found = Self::of(peer)?;
-        let differing: Vec<_> = self.0.keys().filter(|key| found.0.get(*key) != self.0.get(*key)).collect();
-        ensure!(found == *self, "{} differs in {differing:?}", peer.uri());
+        for (stream, ids) in &self.0 {
+            let there = found.0.get(stream).map_or_default(Vec::as_slice);
+            if let Some(at) = (0..ids.len()).find(|at| there.get(*at) != ids.get(*at)) {
+                let place = there.iter().position(|id| *id == ids[at]);
+                anyhow::bail!(
+                    "{} delivers number {at} of {} in {stream:?} at {place:?}",
+                    peer.uri(),
+                    ids.len()
+                );
+            }
+        }
+        ensure!(found == *self, "{} has further transactions", peer.uri());
         Ok(())
     }
 }
