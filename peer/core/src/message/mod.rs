@@ -91,7 +91,6 @@ pub enum Message {
         /// Checksum of the sender's members, itself included: sum of the first 8 bytes of their ids
         /// (big-endian, modulo 2^64); 0: not sent.
         members: u64,
-        /// Only for a peer whose hello has [`Hello::quiet`].
         notice: Option<PingNotice>,
     },
     /// The response to a ping.
