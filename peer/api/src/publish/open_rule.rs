@@ -119,7 +119,15 @@ async fn judge_name(
     if exists {
         return Ok(None);
     }
-    Ok(object_to_new_registers(context).await?.or(has_parameter.then_some(Objection::Unknown)))
+    let objection = object_to_new_registers(context).await?;
+    // The register without a name never comes to exist, so each absence of a member would stop its writers.
+    if label.is_empty()
+        && objection == Some(Objection::Uninformed(Inheritance::FromPeers))
+        && context.node.status().await?.peers_known > 0
+    {
+        return Ok(None);
+    }
+    Ok(objection.or(has_parameter.then_some(Objection::Unknown)))
 }
 
 /// Whether the caller's `write` rights spell out this name.
