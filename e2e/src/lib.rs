@@ -13,6 +13,7 @@ pub mod chart;
 pub mod client;
 pub mod clock;
 pub mod cluster;
+pub mod definitions;
 pub mod enrolment;
 pub mod helm;
 pub mod http_client;

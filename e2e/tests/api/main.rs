@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use sorcha_e2e::apiserver::{self, ApiServer};
+use sorcha_e2e::definitions::await_established;
 use sorcha_e2e::programs::ProgramOutput;
 use sorcha_e2e::wait;
 
@@ -74,8 +75,7 @@ fn install(servers: &[ApiServer]) -> anyhow::Result<()> {
     let definition = definition()?;
     for server in servers {
         server.kubectl_with(&["apply", "--server-side", "--validate=strict"], &definition)?.ok()?;
-        let name = "crd/sorchapeernetworks.sorcha.org";
-        server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", name])?.ok()?;
+        await_established(|args| server.kubectl(args))?;
         // After Established, discovery and the OpenAPI schema for `kubectl explain` each become available
         // separately.
         wait::until("a server that lists and explains the kind", Duration::from_secs(30), || {

@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::apiserver::{self, ApiServer};
+use sorcha_e2e::definitions::await_established;
 use sorcha_e2e::helm::{self, Helm};
 use sorcha_e2e::released::Release;
 use sorcha_e2e::{programs, released_sources};
@@ -58,7 +59,7 @@ pub(crate) fn on_every_server_with_definition(
         let namespace = test.replace('_', "-");
         restricted(server, &namespace)?;
         server.kubectl_with(&["apply", "--server-side"], &definition)?.ok()?;
-        server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", DEFINITION])?.ok()?;
+        await_established(|args| server.kubectl(args))?;
         let outcome = check(server, &namespace);
         server.kubectl(&["delete", DEFINITION, "--ignore-not-found"])?.ok()?;
         outcome.with_context(|| format!("on Kubernetes {}", server.version()))?;
@@ -103,7 +104,7 @@ fn it_is_installed_upgraded_and_removed_and_networks_stay() -> anyhow::Result<()
     on_every_server("it_is_installed_upgraded_and_removed", |helm, server, namespace| {
         restricted(server, namespace)?;
         helm_to(helm, server, &["install"], &chart(), namespace, &[])?;
-        server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", DEFINITION])?.ok()?;
+        await_established(|args| server.kubectl(args))?;
         server.kubectl_with(&["apply", "--server-side", "-n", namespace], NETWORK)?.ok()?;
 
         helm_to(helm, server, &["upgrade"], &chart(), namespace, &["--set", "replicas=3,log.level=debug"])?;
@@ -145,7 +146,7 @@ fn the_definition_is_upgraded_with_the_chart() -> anyhow::Result<()> {
         restricted(server, namespace)?;
         let before = released.path().join("charts/sorcha-operator");
         helm_to(helm, server, &["install"], &before.to_string_lossy(), namespace, &[])?;
-        server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", DEFINITION])?.ok()?;
+        await_established(|args| server.kubectl(args))?;
         server.kubectl_with(&["apply", "--server-side", "-n", namespace], NETWORK)?.ok()?;
         let uid = ["get", "spn", "kept", "-n", namespace, "-o", "jsonpath={.metadata.uid}"];
         let before = server.kubectl(&uid)?.ok()?.text();
@@ -173,9 +174,7 @@ fn an_upgrade_from_the_last_release_installs_the_definition_of_applications() ->
         helm_to(helm, server, &["install"], &before.to_string_lossy(), namespace, &[])?;
         ensure!(server.kubectl(&["get", APPLICATION_DEFINITION])?.code != Some(0), "it is there already");
         helm_to(helm, server, &["upgrade"], &chart(), namespace, &["--reset-then-reuse-values"])?;
-        server
-            .kubectl(&["wait", "--for=condition=Established", "--timeout=30s", APPLICATION_DEFINITION])?
-            .ok()?;
+        await_established(|args| server.kubectl(args))?;
         check_rights(
             server,
             namespace,
@@ -281,7 +280,7 @@ fn the_notes_name_commands_that_fit() -> anyhow::Result<()> {
             .lines()
             .flat_map(|line| [line.strip_prefix("     ").unwrap_or(line), "\n"])
             .collect();
-        server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", DEFINITION])?.ok()?;
+        await_established(|args| server.kubectl(args))?;
         server
             .kubectl_with(&["apply", "--server-side", "--validate=strict", "-n", namespace], &manifest)?
             .ok()?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use sorcha_e2e::definitions::await_established;
 use sorcha_e2e::node::{WITH_PEERS, address_of};
 use sorcha_e2e::ports::free_ports;
 use sorcha_e2e::{apiserver, lab, plain, skip, wait};
@@ -142,7 +143,7 @@ fn traefik_accepts_the_routes_once_its_listener_admits_them() -> anyhow::Result<
     };
     let world = World::start(assets.last().context("there are servers")?)?;
     world.server.kubectl(&["apply", "--server-side", "--filename", &definitions.to_string_lossy()])?.ok()?;
-    world.server.kubectl(&["wait", "--for=condition=Established", "crd", "--all"])?.ok()?;
+    await_established(|args| world.server.kubectl(args))?;
     let space = Space::create(&world, "traefik")?;
     sorcha_e2e::space::create_namespace(&world, "gateways")?;
     let [port, ..] = free_ports()?;

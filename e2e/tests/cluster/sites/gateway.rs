@@ -5,6 +5,7 @@ use std::process::{Child, Stdio};
 
 use serde_json::json;
 use sorcha_e2e::cluster::{Cluster, OPERATOR_NAMESPACE};
+use sorcha_e2e::definitions::await_established;
 use sorcha_e2e::{apiserver, lab};
 
 pub(super) const NAME: &str = "edge";
@@ -39,7 +40,7 @@ impl Controller {
         cluster
             .kubectl(&["apply", "--server-side", "--filename", &self.definitions.to_string_lossy()])?
             .ok()?;
-        cluster.kubectl(&["wait", "--for=condition=Established", "crd", "--all"])?.ok()?;
+        await_established(|args| cluster.kubectl(args))?;
         // A running operator takes two minutes to notice the definitions.
         cluster.kubectl(&["rollout", "restart", "deployment", "-n", OPERATOR_NAMESPACE])?.ok()?;
         let version = "gateway.networking.k8s.io/v1";
