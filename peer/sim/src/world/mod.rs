@@ -358,7 +358,8 @@ impl World {
         if let Some(checker) = &mut self.state.checker {
             checker.on_other_disk(peer, &self.state.machines[peer].disk.store, nowhere_else);
         }
-        self.state.observe_cursors(|checker, machines| checker.on_other_disk(&machines[peer]));
+        let now = self.state.now;
+        self.state.observe_cursors(|checker, machines| checker.on_other_disk(now, &machines[peer]));
     }
 
     /// Cuts one peer off from all others.

@@ -156,6 +156,13 @@ fn a_private_register_that_a_keeper_learns_of_later_gets_its_gap() {
     assert!(!report.failed(), "{report}");
 }
 
+/// A keeper stops in order, and returns with a new disk while a worker of its local cursor is still running.
+#[test]
+fn a_local_cursor_that_is_lost_with_its_disk_may_repeat_a_running_transaction() {
+    let report = run(1_192_000_661, 1, None);
+    assert!(!report.failed(), "{report}");
+}
+
 /// A keeper with a slow disk claims a cursor for a gap, and at once for a subscriber with a narrower filter.
 #[test]
 fn a_claim_right_after_a_takeover_stores_the_filter_of_its_subscriber() {

@@ -125,7 +125,12 @@ impl CursorChecker {
     }
 
     /// A machine has got another disk.
-    pub fn on_other_disk(&mut self, machine: &Machine) {
+    pub fn on_other_disk(&mut self, at: Micros, machine: &Machine) {
+        if machine.number == LOCAL_KEEPER {
+            for cursor in self.accounts.keys().filter(|cursor| !fails_over(cursor)) {
+                self.workers.note_lost_cursor(at, cursor);
+            }
+        }
         let Some(snapshots) = self.snapshots.get_mut(machine.number) else { return };
         *snapshots = self
             .accounts

@@ -72,6 +72,12 @@ impl WorkerChecker {
         self.bystanders.retain(|(of_cursor, _)| of_cursor != cursor);
     }
 
+    /// The only disk that stored a cursor is replaced.
+    pub(super) fn note_lost_cursor(&mut self, at: Micros, cursor: &str) {
+        let until = self.disturbed_until.entry(cursor.to_owned()).or_default();
+        *until = at.max(*until);
+    }
+
     pub(super) fn note_crash(&mut self, at: Micros) {
         self.last_crash = Some(at);
     }
