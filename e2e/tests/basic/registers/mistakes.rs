@@ -104,12 +104,38 @@ fn a_name_with_a_domain_is_open_only_where_it_was_created() -> anyhow::Result<()
 }
 
 #[test]
+fn a_duplicate_that_a_linked_member_refuses_is_withdrawn() -> anyhow::Result<()> {
+    let [paris, office, berlin] = &network(["paris", "office", "berlin"])?;
+    let [_paris_runs, office_runs, berlin_runs] = start_linked([paris, office, berlin])?;
+    create(office, ORDERS, &[berlin])?;
+    let refused = paris.cli(&["register", "create", ORDERS, "--members", &berlin.uri()])?;
+    ensure!(
+        refused.code == Some(4) && refused.err.contains("berlin refuses the new register"),
+        "{refused:?}"
+    );
+    await_register(berlin, ORDERS, |known| !known["warnings"].to_string().contains("name conflict"))?;
+    submit(berlin, &format!("{ORDERS}&ack=1"), b"secret")?;
+
+    // With an empty disk and the office away, the member finds no register that it could mistake.
+    office_runs.stop()?;
+    berlin_runs.stop()?;
+    std::fs::remove_dir_all(berlin.state())?;
+    let _berlin_runs = berlin.start()?;
+    await_answer(berlin, "/v1/status", |status| status["caughtUp"] == true && status["peersKnown"] != 0)?;
+    ensure_refused(&try_submit(berlin, ORDERS, b"secret")?, 409, ORDERS)?;
+    assert_eq!(get(paris, "/v1/status")?["transactions"], 0);
+    Ok(())
+}
+
+#[test]
 fn a_member_of_two_new_registers_of_one_name_refuses_submissions_until_the_first_is_in_use()
 -> anyhow::Result<()> {
     let [office, paris, berlin] = &network(["office", "paris", "berlin"])?;
-    let _running = start_linked([office, paris, berlin])?;
+    let [_office_runs, _paris_runs, berlin_runs] = start_linked([office, paris, berlin])?;
     create(office, ORDERS, &[berlin])?;
-    run_register_command(paris, &["create", ORDERS, "--members", &berlin.uri()])?;
+    berlin_runs.stop()?;
+    run_register_command(paris, &["create", ORDERS, "--members", &berlin.uri(), "--yes"])?;
+    let _berlin_runs = berlin.start()?;
     await_register(berlin, ORDERS, |known| known["warnings"].to_string().contains("name conflict"))?;
     ensure_refused(&try_submit(berlin, ORDERS, b"secret")?, 409, "two private registers are named")?;
 
@@ -125,7 +151,7 @@ fn a_member_of_two_new_registers_of_one_name_refuses_submissions_until_the_first
 fn a_member_that_has_the_later_of_two_registers_refuses_submissions_until_it_changes_over()
 -> anyhow::Result<()> {
     let [paris, office, berlin] = &network(["paris", "office", "berlin"])?;
-    let [_paris_runs, office_runs, berlin_runs] = start_linked([paris, office, berlin])?;
+    let [paris_runs, office_runs, berlin_runs] = start_linked([paris, office, berlin])?;
     berlin_runs.stop()?;
     run_register_command(office, &["create", ORDERS, "--members", &berlin.uri(), "--yes"])?;
     office_runs.stop()?;
@@ -138,6 +164,10 @@ fn a_member_that_has_the_later_of_two_registers_refuses_submissions_until_it_cha
     await_register(berlin, ORDERS, |known| known["warnings"].to_string().contains("refuses submissions"))?;
     ensure_refused(&try_submit(berlin, ORDERS, b"secret")?, 409, "two private registers are named")?;
     run_register_command(berlin, &["recover", ORDERS, "--owner", &office.uri(), "--yes"])?;
+    // The choice holds when the other register is offered again.
+    paris_runs.stop()?;
+    let _paris_runs = paris.start()?;
+    await_register(berlin, ORDERS, |known| known["warnings"].to_string().contains("name conflict"))?;
     submit(berlin, ORDERS, b"secret")?;
     await_count(office, 1)?;
     assert_eq!(get(paris, "/v1/status")?["transactions"], 1);

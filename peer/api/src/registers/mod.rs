@@ -19,8 +19,8 @@ use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::registers::{
-    DECODED_MAX, RegisterChange, RegisterEditor, ShutOut, leave_register, recover_register, rejoin_register,
-    resolve_short_names,
+    DECODED_MAX, RegisterChange, RegisterEditor, ShutOut, confirm_creation, leave_register, recover_register,
+    rejoin_register, resolve_short_names,
 };
 use sorcha_proto::v1;
 use sorcha_registers::{RegisterId, Role, full_name, trust_domain_of};
@@ -261,8 +261,12 @@ async fn apply(
 ) -> Result<v1::RegisterInfo, ApiError> {
     let name_warnings = resolve_short_names(&context.node, name, &mut change).await?;
     let action = describe_request(&change);
-    let view = RegisterEditor::new(&context.node).change(name, change).await?;
+    let is_creation = matches!(change, RegisterChange::Create { .. });
+    let mut view = RegisterEditor::new(&context.node).change(name, change).await?;
     context.record("register.changed", format!("register {}: {action}", view.declaration.name)).await;
+    if is_creation {
+        view = confirm_creation(&context.node, view).await?;
+    }
     let mut info = describe_changed(context, &view).await;
     info.warnings.extend(name_warnings.warnings);
     Ok(info)

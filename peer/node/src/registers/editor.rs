@@ -29,9 +29,8 @@ use crate::handle::{NameGuard, NodeHandle};
 /// How long a change that is not ready is tried again (guess: enough for one reconciliation, and short enough
 /// for a person to wait).
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the removal of a writer waits for linked members, before and after it cuts the writer off. Guess:
-/// a few round trips.
-const LINKED_MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a change waits for the answers of linked members. Guess: a few round trips.
+pub(super) const LINKED_MEMBERS_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Changes the private registers of a running peer.

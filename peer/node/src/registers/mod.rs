@@ -5,6 +5,7 @@
 //! The core verifies, stores and spreads the declarations (docs/internals/registers.md).
 
 mod change;
+mod creation;
 mod duplicate;
 mod editor;
 mod erase;
@@ -19,6 +20,7 @@ mod upkeep;
 mod writer_removal;
 
 pub use change::{RegisterChange, RegisterError};
+pub use creation::confirm_creation;
 pub use duplicate::replace_unused_duplicate;
 pub use editor::RegisterEditor;
 pub use erase::{ErasureRequest, prepare_erasure, sign_and_admit_erasure};

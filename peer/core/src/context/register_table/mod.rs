@@ -296,6 +296,7 @@ impl RegisterTable {
         new.was_writer = old.was_writer || old.declaration().has(me, Role::Writer);
         new.has_transactions = old.has_transactions;
         new.conflict = old.conflict;
+        new.is_chosen = old.is_chosen;
         new.is_held_back = old.is_held_back;
         new.claims = old.claims;
         new.claims.retain(|claim| claim.declaration.recoveries > declarations.merged().recoveries);
@@ -352,6 +353,7 @@ impl RegisterTable {
         let declaration = Arc::clone(declaration);
         let register = self.insert(&Declarations::new(signed, provenance), me);
         register.retention.ignore_expiry_before_joining(&declaration, me);
+        register.is_chosen = admitted.replaced.is_some() && provenance == Provenance::Administrator;
         Ok(admitted)
     }
 
@@ -435,6 +437,7 @@ impl RegisterTable {
             has_transactions: false,
             is_caught_up: false,
             conflict: None,
+            is_chosen: false,
             claims: Vec::new(),
             is_held_back: false,
         })

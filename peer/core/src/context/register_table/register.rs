@@ -81,6 +81,8 @@ pub(crate) struct Register {
     /// since.
     pub(crate) is_caught_up: bool,
     pub(crate) conflict: Option<Box<NameConflict>>,
+    /// Since the peer started, its administrator has preferred this register to another of the same name.
+    pub(super) is_chosen: bool,
     /// Declarations by which other peers claim the register, and to which the administrator has not
     /// consented.
     pub(crate) claims: Vec<Arc<SignedDeclaration>>,
@@ -166,9 +168,10 @@ impl Register {
     }
 
     /// Whether a submission at the peer `me` may be meant for the other register of a name conflict. It is
-    /// not if that peer has created this register, or if this one came first and is in use.
+    /// not if that peer has created or chosen this register, or if this one came first and is in use.
     pub(crate) fn is_ambiguous(&self, me: &str) -> bool {
         self.conflict.is_some()
+            && !self.is_chosen
             && *self.declaration().founder != *me
             && (!self.has_transactions || self.is_later_namesake())
     }
