@@ -122,8 +122,8 @@ pub use self::room::DiskSpace;
 pub use self::shared::Gathering;
 pub use self::state::cursors::CURSORS_MAX;
 pub use self::types::{
-    CursorChange, CursorLag, FilteredLog, LogItem, RecoveredState, ReplicatedCursor, Source, StoreOptions,
-    StoreStats, StoredChunk, StoredErasure, StoredTransaction,
+    CursorChange, CursorLag, FilteredLog, LogItem, Publisher, RecoveredState, ReplicatedCursor, Source,
+    StoreOptions, StoreStats, StoredChunk, StoredErasure, StoredTransaction,
 };
 
 /// A handle to an open store. Clones share it. The store stays open until [`Store::close`], also after the
@@ -542,8 +542,9 @@ impl Store {
     }
 
     /// Whether the store has a transaction of this open register, or remembers having removed one.
-    pub fn has_open_register(&self, name: &str) -> Result<bool, StoreFault> {
-        self.shared.read(|| summaries::has_open_register(&self.shared, name))
+    pub fn has_open_register(&self, name: &str, publisher: Publisher) -> Result<bool, StoreFault> {
+        let origin = (publisher == Publisher::ThisPeer).then_some(self.own);
+        self.shared.read(|| summaries::has_open_register(&self.shared, name, origin))
     }
 
     /// Calls `visit` with the name of each open register in which this peer has published, until `visit`

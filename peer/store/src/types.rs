@@ -143,3 +143,12 @@ pub struct StoreStats {
     /// accepted yet.
     pub is_damage_uncounted: bool,
 }
+
+/// Whose transactions a search considers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Publisher {
+    /// Those of every peer.
+    Any,
+    /// Those published under this peer's name, also by an earlier machine.
+    ThisPeer,
+}

@@ -170,7 +170,13 @@ fn a_replaced_member_that_meets_no_other_member_does_not_publish_a_short_name() 
     let outsider = office.admit("outsider", lab.public.host()?)?;
     outsider.manage(&["promote", "--code-file", &office.recovery_code()?])?.ok()?;
     await_mesh(&[&office, &shop, &outsider])?;
+    let own = shop.submit(&["--register", "weather"])?;
+    let unnamed = shop.submit(&[])?;
     office.cli(&["register", "create", "wages", "--members", "shop"])?.ok()?;
+    let stray = outsider.submit(&["--register", "wages"])?;
+    for id in [&own, &unnamed] {
+        outsider.await_held(id)?;
+    }
     shop.stop()?;
 
     let mut new = Office::prepare(&shop.program, "shop", lab.public.host()?)?;
@@ -181,11 +187,19 @@ fn a_replaced_member_that_meets_no_other_member_does_not_publish_a_short_name() 
     office.stop()?;
     new.restart()?;
     new.await_state("outsider", "connected")?;
-    let refused = new.cli(&["submit", "--register", "wages", "--text", "secret"])?;
-    ensure!(
-        refused.code == Some(4) && refused.err.contains("must first reach all other members"),
-        "{refused:?}"
-    );
+    for id in [&own, &unnamed, &stray] {
+        new.await_held(id)?;
+    }
+    for name in ["wages", "salaries"] {
+        let refused = new.cli(&["submit", "--register", name, "--text", "secret"])?;
+        ensure!(
+            refused.code == Some(4) && refused.err.contains("must first reach all other members"),
+            "{refused:?}"
+        );
+    }
+    // The programs of the earlier machine keep working.
+    new.submit(&["--register", "weather"])?;
+    new.submit(&[])?;
     Ok(())
 }
 

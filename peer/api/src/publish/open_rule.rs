@@ -13,6 +13,7 @@ use sorcha_peer_core::label::has_private_form;
 use sorcha_peer_core::view::StatusView;
 use sorcha_peer_node::assembly::TEST_REGISTER;
 use sorcha_peer_node::members::Inheritance;
+use sorcha_peer_store::Publisher;
 use sorcha_text::excerpt;
 use tokio::time::{Instant, sleep};
 
@@ -33,7 +34,7 @@ const FIRST_LINK_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) enum Objection {
     /// No open register of this name exists.
     Unknown,
-    /// No open register of this name exists, and the peer may not know its private registers yet.
+    /// The peer has never published under this name, and may not know its private registers yet.
     Uninformed(Inheritance),
     /// The name is that of a private register without its trust domain.
     ShortName,
@@ -110,24 +111,18 @@ async fn judge_name(
         return Ok(None);
     }
     let is_held = registers.is_partial() && settings.configured.hold.iter().any(|held| held == label);
-    // One slip anywhere, or one forgotten register, must not make every later one a publication.
-    let exists = is_held
-        || settings.own_labels.matches(label)
-        || !label.is_empty()
-            && !resembles_private_name(context, label)
-            && find_in_store(context, label).await?;
-    if exists {
+    if is_held || settings.own_labels.matches(label) {
         return Ok(None);
     }
     let objection = object_to_new_registers(context).await?;
-    // The register without a name never comes to exist, so each absence of a member would stop its writers.
-    if label.is_empty()
-        && objection == Some(Objection::Uninformed(Inheritance::FromPeers))
-        && context.node.status().await?.peers_known > 0
-    {
-        return Ok(None);
-    }
-    Ok(objection.or(has_parameter.then_some(Objection::Unknown)))
+    // One slip anywhere must not make every later one a publication. A machine that may not know its private
+    // registers cannot recognise a slip, so it continues only what its predecessor has published.
+    let exists = match objection {
+        Some(Objection::Uninformed(_)) => find_in_store(context, label, Publisher::ThisPeer).await?,
+        _ if label.is_empty() || resembles_private_name(context, label) => false,
+        _ => find_in_store(context, label, Publisher::Any).await?,
+    };
+    Ok(objection.or(has_parameter.then_some(Objection::Unknown)).filter(|_| !exists))
 }
 
 /// Whether the caller's `write` rights spell out this name.
@@ -147,12 +142,16 @@ fn is_built_in(label: &str) -> bool {
 
 /// Whether the store has or had a transaction of this open register. Saves the name if so, because the store
 /// remembers only so many registers whose transactions have expired.
-async fn find_in_store(context: &RequestContext, label: &str) -> Result<bool, ApiError> {
+async fn find_in_store(
+    context: &RequestContext,
+    label: &str,
+    publisher: Publisher,
+) -> Result<bool, ApiError> {
     let labels = Arc::clone(&context.node.registers().settings().own_labels);
     let label = label.to_owned();
     let search = read_store(context.node.store(), move |store| {
-        let is_found = store.has_open_register(&label)?;
-        if is_found {
+        let is_found = store.has_open_register(&label, publisher)?;
+        if is_found && !label.is_empty() {
             labels.remember(&label);
         }
         Ok(is_found)
@@ -184,9 +183,10 @@ impl Objection {
             Self::Uninformed(Inheritance::FromBackup) => {
                 describe_unknown(context, label, "run `sorcha-peer backup restore` first.")
             }
-            Self::Uninformed(Inheritance::FromPeers) => {
-                describe_unknown(context, label, "this new machine must first reach all other members.")
-            }
+            Self::Uninformed(Inheritance::FromPeers) => format!(
+                "this new machine must first reach all other members: '{shown}' may mean a private register that it has not heard of. To publish to every peer, run {}",
+                advise_creation(label)
+            ),
         };
         ApiError { field: Some("register"), ..ApiError::new(ErrorKind::Conflict, message) }
     }
@@ -216,8 +216,12 @@ fn describe_unknown(context: &RequestContext, label: &str, usual_advice: &str) -
         Some(name) => format!("did you mean {name}?"),
         None => usual_advice.to_owned(),
     };
-    let quoted = label.replace('\'', r"'\''");
     format!(
-        "this peer knows no register '{label}': {advice} To create an open register, which every peer can read, run `sorcha-peer register create-open '{quoted}'`"
+        "this peer knows no register '{label}': {advice} To create an open register, which every peer can read, run {}",
+        advise_creation(label)
     )
+}
+
+fn advise_creation(label: &str) -> String {
+    format!("`sorcha-peer register create-open '{}'`", label.replace('\'', r"'\''"))
 }

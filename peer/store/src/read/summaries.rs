@@ -180,17 +180,23 @@ pub(crate) fn count_unacknowledged(
     Ok(count_unread(contents, filter, &cursor, &earlier)?.waiting)
 }
 
-/// Whether the store has a transaction of this open register, or remembers having removed one.
-pub(crate) fn has_open_register(shared: &Shared, name: &str) -> Result<bool, StoreError> {
+/// Whether the store has a transaction of this open register, or remembers having removed one. With an
+/// `origin`, only its transactions count.
+pub(crate) fn has_open_register(
+    shared: &Shared,
+    name: &str,
+    origin: Option<PeerId>,
+) -> Result<bool, StoreError> {
+    let counts = |publisher: PeerId| origin.is_none_or(|origin| origin == publisher);
     let contents = shared.contents.lock();
-    if contents.state.removed.has_open_register(name) {
+    if contents.state.removed.publishers_of(name).any(counts) {
         return Ok(true);
     }
     let view = contents.view.clone();
     drop(contents);
     let register = RegisterKey { is_private: false, id: RegisterId::of_open(name) };
     for part in view.parts().iter().rev() {
-        if !part.table().labels_of(register)?.is_empty() {
+        if part.labels_of(register)?.iter().any(|label| counts(label.origin)) {
             return Ok(true);
         }
     }

@@ -183,9 +183,12 @@ impl Removed {
         own.map(|key| key.register.clone()).collect()
     }
 
-    /// Whether a transaction of this open register is known to have been removed.
-    pub(crate) fn has_open_register(&self, name: &str) -> bool {
-        self.last_positions.keys().any(|key| !key.is_private && key.register == name)
+    /// The origins of the transactions that were removed from this open register.
+    pub(crate) fn publishers_of(&self, name: &str) -> impl Iterator<Item = PeerId> {
+        self.last_positions
+            .keys()
+            .filter(move |key| !key.is_private && key.register == name)
+            .map(|key| key.origin)
     }
 
     /// Whether a transaction that matches a filter may have been removed at or after `from`.
