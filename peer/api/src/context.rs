@@ -29,6 +29,8 @@ pub(crate) struct RequestContext {
     pub(crate) submissions: Shares,
     /// Set if the peer takes over the private registers of an earlier machine.
     pub(crate) inheritance: Option<Inheritance>,
+    /// Some machine of the network belongs to a private register, which this one may not know of.
+    pub(crate) has_private_registers: bool,
     pub(crate) metrics: Metrics,
     /// Cancelled when the peer stops, which ends all streams.
     pub(crate) shutdown: CancellationToken,

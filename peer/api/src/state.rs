@@ -131,6 +131,7 @@ impl LocalApi {
             cursors: Arc::clone(&self.cursors),
             submissions: self.submissions.clone(),
             inheritance: self.roster.as_ref().and_then(RosterBackup::inheritance),
+            has_private_registers: self.roster.as_ref().is_some_and(RosterBackup::has_private_registers),
             metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
         }

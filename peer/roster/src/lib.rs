@@ -29,4 +29,4 @@ pub use issuer::Issuer;
 pub use issuer_entry::IssuerEntry;
 pub use member_list::MemberCertificate;
 pub use network_key::{NetworkKey, RecoveryCode, RecoveryCodeError};
-pub use roster::{Roster, RosterFormat};
+pub use roster::Roster;

@@ -19,15 +19,6 @@ use crate::member_list::{ListEntry, MemberCertificate};
 use crate::network_key::NetworkKey;
 use crate::statements::{Histories, Statements};
 
-/// What another peer can read (roster.proto).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RosterFormat {
-    /// Format 1: the issuers and their newest lists.
-    Lists,
-    /// Format 2: everything.
-    Changes,
-}
-
 /// Who belongs to a network. Every signature in it is valid.
 #[derive(Debug, Clone)]
 pub struct Roster {
@@ -35,11 +26,15 @@ pub struct Roster {
     statements: Arc<Statements>,
     histories: Arc<Histories>,
     members: Arc<BTreeMap<String, Member>>,
+    /// Some member belongs or belonged to a private register. This is the only part that is not signed.
+    pub has_private_registers: bool,
 }
 
 impl PartialEq for Roster {
     fn eq(&self, other: &Self) -> bool {
-        self.network_key == other.network_key && self.statements == other.statements
+        self.network_key == other.network_key
+            && self.statements == other.statements
+            && self.has_private_registers == other.has_private_registers
     }
 }
 
@@ -48,14 +43,21 @@ impl Eq for Roster {}
 impl Roster {
     /// Of a new network, without issuers.
     pub fn new(network_key: [u8; 32]) -> Self {
-        Self { network_key, statements: Arc::default(), histories: Arc::default(), members: Arc::default() }
+        Self {
+            network_key,
+            statements: Arc::default(),
+            histories: Arc::default(),
+            members: Arc::default(),
+            has_private_registers: false,
+        }
     }
 
     /// Checks every signature. The roster of another peer must then be merged into the own one, which decides
     /// what of it counts.
     pub fn from_message(message: v1::Roster) -> Result<Self, RosterError> {
         let network_key = <[u8; 32]>::try_from(&message.network_key[..]).map_err(unreadable)?;
-        let mut roster = Self::new(network_key);
+        let mut roster =
+            Self { has_private_registers: message.has_private_registers, ..Self::new(network_key) };
         roster.replace_statements(Statements::verify(message, &network_key)?)?;
         Ok(roster)
     }
@@ -65,19 +67,18 @@ impl Roster {
         Self::from_message(v1::Roster::decode(bytes).map_err(unreadable)?)
     }
 
-    /// For a peer that reads this format.
-    pub fn to_message(&self, format: RosterFormat) -> v1::Roster {
-        let all =
-            v1::Roster { network_key: self.network_key.to_vec().into(), ..self.statements.to_message() };
-        match format {
-            RosterFormat::Lists => v1::Roster { changes: Vec::new(), earlier_lists: Vec::new(), ..all },
-            RosterFormat::Changes => all,
+    /// For another peer.
+    pub fn to_message(&self) -> v1::Roster {
+        v1::Roster {
+            network_key: self.network_key.to_vec().into(),
+            has_private_registers: self.has_private_registers,
+            ..self.statements.to_message()
         }
     }
 
     /// For a file.
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.to_message(RosterFormat::Changes).encode_to_vec()
+        self.to_message().encode_to_vec()
     }
 
     /// The network's public key.
@@ -94,8 +95,12 @@ impl Roster {
         if other.network_key != self.network_key {
             return Err(RosterError::OtherNetwork);
         }
-        let is_new = self.add_all(other, |_| false)?;
+        let is_joining = self.members.is_empty();
+        let mut is_new = self.add_all(other, |_| false)?;
         let is_vouched = sender.is_some_and(|key| self.member_with_key(key).is_some());
+        if other.has_private_registers && (is_vouched || is_joining) {
+            is_new |= !std::mem::replace(&mut self.has_private_registers, true);
+        }
         Ok((is_vouched && self.issuers().any(|it| it.is_removed) && self.add_all(other, |_| true)?) || is_new)
     }
 

@@ -67,11 +67,11 @@ impl Statements {
 
     pub(crate) fn to_message(&self) -> v1::Roster {
         v1::Roster {
-            network_key: Bytes::new(),
             issuers: self.issuers.values().map(|issuer| issuer.signed.clone()).collect(),
             member_lists: self.lists.values().map(|list| list.signed.clone()).collect(),
             changes: self.changes().map(|change| change.signed.clone()).collect(),
             earlier_lists: self.earlier_lists.iter().map(|list| list.signed.clone()).collect(),
+            ..v1::Roster::default()
         }
     }
 

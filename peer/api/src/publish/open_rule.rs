@@ -1,8 +1,9 @@
 //! Decides whether a submission may go to an open register, which every peer can read.
 //!
-//! A peer that belongs to a private register creates no open register by a mere submission, because a slip
-//! in the name would publish private data for good. No peer does so for a name of the form
-//! `partner.example/orders`, because a peer with an empty disk cannot know that the name is private.
+//! A peer that belongs to a private register creates no open register by a mere submission, because a slip in
+//! the name would publish private data for good. The same holds for every machine of a network from `init`
+//! that has a private register. No peer does so for a name of the form `partner.example/orders`, because a
+//! peer with an empty disk cannot know that the name is private.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +63,7 @@ pub(super) async fn find_objection(
     judge_name(context, label, body).await
 }
 
-/// This peer's objection to every new open register; `None` unless it belongs to a private register, or may
+/// This peer's objection to every new open register; `None` unless it knows of a private register, or may
 /// have yet to learn of one. It may ask the main loop, so a submission to a known register must not call it.
 async fn object_to_new_registers(context: &RequestContext) -> Result<Option<Objection>, ApiError> {
     if !context.node.store().private_names().is_empty() {
@@ -72,7 +73,8 @@ async fn object_to_new_registers(context: &RequestContext) -> Result<Option<Obje
     let has_met_peers = context.inheritance == Some(Inheritance::FromPeers)
         && context.node.status().await?.peers_known > 0
         && context.node.network().members().members.iter().all(|member| member.state != "away");
-    Ok(context.inheritance.filter(|_| !has_met_peers).map(Objection::Uninformed))
+    let uninformed = context.inheritance.filter(|_| !has_met_peers).map(Objection::Uninformed);
+    Ok(uninformed.or(context.has_private_registers.then_some(Objection::Unknown)))
 }
 
 async fn judge_name(
@@ -84,8 +86,9 @@ async fn judge_name(
     if private_names.founded(label).is_some() {
         return Ok(Some(Objection::Unknown));
     }
-    let may_be_member = !private_names.is_empty() || context.inheritance.is_some();
-    if may_be_member
+    let is_guarded =
+        !private_names.is_empty() || context.has_private_registers || context.inheritance.is_some();
+    if is_guarded
         && detect_export(body) == Some(ExportKind::Private)
         && object_to_new_registers(context).await?.is_some()
     {
@@ -107,7 +110,7 @@ async fn judge_name(
     }
     // A URL with a second `?` puts its further parameters into the name.
     let has_parameter = label.split_once('?').is_some_and(|(_, rest)| rest.contains('='));
-    if !may_be_member && !has_parameter || is_named_by_rights(context, label) || is_built_in(label) {
+    if !is_guarded && !has_parameter || is_named_by_rights(context, label) || is_built_in(label) {
         return Ok(None);
     }
     let is_held = registers.is_partial() && settings.configured.hold.iter().any(|held| held == label);

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
-use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::{Headers, HeadersError};
+use sorcha_peer_core::shared_key::SharedKey;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_node::handle::{NewSubmission, NodeHandle, SubmissionSeries};

@@ -62,6 +62,8 @@ pub struct EventHistory {
     watchers: broadcast::Sender<Arc<NodeEvent>>,
     /// Notified of each [`Event::RemovalReported`], so that its one listener need not watch all events.
     removal_reported: Arc<Notify>,
+    /// Likewise for [`Event::RegisterChanged`].
+    register_changed: Arc<Notify>,
     /// Gets the events that report signed changes, which must survive a restart.
     pub(super) admin_log: AdminLog,
 }
@@ -69,7 +71,13 @@ pub struct EventHistory {
 impl EventHistory {
     /// An empty history, which sends new events to `watchers`.
     pub(super) fn new(watchers: broadcast::Sender<Arc<NodeEvent>>, admin_log: AdminLog) -> Self {
-        Self { inner: Arc::default(), watchers, removal_reported: Arc::default(), admin_log }
+        Self {
+            inner: Arc::default(),
+            watchers,
+            removal_reported: Arc::default(),
+            register_changed: Arc::default(),
+            admin_log,
+        }
     }
 
     /// Adds an event and sends it to all watchers.
@@ -80,6 +88,9 @@ impl EventHistory {
         let event = Arc::new(event);
         let mut inner = self.inner.lock();
         inner.track_departures(&event);
+        if matches!(event.event, Event::RegisterChanged { .. }) {
+            self.register_changed.notify_one();
+        }
         match &event.event {
             Event::Accepted { id, .. } => inner.add_arrival(*id, ArrivalPath::Submitted),
             // The core reports 0 hops for a transaction that was not pushed, but fetched or reconciled.
@@ -104,6 +115,11 @@ impl EventHistory {
     /// Waits until a member has reported on a removed writer since the last call.
     pub(crate) async fn wait_for_removal_report(&self) {
         self.removal_reported.notified().await;
+    }
+
+    /// Waits until a private register has changed since the last call.
+    pub(crate) async fn wait_for_register_change(&self) {
+        self.register_changed.notified().await;
     }
 
     /// All events from now on; a receiver that falls behind by 1,024 misses the oldest.

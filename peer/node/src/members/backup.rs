@@ -67,6 +67,11 @@ impl RosterBackup {
         self.roster.current().has_former_machine(name).then_some(Inheritance::FromPeers)
     }
 
+    /// Whether some member of the network belongs or belonged to a private register.
+    pub fn has_private_registers(&self) -> bool {
+        self.roster.current().has_private_registers
+    }
+
     /// The encoded roster with its history.
     pub async fn export(&self) -> Vec<u8> {
         // A command such as `remove` may have changed the file a moment ago. The task that watches the file

@@ -22,7 +22,7 @@ use sorcha_peer_net::transport::{ConnectionError, call_error_text, connect, serv
 use sorcha_pki::PublicKey;
 use sorcha_proto::v1;
 use sorcha_proto::v1::newcomer_client::NewcomerClient;
-use sorcha_roster::{Invitation, InvitationId, Roster, RosterFormat};
+use sorcha_roster::{Invitation, InvitationId, Roster};
 use sorcha_tls::{CertificateVerifier, HTTP2, client_config};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -31,7 +31,7 @@ use tonic::{Code, Status};
 
 use super::exchange::{RosterExchange, client, update_proof};
 use super::files::{MemberFiles, MembersError};
-use super::format::{announced, format_of};
+use super::format::announced;
 use super::newcomer::wait_for_issuer;
 
 /// One call: the remote peer may ask others before it answers.
@@ -86,38 +86,20 @@ pub enum UpdateError {
     Failed(String),
 }
 
-/// Exchanges rosters with the peer at an address. Returns its answers, and its key.
+/// Exchanges rosters with the peer at an address. Returns its roster, and its key.
 pub(super) async fn update(
     files: &MemberFiles,
     proxy: Option<&Proxy>,
     address: &str,
     roster: &Roster,
-) -> Result<(Vec<v1::Roster>, Option<PublicKey>), UpdateError> {
+) -> Result<(v1::Roster, Option<PublicKey>), UpdateError> {
     let key = files.key().map_err(|error| UpdateError::Failed(error.to_string()))?;
     let updated = call(proxy, address, async |channel, shown| {
         let proof =
             key.sign(&update_proof(&shown.sha256)).map_err(|error| Status::internal(error.to_string()))?;
-        let request =
-            v1::UpdateRequest { name: files.uri.peer().to_owned(), proof: proof.into(), roster: None };
-        let mut client = client(channel);
-        // The first call reveals the remote peer's format, and fetches lists that a peer of format 1 would
-        // forget for this peer's.
-        let (format, first) = match client.update(announced(request.clone())).await {
-            Ok(answer) => (format_of(answer.metadata()), Some(answer.into_inner())),
-            Err(status) if status.code() == Code::PermissionDenied => (format_of(status.metadata()), None),
-            Err(status) => return Err(status),
-        };
-        let own = roster.to_message(format);
-        let mut answers: Vec<v1::Roster> = first.into_iter().collect();
-        if !answers.contains(&own) {
-            match client.update(announced(v1::UpdateRequest { roster: Some(own), ..request })).await {
-                Ok(answer) => answers.push(answer.into_inner()),
-                Err(status) if answers.is_empty() => return Err(status),
-                // The next call tries again.
-                Err(_) => {}
-            }
-        }
-        Ok((answers, shown.key))
+        let name = files.uri.peer().to_owned();
+        let request = v1::UpdateRequest { name, proof: proof.into(), roster: Some(roster.to_message()) };
+        Ok((client(channel).update(announced(request)).await?.into_inner(), shown.key))
     });
     updated.await.map_err(|(code, error)| match code {
         Code::PermissionDenied => UpdateError::Refused(error),
@@ -132,11 +114,9 @@ pub async fn call_member(
     address: &str,
 ) -> Result<String, UpdateError> {
     let failed = |error: MembersError| UpdateError::Failed(format!("{address}: {error}"));
-    let (answers, key) = update(files, proxy, address, &files.roster().map_err(failed)?).await?;
+    let (answer, key) = update(files, proxy, address, &files.roster().map_err(failed)?).await?;
     let merge = |roster: &mut Roster| -> Result<(), MembersError> {
-        for answer in answers {
-            roster.merge(&Roster::from_message(answer)?, key.as_ref())?;
-        }
+        roster.merge(&Roster::from_message(answer)?, key.as_ref())?;
         Ok(())
     };
     let (roster, ()) = files.change_roster(merge).map_err(failed)?;
@@ -161,7 +141,7 @@ pub(super) async fn offer(
         let mut client = NewcomerClient::new(channel);
         let request = client.offer(v1::OfferRequest { invitations }).await?.into_inner();
         if exchange.admit(request).await.map_err(Status::permission_denied)? {
-            let roster = exchange.roster.current().to_message(RosterFormat::Changes);
+            let roster = exchange.roster.current().to_message();
             client.welcome(roster).await?;
         }
         Ok(())

@@ -21,7 +21,7 @@ use sorcha_proto::v1;
 use sorcha_proto::v1::members_client::MembersClient;
 use sorcha_proto::v1::members_server::{Members, MembersServer};
 use sorcha_proto::v1::share_message::Content;
-use sorcha_roster::{IssueError, Roster, RosterFormat};
+use sorcha_roster::{IssueError, Roster};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
@@ -31,7 +31,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::backup::RosterBackup;
 use super::files::{MembersError, WRITE_RETRY_DELAY};
-use super::format::{announce, announced, format_of};
+use super::format::{announce, announced, answer};
 use super::shared_roster::SharedRoster;
 use crate::presence::AnnouncedLinks;
 
@@ -102,15 +102,8 @@ impl RosterExchange {
         let mut client = client(channel);
         let (outgoing, messages) = mpsc::channel(MESSAGES_MAX);
         let incoming = client.share(announced(ReceiverStream::new(messages))).await?;
-        let format = format_of(incoming.metadata());
-        self.share_with(
-            name_of(&remote.peer.uri),
-            remote.public_key(),
-            format,
-            incoming.into_inner(),
-            outgoing,
-        )
-        .await;
+        self.share_with(name_of(&remote.peer.uri), remote.public_key(), incoming.into_inner(), outgoing)
+            .await;
         Ok(())
     }
 
@@ -119,7 +112,6 @@ impl RosterExchange {
         &self,
         member: &str,
         key: Option<PublicKey>,
-        format: RosterFormat,
         mut incoming: impl Stream<Item = Result<v1::ShareMessage, Status>> + Unpin,
         outgoing: mpsc::Sender<v1::ShareMessage>,
     ) {
@@ -129,24 +121,22 @@ impl RosterExchange {
         let mut links = self.links.own.subscribe();
         roster.mark_changed();
         links.mark_changed();
-        // A peer of format 1 forgets a list when it gets a newer one, such as that of a restored issuer. So
-        // it sends first.
-        let mut remote_roster = (format == RosterFormat::Changes).then(v1::Roster::default);
+        let mut remote_roster = v1::Roster::default();
         // The remote peer sends each roster only once, so one that the disk has refused is merged again at
         // this time.
         let mut retry_at: Option<Instant> = None;
         loop {
             let is_open = tokio::select! {
-                _ = roster.changed(), if remote_roster.is_some() => {
-                    let roster = roster.borrow_and_update().to_message(format);
-                    remote_roster.as_ref() == Some(&roster) || send(Content::Roster(roster)).await
+                _ = roster.changed() => {
+                    let roster = roster.borrow_and_update().to_message();
+                    remote_roster == roster || send(Content::Roster(roster)).await
                 }
                 _ = links.changed() => {
                     let names = links.borrow_and_update().clone();
                     send(Content::Linked(v1::LinkedMembers { names })).await
                 }
                 () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {
-                    let merged = self.roster.merge(remote_roster.clone().unwrap_or_default(), key.clone()).await;
+                    let merged = self.roster.merge(remote_roster.clone(), key.clone()).await;
                     retry_at = plan_retry(&merged);
                     true
                 }
@@ -155,7 +145,7 @@ impl RosterExchange {
                 message = incoming.next() => match message.and_then(Result::ok).map(|message| message.content) {
                     None => false,
                     Some(Some(Content::Roster(roster))) => {
-                        remote_roster = Some(roster.clone());
+                        remote_roster.clone_from(&roster);
                         let merged = self.roster.merge(roster, key.clone()).await;
                         retry_at = plan_retry(&merged);
                         if let Err(error) = merged {
@@ -249,13 +239,6 @@ fn plan_retry(merged: &Result<(), MembersError>) -> Option<Instant> {
     merged.as_ref().err()?.io_kind().map(|_| Instant::now() + WRITE_RETRY_DELAY)
 }
 
-/// An answer that announces this peer's format.
-fn answer<T>(message: T) -> Response<T> {
-    let mut response = Response::new(message);
-    announce(response.metadata_mut());
-    response
-}
-
 #[tonic::async_trait]
 impl Members for RosterExchange {
     type ShareStream = BoxStream<'static, Result<v1::ShareMessage, Status>>;
@@ -269,18 +252,16 @@ impl Members for RosterExchange {
         };
         let (outgoing, messages) = mpsc::channel(MESSAGES_MAX);
         let exchange = self.clone();
-        let format = format_of(request.metadata());
         tokio::spawn(async move {
             let member = name_of(&remote.peer.uri);
-            exchange.share_with(member, remote.public_key(), format, request.into_inner(), outgoing).await;
+            exchange.share_with(member, remote.public_key(), request.into_inner(), outgoing).await;
         });
         Ok(answer(ReceiverStream::new(messages).map(Ok).boxed()))
     }
 
     async fn update(&self, request: Request<v1::UpdateRequest>) -> Result<Response<v1::Roster>, Status> {
-        let format = format_of(request.metadata());
         match self.answer_update(request.into_inner()).await {
-            Ok(roster) => Ok(answer(roster.to_message(format))),
+            Ok(roster) => Ok(answer(roster.to_message())),
             Err(mut status) => {
                 announce(status.metadata_mut());
                 Err(status)
@@ -289,7 +270,6 @@ impl Members for RosterExchange {
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::Roster>, Status> {
-        let format = format_of(request.metadata());
         let request = request.into_inner();
         let key = PublicKey::from_point(&request.public_key);
         let mut roster = self.roster.subscribe();
@@ -299,7 +279,7 @@ impl Members for RosterExchange {
         loop {
             let current = Arc::clone(&roster.borrow_and_update());
             if key.as_ref().is_some_and(|key| current.member_with_key(key).is_some()) {
-                return Ok(answer(current.to_message(format)));
+                return Ok(answer(current.to_message()));
             }
             if !is_admitted {
                 // Repeated in each iteration, for peers that have linked meanwhile. Fails if no peer is
@@ -353,11 +333,11 @@ mod tests {
         let obstacle = files.directory.join("lock");
         std::fs::create_dir(&obstacle).unwrap();
 
-        let content = Some(Content::Roster(roster.to_message(RosterFormat::Changes)));
+        let content = Some(Content::Roster(roster.to_message()));
         let incoming = stream::iter([Ok(v1::ShareMessage { content })]).chain(stream::pending());
         let (outgoing, _sent) = mpsc::channel(MESSAGES_MAX);
         tokio::spawn(async move {
-            exchange.share_with("office", None, RosterFormat::Changes, incoming, outgoing).await;
+            exchange.share_with("office", None, incoming, outgoing).await;
         });
         sleep(WRITE_RETRY_DELAY * 3 / 2).await;
         assert!(files.roster().unwrap().trusted_roots().is_empty());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sorcha_pki::PublicKey;
 use sorcha_proto::v1;
-use sorcha_roster::{Roster, RosterFormat};
+use sorcha_roster::Roster;
 use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 
@@ -72,11 +72,7 @@ impl SharedRoster {
         received: v1::Roster,
         sender: Option<PublicKey>,
     ) -> Result<(), MembersError> {
-        let own = self.current();
-        if [RosterFormat::Changes, RosterFormat::Lists]
-            .into_iter()
-            .any(|format| received == own.to_message(format))
-        {
+        if received == self.current().to_message() {
             return Ok(());
         }
         let merging = self.update(move |files| {

@@ -85,7 +85,22 @@ pub async fn maintain_membership(exchange: RosterExchange, context: MembershipCo
         call_new_members(&exchange, &context, bootstrap.subscribe()),
         publish_members(&exchange, &context, own.subscribe()),
         pass_roster_to_core(&exchange.roster, &context.node),
+        announce_private_registers(&exchange.roster, &context.node),
     );
+}
+
+/// Notes in the roster that the network has private registers, once this peer belongs to one.
+async fn announce_private_registers(roster: &SharedRoster, node: &NodeHandle) {
+    while node.store().private_names().is_empty() {
+        node.history().wait_for_register_change().await;
+    }
+    let note = |roster: &mut Roster| {
+        roster.has_private_registers = true;
+        Ok(())
+    };
+    while roster.update(move |files| Ok(Some(files.change_roster(note)?.0))).await.is_err() {
+        sleep(WRITE_RETRY_DELAY).await;
+    }
 }
 
 /// Reloads the roster when its file changes, for example by the command `remove`.
@@ -264,18 +279,13 @@ async fn exchange_with(
     let mut last_error = None;
     while let Some(answer) = calls.next().await {
         match answer {
-            Ok((rosters, sender)) => {
-                for received in rosters {
-                    match exchange.roster.merge(received, sender.clone()).await {
-                        Ok(()) => {
-                            let merged = exchange.roster.current();
-                            has_answer |=
-                                sender.as_ref().is_some_and(|key| merged.member_with_key(key).is_some());
-                        }
-                        Err(error) => tracing::warn!("ignored the membership list of another peer: {error}"),
-                    }
+            Ok((received, sender)) => match exchange.roster.merge(received, sender.clone()).await {
+                Ok(()) => {
+                    let merged = exchange.roster.current();
+                    has_answer |= sender.is_some_and(|key| merged.member_with_key(&key).is_some());
                 }
-            }
+                Err(error) => tracing::warn!("ignored the membership list of another peer: {error}"),
+            },
             Err(error) if matches!(last_error, Some(UpdateError::Refused(_))) => drop(error),
             Err(error) => last_error = Some(error),
         }

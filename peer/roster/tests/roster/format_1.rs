@@ -4,7 +4,7 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use sorcha_pki::{Authority, IssueRequest, PublicKey, SigningKey, certificates_from_pem};
 use sorcha_proto::v1;
-use sorcha_roster::{IssuedInvitation, Issuer, NetworkKey, RecoveryCode, Roster, RosterError, RosterFormat};
+use sorcha_roster::{IssuedInvitation, Issuer, NetworkKey, RecoveryCode, Roster, RosterError};
 
 use crate::support::{NETWORK, day, issuer, key, keys, keys_in_format_1, merged, remove_paris, uri};
 
@@ -51,7 +51,7 @@ impl Mixed {
         let key = SigningKey::from_pem(self.paris.key_pem().as_bytes()).unwrap();
         let signature = key.sign(&[b"MemberList\0", &content[..]].concat()).unwrap().into();
         let member_lists = vec![v1::SignedStatement { content: content.into(), signature }];
-        let bytes = v1::Roster { member_lists, ..self.empty.to_message(RosterFormat::Lists) }.encode_to_vec();
+        let bytes = v1::Roster { member_lists, ..self.empty.to_message() }.encode_to_vec();
         let roster = Roster::from_bytes(&bytes).unwrap();
         assert_eq!(roster.to_bytes(), bytes, "it opens unchanged");
         roster
@@ -60,7 +60,7 @@ impl Mixed {
 
 /// The highest generation of a name in the lists.
 fn generation(roster: &Roster, name: &str) -> u32 {
-    let lists = roster.to_message(RosterFormat::Lists).member_lists.into_iter();
+    let lists = roster.to_message().member_lists.into_iter();
     let members = lists.flat_map(|list| v1::MemberList::decode(list.content).unwrap().members);
     members.filter(|member| member.name == name).map(|member| member.generation).max().unwrap()
 }
@@ -75,7 +75,7 @@ fn a_removal_and_an_admission_outlast_the_list_that_they_came_in() {
     assert_eq!(keys(&both), keys(&before));
     network.office.renew(&mut both, NETWORK, day(12)).unwrap();
     assert_eq!(keys_in_format_1(&both), keys(&before));
-    assert!(both.to_message(RosterFormat::Changes).earlier_lists.is_empty(), "the office has repeated it");
+    assert!(both.to_message().earlier_lists.is_empty(), "the office has repeated it");
 }
 
 #[test]
@@ -131,20 +131,6 @@ fn a_thief_that_lists_the_highest_generation_does_not_keep_a_name() {
     assert_eq!(network.office.readmit(&mut roster, &uri("laptop"), day(3)), Ok(true));
     assert_eq!((roster.key_of("shop"), keys(&roster).len()), (Some(&shop), 2));
     assert_eq!(keys_in_format_1(&roster), keys(&roster));
-}
-
-#[test]
-fn a_peer_of_format_1_is_sent_only_the_newest_lists() {
-    let network = Mixed::new();
-    let mut roster = merged(&network.listed(1, &[("laptop", 1, None)]), &network.listed(2, &[]));
-    network.office.admit(&mut roster, &uri("shop"), &key(), day(3)).unwrap();
-    for (format, expected) in [(RosterFormat::Lists, (2, 0, 0)), (RosterFormat::Changes, (2, 1, 1))] {
-        let message = roster.to_message(format);
-        assert_eq!(
-            (message.member_lists.len(), message.earlier_lists.len(), message.changes.len()),
-            expected
-        );
-    }
 }
 
 #[test]

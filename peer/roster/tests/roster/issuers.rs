@@ -1,7 +1,7 @@
 //! Issuers that are stolen, lost, away, or have a wrong clock.
 
 use jiff::{SignedDuration, Timestamp};
-use sorcha_roster::{IssueError, Issuer, RecoveryCode, Roster, RosterError, RosterFormat};
+use sorcha_roster::{IssueError, Issuer, RecoveryCode, Roster, RosterError};
 
 use crate::support::{
     DAY, NETWORK, day, issuer, key, keys, keys_in_format_1, merged, network, remove_paris, uri,
@@ -121,13 +121,13 @@ fn only_the_network_key_makes_an_issuer() {
         changed.set_issuer(&other, ("x", stranger.root()), false, day(0)),
         Err(RosterError::OtherNetwork)
     );
-    let mut message = roster.to_message(RosterFormat::Changes);
+    let mut message = roster.to_message();
     message.issuers[0].signature = message.issuers[1].signature.clone();
     assert_eq!(Roster::from_message(message), Err(RosterError::Unsigned("an issuer")));
-    let mut message = roster.to_message(RosterFormat::Changes);
+    let mut message = roster.to_message();
     message.member_lists[0].signature = message.member_lists[1].signature.clone();
     assert_eq!(Roster::from_message(message), Err(RosterError::Unsigned("a list of members")));
-    let mut message = roster.to_message(RosterFormat::Changes);
+    let mut message = roster.to_message();
     message.changes[0].signature = message.changes[1].signature.clone();
     assert_eq!(Roster::from_message(message), Err(RosterError::Unsigned("a change of a member")));
     assert_eq!(changed.merge(&Roster::new(other.public_key()), None), Err(RosterError::OtherNetwork));

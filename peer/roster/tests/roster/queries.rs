@@ -4,7 +4,7 @@
 use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest as _, Sha256};
 use sorcha_pki::authority::certificate_to_pem;
-use sorcha_roster::{FormerMachine, Invitation, Issuer, RecoveryCode, Roster, RosterError, RosterFormat};
+use sorcha_roster::{FormerMachine, Invitation, Issuer, RecoveryCode, Roster, RosterError};
 
 use crate::support::{NETWORK, day, issuer, key, keys, keys_in_format_1, merged, network, remove_paris, uri};
 
@@ -161,7 +161,7 @@ fn a_renewed_member_of_a_removed_issuer_is_shown_as_removed_in_both_formats() {
 
 #[test]
 fn a_message_with_too_many_issuers_is_refused_even_if_they_repeat() {
-    let mut message = network().1.to_message(RosterFormat::Lists);
+    let mut message = network().1.to_message();
     message.issuers = vec![message.issuers[0].clone(); 65];
     assert_eq!(Roster::from_message(message), Err(RosterError::TooLarge { what: "issuers", max: 64 }));
 }

@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use prost::Message as _;
 use sorcha_pki::{KeyWithRequest, PublicKey, SigningKey, SpiffeId};
 use sorcha_proto::v1;
-use sorcha_roster::{Issuer, NetworkKey, RecoveryCode, Roster, RosterFormat};
+use sorcha_roster::{Issuer, NetworkKey, RecoveryCode, Roster};
 
 pub(crate) const DAY: SignedDuration = SignedDuration::from_hours(24);
 pub(crate) const NETWORK: (&str, &str) = ("acme", "acme");
@@ -68,7 +68,7 @@ pub(crate) fn merged(one: &Roster, other: &Roster) -> Roster {
 /// The key of each member, as a peer of format 1 reads it from the lists.
 pub(crate) fn keys_in_format_1(roster: &Roster) -> BTreeMap<String, PublicKey> {
     let mut entries: BTreeMap<String, (u32, bool, Option<PublicKey>)> = BTreeMap::new();
-    for list in roster.to_message(RosterFormat::Lists).member_lists {
+    for list in roster.to_message().member_lists {
         for member in v1::MemberList::decode(list.content).unwrap().members {
             let key = PublicKey::of_certificate(&member.certificate).ok();
             let known = entries.entry(member.name).or_default();
