@@ -17,7 +17,7 @@ pub struct SubmitArgs {
     pub register: Option<String>,
     /// Submit each line of the file as one transaction, in order. The whole file is checked first. If the
     /// command is interrupted, run it again at the same peer: it skips the lines that are submitted already.
-    /// Input from a pipe is new in each run
+    /// A file that has changed or grown is new as a whole, and so is input from a pipe
     #[arg(long, conflicts_with_all = ["text", "import"])]
     pub each_line: bool,
     /// As --each-line, for a file that `export` has written. Each body is submitted with its headers as a new

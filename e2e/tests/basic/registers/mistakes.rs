@@ -113,6 +113,7 @@ fn a_duplicate_that_a_linked_member_refuses_is_withdrawn() -> anyhow::Result<()>
         refused.code == Some(4) && refused.err.contains("berlin refuses the new register"),
         "{refused:?}"
     );
+    ensure_refused(&try_submit(paris, ORDERS, b"stranded")?, 403, "writer")?;
     await_register(berlin, ORDERS, |known| !known["warnings"].to_string().contains("name conflict"))?;
     submit(berlin, &format!("{ORDERS}&ack=1"), b"secret")?;
 

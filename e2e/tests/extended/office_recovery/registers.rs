@@ -163,6 +163,41 @@ fn what_a_shop_confirmed_before_it_heard_of_a_removal_stays_valid_whatever_its_d
 }
 
 #[test]
+fn a_machine_that_is_no_member_does_not_publish_the_short_name_of_a_private_register() -> anyhow::Result<()> {
+    let lab = lab!("office_recovery::wrong_machine");
+    let mut office = Office::start("office", lab.public.host()?, &INIT)?;
+    let mut shop = office.admit("shop", lab.public.host()?)?;
+    let is_refused = |machine: &Office| {
+        let tried = machine.cli(&["submit", "--register", "wages", "--text", "secret", "--dry-run"]).ok()?;
+        (tried.code == Some(4) && tried.err.contains("register create-open")).then_some(())
+    };
+    shop.submit(&["--register", "news"])?;
+    office.cli(&["register", "create", "wages"])?.ok()?;
+    wait::until("the shop refuses the name", SOON, || is_refused(&shop))?;
+    let laptop = office.admit("laptop", lab.public.host()?)?;
+    ensure!(is_refused(&laptop).is_some(), "a new machine accepts the name");
+
+    office.stop()?;
+    shop.stop()?;
+    shop.restart()?;
+    ensure!(shop.submit(&["--register", "wages"]).is_err(), "a restarted machine accepts the name");
+    shop.submit(&["--register", "news"]).map(drop)
+}
+
+#[test]
+fn a_machine_that_is_away_is_removed_only_with_consent() -> anyhow::Result<()> {
+    let lab = lab!("office_recovery::remove_absent");
+    let office = Office::start("office", lab.public.host()?, &INIT)?;
+    let mut shop = office.admit("shop", lab.public.host()?)?;
+    await_mesh(&[&office, &shop])?;
+    shop.stop()?;
+    office.await_state("shop", "away")?;
+    let refused = office.manage(&["remove", "shop"])?;
+    ensure!(refused.code == Some(4) && refused.err.contains("shop is away"), "{refused:?}");
+    office.confirm(&["remove", "shop"])?.ok().map(drop)
+}
+
+#[test]
 fn a_replaced_member_that_meets_no_other_member_does_not_publish_a_short_name() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::replaced_offline");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
@@ -172,8 +207,8 @@ fn a_replaced_member_that_meets_no_other_member_does_not_publish_a_short_name() 
     await_mesh(&[&office, &shop, &outsider])?;
     let own = shop.submit(&["--register", "weather"])?;
     let unnamed = shop.submit(&[])?;
-    office.cli(&["register", "create", "wages", "--members", "shop"])?.ok()?;
     let stray = outsider.submit(&["--register", "wages"])?;
+    office.cli(&["register", "create", "wages", "--members", "shop"])?.ok()?;
     for id in [&own, &unnamed] {
         outsider.await_held(id)?;
     }

@@ -18,7 +18,7 @@ use crate::handle::NodeHandle;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Waits until the linked members have answered to a register that this peer has just created. If a member
-/// refuses it, removes all other members and fails.
+/// refuses it, removes all other members and all writers, and fails.
 pub async fn confirm_creation(
     node: &NodeHandle,
     created: RegisterView,
@@ -38,9 +38,12 @@ pub async fn confirm_creation(
         force: true,
     };
     RegisterEditor::new(node).change(name, removal).await?;
+    // A submission would succeed here, and reach no other peer.
+    let removal = RegisterChange::Remove { peers: vec![own.to_owned()], role: Role::Writer, force: true };
+    RegisterEditor::new(node).change(name, removal).await?;
     let refusing = peer_name(refusing, own);
     Err(RegisterError::Exists(format!(
-        "{refusing} refuses the new register {name}, so this peer is its only member. `sorcha-peer register show {name}` on {refusing} says why. If {refusing} has a register of that name, choose another name"
+        "{refusing} refuses the new register {name}, so it has no other members and no writers. `sorcha-peer register show {name}` on {refusing} says why. If {refusing} has a register of that name, choose another name"
     )))
 }
 

@@ -167,10 +167,15 @@ impl RemovalPlan<'_> {
             client.answer(client.node().list_members(ListMembersRequest {})).await
         });
         let members = listed.await.map_or_default(|listed| listed.members);
-        if let Some(member) = members.iter().find(|member| member.name == name && member.outbox > 0) {
+        let Some(member) = members.iter().find(|member| member.name == name) else { return doubts };
+        if member.outbox > 0 {
             let unsent = text::count(member.outbox, "transaction");
             doubts.push(format!(
                 "{name} has {unsent} that no other peer has confirmed: run `sorcha-peer drain` there first"
+            ));
+        } else if member.state == "away" {
+            doubts.push(format!(
+                "{name} is away, and may have transactions that no other peer has: if it still works, start it and run `sorcha-peer drain` there first"
             ));
         }
         doubts
