@@ -210,15 +210,15 @@ fn a_manifest_is_read_as_it_was_pasted() {
     );
     let wanted = load(&meant).expect("it is right");
     for text in [
-        meant.replace("  ", "\u{a0}\u{a0}").replace(": ", ":\u{a0}"),
         meant.replace("berlin", "\u{201c}berlin\u{201d}").replace("peer-1", "peer\u{2011}1\u{200b}"),
         meant.replace("berlin", "\u{ff42}erlin").replace("'warn,a=info'", "'Warning, a=INFO'"),
-        format!("```yaml\n{meant}```\n"),
     ] {
         assert_eq!(load(&text).as_ref(), Ok(&wanted), "{text}");
     }
     let error = load(&meant.replace("  linksMax", "\tlinksMax")).expect_err("a tab").to_string();
     assert!(error.ends_with("indent with spaces."), "{error}");
+    let error = load(&meant.replace("  ", "\u{a0}\u{a0}")).expect_err("no spaces").to_string();
+    assert!(error.contains("\\u{a0} stands for a space"), "{error}");
 }
 
 #[test]

@@ -190,8 +190,7 @@ impl Denied {
 /// lifted.
 pub fn parse_ban_target(text: &str, own: &SpiffeId) -> Result<BanTarget, String> {
     if looks_like_address(text) && banned_name_refusal(text).is_none() {
-        let plain = parse_network(text).map_or_else(|_| text.to_owned(), |(ip, bits)| format!("{ip}/{bits}"));
-        return plain.parse::<IpNetwork>().map(BanTarget::Network).map_err(|error| error.to_string());
+        return parse_network(text).map(BanTarget::Network).map_err(|error| error.to_string());
     }
     parse_peer(text, own).map(BanTarget::Peer).map_err(|error| error.to_string())
 }

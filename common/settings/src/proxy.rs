@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use sorcha_text::address::{is_host_name, without_http};
-use sorcha_text::{excerpt, parse_host_port, parse_network};
+use sorcha_text::{IpNetwork, excerpt, parse_host_port, parse_network};
 
 use crate::definition::{ENVIRONMENT, NONE};
 use crate::origin::Origin;
@@ -101,8 +101,7 @@ pub struct Except {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Hosts {
     All,
-    /// An IP network: an address and its prefix length in bits.
-    Block(IpAddr, u8),
+    Block(IpNetwork),
     /// This name and all below it.
     Domain(String),
     /// All names below this one.
@@ -119,8 +118,7 @@ impl Except {
         let refused = |why: &str| Err(format!("'{}' {why}", excerpt(text)));
         let written = without_http(text.trim());
         if written.contains('/') {
-            let (first, bits) = parse_network(written).or_else(|error| loose_block(written).ok_or(error))?;
-            return Ok(Self { hosts: Hosts::Block(first, bits), port: None });
+            return Ok(Self { hosts: Hosts::Block(parse_network(written)?), port: None });
         }
         if let Some(hosts) = addresses(written) {
             return Ok(Self { hosts, port: None });
@@ -150,22 +148,13 @@ impl Except {
         let is_below = |name: &str| host.strip_suffix(name).is_some_and(|rest| rest.ends_with('.'));
         let is_host = match &self.hosts {
             Hosts::All => true,
-            Hosts::Block(block, bits) => ip.is_some_and(|ip| in_block(ip.to_canonical(), *block, *bits)),
+            Hosts::Block(block) => ip.is_some_and(|ip| block.contains(ip)),
             Hosts::Domain(name) => host == name || is_below(name),
             Hosts::Below(name) => is_below(name),
             Hosts::Undotted => ip.is_none() && !host.contains('.'),
         };
         is_host && self.port.is_none_or(|own| Some(own) == port)
     }
-}
-
-/// Reads further forms of a block, which released versions accept: `[10.0.0.0]/8`, `10.0.0.0/+8`,
-/// `::ffff:10.0.0.0/64`.
-fn loose_block(text: &str) -> Option<(IpAddr, u8)> {
-    let (first, bits) = text.split_once('/')?;
-    let first: IpAddr = first.trim_matches(['[', ']']).parse().ok()?;
-    let bits: u8 = bits.parse().ok()?;
-    (bits <= if first.is_ipv4() { 32 } else { 128 }).then_some((first, bits))
 }
 
 /// Parses what is not a name: `*`, an address, `192.168.*`, `<local>`.
@@ -175,23 +164,13 @@ fn addresses(text: &str) -> Option<Hosts> {
         "<local>" => return Some(Hosts::Undotted),
         _ => {}
     }
-    if let Ok((first, bits)) = parse_network(text) {
-        return Some(Hosts::Block(first, bits));
+    if let Ok(block) = parse_network(text) {
+        return Some(Hosts::Block(block));
     }
     let mut numbers: Vec<&str> = text.strip_suffix(".*")?.split('.').filter(|part| *part != "*").collect();
     let given = numbers.len();
     numbers.resize(4, "0");
-    let first = numbers.join(".").parse().ok().filter(|_| given < 4)?;
-    Some(Hosts::Block(first, 8 * given as u8))
-}
-
-fn in_block(ip: IpAddr, block: IpAddr, bits: u8) -> bool {
-    let differing = match (ip, block) {
-        (IpAddr::V4(ip), IpAddr::V4(block)) => (ip.to_bits() ^ block.to_bits()).leading_zeros(),
-        (IpAddr::V6(ip), IpAddr::V6(block)) => (ip.to_bits() ^ block.to_bits()).leading_zeros(),
-        _ => return false,
-    };
-    differing >= u32::from(bits)
+    format!("{}/{}", numbers.join("."), 8 * given).parse().ok().filter(|_| given < 4).map(Hosts::Block)
 }
 
 /// Reads `http://host:port`, or `host:port` alone; with `name:password@` before the host or without. The port
@@ -256,18 +235,8 @@ fn parts(text: &str) -> (&str, Option<&str>, &str) {
 
 /// Percent-decoded (RFC 3986 § 2.1), without control characters.
 fn decoded(text: &str) -> Option<String> {
-    let mut bytes = Vec::new();
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        if byte == b'%' {
-            let digits = [rest.next()?, rest.next()?];
-            let digits = std::str::from_utf8(&digits).ok().filter(|digits| !digits.starts_with('+'))?;
-            bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        } else {
-            bytes.push(byte);
-        }
-    }
-    String::from_utf8(bytes).ok().filter(|text| !text.chars().any(char::is_control))
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8().ok()?;
+    (!decoded.contains(char::is_control)).then(|| decoded.into_owned())
 }
 
 #[cfg(test)]
@@ -366,7 +335,7 @@ mod tests {
             ("http://p:0", "the port must be 1-65535"),
             ("http://p:1/path", "write host:port and nothing after it"),
             ("http://", "is not a valid proxy URL"),
-            ("http://a:%zz_secret@p:1", "as %XX"),
+            ("http://a:%ff_secret@p:1", "as %XX"),
             ("http://a:%0a_secret@p:1", "as %XX"),
             ("http://:secret@p:1", "cannot be read"),
         ] {

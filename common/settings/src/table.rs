@@ -21,6 +21,9 @@ use crate::proxy::{Except, Proxy, ProxyChoice};
 use crate::section::{Derived, Nested, host_name_by_default, optional, required, section, with_default};
 use crate::types::{ApiAddress, Compression, DeclaredBy, LogFormat, TransportKind};
 
+/// The default of `tls.directory`, which survives a reboot.
+pub const TLS_DIRECTORY_DEFAULT: &str = "/var/lib/sorcha/tls";
+
 section! {
     /// The configuration of a peer. `sorcha-config` loads it, and checks the rules between settings.
     pub struct Config {
@@ -191,7 +194,7 @@ section! {
         /// peer reads `<name>.crt` and `<name>.key`. The peer reloads changed files within 2 seconds. Bans
         /// and revocations are kept separately, in the file `denied` next to the configuration file, which
         /// the peer also reloads (docs/operating/remove-access.md).
-        directory: PathBuf = with_default("tls.directory", path(), "/var/lib/sorcha/tls"),
+        directory: PathBuf = with_default("tls.directory", path(), TLS_DIRECTORY_DEFAULT),
         /// Directory in which the operator provides the files that the peer needs to request a certificate.
         /// The file `enrolment` names the issuing server, and `token` authenticates the peer. `ca.crt` and
         /// `retired.crt` contain the trusted root certificates. The peer generates its own key, saves the

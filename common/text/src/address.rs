@@ -1,5 +1,5 @@
-//! Parses and checks addresses that users write: `host:port`, listen addresses, host names, IP addresses and
-//! IP networks.
+//! Parses and checks addresses that users write: `host:port`, listen addresses, host names and IP
+//! addresses.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -155,28 +155,6 @@ pub fn parse_ip(text: &str) -> Result<IpAddr, ValueError> {
         None => written.parse().ok(),
     };
     read.ok_or_else(|| ValueError::new(text, "an IP address", "write it as 192.0.2.7 or 2001:db8::7"))
-}
-
-/// Reads an IP address, or a network as its address and prefix length: `10.0.0.0/8`, `2001:db8::/32`. An
-/// IPv4-mapped IPv6 address (`::ffff:192.0.2.7`) becomes an IPv4 address.
-pub fn parse_network(text: &str) -> Result<(IpAddr, u8), ValueError> {
-    let advice = "write it as 192.0.2.7, 10.0.0.0/8 or 2001:db8::/32";
-    let refused = || ValueError::new(text, "an address or a network", advice);
-    let plain = plain_letters(text);
-    let (address, length) = match plain.trim().split_once('/') {
-        Some((address, length)) => (address, Some(length)),
-        None => (plain.trim(), None),
-    };
-    let written = parse_ip(address).map_err(|_| refused())?;
-    let address = written.to_canonical();
-    let bits_of = |address: &IpAddr| if address.is_ipv4() { 32 } else { 128 };
-    let Some(length) = length else { return Ok((address, bits_of(&address))) };
-    let is_number = !length.is_empty() && length.bytes().all(|byte| byte.is_ascii_digit());
-    let length: u8 = is_number.then(|| length.parse().ok()).flatten().ok_or_else(refused)?;
-    // The prefix length of an IPv4-mapped network includes the 96 bits before the IPv4 address.
-    let skipped = if written == address || length <= 32 { 0 } else { 96 };
-    let length = length.checked_sub(skipped).ok_or_else(refused)?;
-    if length > bits_of(&address) { Err(refused()) } else { Ok((address, length)) }
 }
 
 /// Whether a text can only be meant as an address or a network, right or mistyped: `10.0.0.0/8`,

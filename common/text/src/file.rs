@@ -1,14 +1,13 @@
-//! Reads text files in UTF-8 or UTF-16, with or without a byte-order mark, and with any line ends.
+//! Reads text files in UTF-8, or in UTF-16 with a byte-order mark, and with any line ends.
 
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use encoding_rs::{Encoding, UTF_8};
+
 /// Longest text file that is read, in bytes. Callers may have lower limits.
 pub const FILE_BYTES_MAX: usize = 4 << 20;
-
-/// The byte-order mark as a character.
-const MARK: char = '\u{feff}';
 
 /// Why bytes are not valid text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,11 +28,10 @@ pub enum TextError {
         "it begins as UTF-16 but is invalid: two files of different encodings were probably joined; save it as UTF-8"
     )]
     BrokenUtf16,
-    /// Only saved by mistake.
-    #[error("it is saved as UTF-32: save it as UTF-8")]
-    Utf32,
     /// It has zero bytes.
-    #[error("it is not a text file")]
+    #[error(
+        "it has zero bytes, so it is no text, or is UTF-32 or UTF-16 without a byte-order mark: save it as UTF-8"
+    )]
     Binary,
 }
 
@@ -51,31 +49,26 @@ pub enum FileError {
     Text { path: PathBuf, source: TextError },
 }
 
-/// Decodes UTF-8 or UTF-16, with or without a byte-order mark, and changes all line ends to `\n`.
+/// Decodes UTF-8, or what a byte-order mark names, and changes all line ends to `\n`.
 pub fn decode_text(bytes: &[u8]) -> Result<String, TextError> {
-    let text = match utf16(bytes)? {
-        Some(text) => text,
-        None => match std::str::from_utf8(bytes) {
-            Ok(text) if text.contains('\0') => return Err(TextError::Binary),
-            Ok(text) => text.to_owned(),
-            Err(_) if bytes.contains(&0) => return Err(TextError::Binary),
-            Err(error) => {
-                let before = &bytes[..error.valid_up_to()];
-                let line = before.split(|byte| *byte == b'\n').count();
-                return Err(TextError::OtherEncoding { line, byte: bytes[before.len()] });
-            }
-        },
-    };
-    Ok(with_plain_line_ends(text.strip_prefix(MARK).unwrap_or(&text)))
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if text.contains('\0') {
+        Err(TextError::Binary)
+    } else if !is_malformed {
+        Ok(with_plain_line_ends(&text))
+    } else if encoding == UTF_8 {
+        let before = &bytes[..Encoding::utf8_valid_up_to(bytes)];
+        let line = before.split(|byte| *byte == b'\n').count();
+        Err(TextError::OtherEncoding { line, byte: bytes[before.len()] })
+    } else {
+        Err(TextError::BrokenUtf16)
+    }
 }
 
 /// As [`decode_text`], but replaces invalid bytes by `U+FFFD`. For files whose comments may have another
 /// encoding, and whose parser refuses that character elsewhere.
 pub fn decode_text_leniently(bytes: &[u8]) -> String {
-    decode_text(bytes).unwrap_or_else(|_| {
-        let text = String::from_utf8_lossy(bytes);
-        with_plain_line_ends(text.strip_prefix(MARK).unwrap_or(&text))
-    })
+    with_plain_line_ends(&UTF_8.decode(bytes).0)
 }
 
 /// Reads a text file, as [`decode_text`] does. Pipes are read to their end.
@@ -120,32 +113,4 @@ fn read_from(file: impl io::Read, path: &Path) -> Result<Vec<u8>, FileError> {
 
 fn with_plain_line_ends(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
-}
-
-/// Reads one code unit of UTF-16, in the byte order of its file.
-pub type Utf16Unit = fn([u8; 2]) -> u16;
-
-/// Recognises UTF-16 in the first four bytes of a file: by its byte-order mark, or by every other byte being
-/// zero. `None`: the file is not UTF-16.
-pub fn detect_utf16(start: &[u8]) -> Result<Option<Utf16Unit>, TextError> {
-    let unit: Utf16Unit = match start {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(TextError::Utf32),
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        [first, 0, second, 0, ..] if *first != 0 && *second != 0 => u16::from_le_bytes,
-        [0, first, 0, second, ..] if *first != 0 && *second != 0 => u16::from_be_bytes,
-        _ => return Ok(None),
-    };
-    Ok(Some(unit))
-}
-
-/// Decodes UTF-16. `None`: the bytes are not UTF-16.
-fn utf16(bytes: &[u8]) -> Result<Option<String>, TextError> {
-    let Some(unit) = detect_utf16(bytes)? else { return Ok(None) };
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().map(|pair| unit(*pair))).collect();
-    match text {
-        Ok(text) if rest.is_empty() && !text.contains('\0') => Ok(Some(text)),
-        _ => Err(TextError::BrokenUtf16),
-    }
 }

@@ -1,70 +1,49 @@
-//! `IpNetwork`: a range of IP addresses, as bans name it. It parses only the plain form;
-//! [`crate::parse_network`] reads the other forms that users write.
+//! Ranges of IP addresses, as bans and proxy exceptions name them.
 
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// An IP address range given by a prefix (CIDR, RFC 4632).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct IpNetwork {
-    first: IpAddr,
-    bits: u8,
-}
+use ipnet::IpNet;
 
-/// Error: a text is not a valid address or CIDR range.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{text}' is not an IP address or range: write it as 192.0.2.7, 10.0.0.0/8 or 2001:db8::/32")]
-pub struct IpNetworkError {
-    /// What was written, cut to 80 characters.
-    pub text: String,
-}
+use crate::{ValueError, plain_letters};
+
+/// An IP address range given by a prefix (CIDR, RFC 4632). A single address is written without a length.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct IpNetwork(IpNet);
 
 impl IpNetwork {
     /// Whether the network contains the address. IPv4-mapped IPv6 addresses count as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
-        masked(address.to_canonical(), self.bits) == Some(self.first)
+        self.0.contains(&address.to_canonical())
     }
 }
 
-/// The address with all but its first `bits` bits cleared; `None` if it has fewer bits.
-fn masked(address: IpAddr, bits: u8) -> Option<IpAddr> {
-    let bits = u32::from(bits);
-    match address {
-        IpAddr::V4(address) if bits <= 32 => {
-            let mask = u32::MAX.checked_shl(32 - bits).unwrap_or(0);
-            Some(IpAddr::V4((address.to_bits() & mask).into()))
-        }
-        IpAddr::V6(address) if bits <= 128 => {
-            let mask = u128::MAX.checked_shl(128 - bits).unwrap_or(0);
-            Some(IpAddr::V6((address.to_bits() & mask).into()))
-        }
-        _ => None,
-    }
+/// As [`IpNetwork::from_str`], with the characters and brackets that people type.
+pub fn parse_network(text: &str) -> Result<IpNetwork, ValueError> {
+    plain_letters(text).trim().replacen('[', "", 1).replacen(']', "", 1).parse()
 }
 
+/// Reads `192.0.2.7`, `10.0.0.0/8` or `2001:db8::/32`. An IPv4-mapped range becomes an IPv4 range.
 impl FromStr for IpNetwork {
-    type Err = IpNetworkError;
+    type Err = ValueError;
 
-    fn from_str(text: &str) -> Result<Self, IpNetworkError> {
-        let wrong = || IpNetworkError { text: text.chars().take(80).collect() };
-        let (address, bits) =
-            text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-        let address = address.parse::<IpAddr>().map_err(|_| wrong())?.to_canonical();
-        let whole = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Ok(whole), str::parse).map_err(|_| wrong())?;
-        masked(address, bits).map(|first| Self { first, bits }).ok_or_else(wrong)
+    fn from_str(text: &str) -> Result<Self, ValueError> {
+        let advice = "write it as 192.0.2.7, 10.0.0.0/8 or 2001:db8::/32";
+        let refused = || ValueError::new(text, "an IP address or range", advice);
+        let written =
+            text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse()).map_err(|_| refused())?;
+        let address = written.addr().to_canonical();
+        // The length of an IPv4-mapped range includes the 96 bits before the IPv4 address.
+        let skipped = if address == written.addr() || written.prefix_len() <= 32 { 0 } else { 96 };
+        let length = written.prefix_len().checked_sub(skipped).ok_or_else(refused)?;
+        Ok(Self(IpNet::new(address, length).map_err(|_| refused())?.trunc()))
     }
 }
 
 impl fmt::Display for IpNetwork {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let whole = if self.first.is_ipv4() { 32 } else { 128 };
-        if self.bits == whole {
-            write!(f, "{}", self.first)
-        } else {
-            write!(f, "{}/{}", self.first, self.bits)
-        }
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.prefix_len() == self.0.max_prefix_len() { self.0.addr().fmt(out) } else { self.0.fmt(out) }
     }
 }
 

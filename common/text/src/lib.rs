@@ -29,9 +29,7 @@ pub mod yaml;
 /// travels with the root, and a program that does not know the label does not trust the root at all.
 pub const RESTRICTED_ROOT_LABEL: &str = "RESTRICTED CERTIFICATE";
 
-pub use address::{
-    HostPort, looks_like_address, parse_host_port, parse_ip, parse_listen_address, parse_network,
-};
+pub use address::{HostPort, looks_like_address, parse_host_port, parse_ip, parse_listen_address};
 pub use boolean::parse_boolean;
 pub use doubts::{
     banned_name_refusal, bare_number_refusal, held_labels_refusal, is_doubtful_shortening, origin_refusal,
@@ -41,7 +39,7 @@ pub use duration::{format_duration, parse_duration};
 pub use error_chain::error_chain;
 pub use file::{TextError, decode_text, read_text_file, read_text_input};
 pub use fingerprint::parse_fingerprint;
-pub use ip_network::{IpNetwork, IpNetworkError};
+pub use ip_network::{IpNetwork, parse_network};
 pub use letters::plain_letters;
 pub use log_filter::parse_log_filter;
 pub use peer_name::peer_name;
@@ -49,7 +47,7 @@ pub use size::{format_size, parse_size};
 pub use suggest::nearest;
 pub use time::{format_time, parse_time, parse_zoned_time};
 pub use token::clean_token;
-pub use yaml::{YamlError, YamlKey, YamlNode, YamlValue, plain_yaml, read_yaml};
+pub use yaml::{YamlError, YamlKey, YamlNode, YamlValue, read_yaml};
 
 /// Characters of a value that are shown in a message.
 const SHOWN_CHARACTERS_MAX: usize = 80;

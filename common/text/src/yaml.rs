@@ -1,9 +1,5 @@
 //! Parses YAML into a tree that keeps the line of every value, for error messages.
-//!
-//! Pasted text is repaired first: web pages put non-breaking spaces into the indentation, and Markdown puts a
-//! code fence around the text.
 
-use std::borrow::Cow;
 use std::fmt;
 
 use serde::de::value::SeqAccessDeserializer;
@@ -11,7 +7,7 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
 use crate::excerpt;
-use crate::letters::{is_blank, is_invisible};
+use crate::letters::is_blank;
 
 /// A value and the line that it begins on, from 1; 0 where the parser does not know it.
 #[derive(Debug, Clone, PartialEq)]
@@ -94,9 +90,10 @@ pub struct YamlError {
 
 /// Reads all documents of a text that are not empty.
 pub fn read_yaml(text: &str) -> Result<Vec<YamlNode>, YamlError> {
+    refuse_pasted_spaces(text)?;
     let options = serde_saphyr::options! { strict_booleans: true };
-    let documents: Vec<YamlNode> = serde_saphyr::from_multiple_with_options(&plain_yaml(text), options)
-        .map_err(|error| describe(&error))?;
+    let documents: Vec<YamlNode> =
+        serde_saphyr::from_multiple_with_options(text, options).map_err(|error| describe(&error))?;
     Ok(documents.into_iter().filter(|document| document.value != YamlValue::Null).collect())
 }
 
@@ -177,67 +174,19 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 }
 
-/// Removes a Markdown fence, and replaces unusual spaces in the YAML syntax by plain ones. Line numbers and
-/// the characters within values stay as they are.
-pub fn plain_yaml(text: &str) -> Cow<'_, str> {
-    let fence = fence_of(text);
-    if text.is_ascii() && fence.is_none() {
-        return Cow::Borrowed(text);
-    }
-    let line = |(index, line): (usize, &str)| match fence {
-        Some((begin, end)) if index == begin || index == end => String::new(),
-        _ if line.is_ascii() => line.to_owned(),
-        _ => plain_line(line),
-    };
-    Cow::Owned(text.split('\n').enumerate().map(line).collect::<Vec<_>>().join("\n"))
-}
-
-/// The lines that open and close a Markdown fence around everything else.
-fn fence_of(text: &str) -> Option<(usize, usize)> {
-    let is_fence = |line: &str| line.starts_with("```") && !line[3..].contains('`');
-    let mut written = text.split('\n').enumerate().filter(|(_, line)| !line.trim().is_empty());
-    let (begin, first) = written.next()?;
-    let (end, last) = written.last()?;
-    (is_fence(first.trim()) && last.trim() == "```").then_some((begin, end))
-}
-
-/// Normalises the white space that is syntax in one line: in the indentation, after the key, and at the end.
-fn plain_line(line: &str) -> String {
-    let line = line.trim_end_matches(is_blank);
-    let value = line.find(|letter: char| !is_blank(letter) && letter != '-').unwrap_or(line.len());
-    // A hyphen that belongs to the value, as in -5, has no space behind it.
-    let value = if line[..value].ends_with('-') { value - 1 } else { value };
-    let (indent, rest) = line.split_at(value);
-    let behind_key = rest.find(':').map_or(0, |colon| colon + 1);
-    let (key, rest) = rest.split_at(behind_key);
-    let divides = !key.contains(char::is_whitespace) && rest.starts_with(is_blank);
-    let begin = if divides { rest.find(|letter| !is_blank(letter)).unwrap_or(rest.len()) } else { 0 };
-    let plain = |text: &str| -> String {
-        let visible = text.chars().filter(|letter| !is_invisible(*letter));
-        visible.map(|letter| if letter.is_whitespace() && letter != '\t' { ' ' } else { letter }).collect()
-    };
-    let value = &rest[begin..];
-    let value =
-        if value.starts_with(['{', '[']) { Cow::Owned(plain_flow(value)) } else { Cow::Borrowed(value) };
-    [&plain(indent), key, &plain(&rest[..begin]), &value].concat()
-}
-
-/// Normalises the white space between the items of a flow list or map (`[a, b]`, `{a: b}`), outside quotes.
-fn plain_flow(text: &str) -> String {
-    let mut plain = String::with_capacity(text.len());
-    let mut quote = None;
-    let mut divides = false;
-    for letter in text.chars() {
-        if quote.is_none() && divides && is_blank(letter) {
-            plain.extend((!is_invisible(letter)).then_some(' '));
-            continue;
+/// Fails if a line is indented with the spaces of a web page, or has one behind its key. YAML would read them
+/// as a part of the key, and an error about that key would show nothing wrong.
+fn refuse_pasted_spaces(text: &str) -> Result<(), YamlError> {
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        let content = line.trim_start_matches([' ', '-']);
+        let is_key = |key: &str| key.chars().all(|letter| letter.is_ascii_alphanumeric());
+        let value =
+            content.split_once(':').filter(|(key, _)| is_key(key)).map_or(content, |(_, value)| value);
+        if let Some(space) = value.chars().next().filter(|letter| !letter.is_ascii() && is_blank(*letter)) {
+            let message =
+                format!("the character {} stands for a space: type the spaces again", space.escape_unicode());
+            return Err(YamlError { line: Some(number), message, is_duplicate_key: false });
         }
-        quote = match quote {
-            Some(opened) => Some(opened).filter(|opened| *opened != letter),
-            None => Some(letter).filter(|letter| "\"'".contains(*letter)),
-        };
-        divides = quote.is_none() && ":,{[".contains(letter);
-        plain.push(letter);
     }
-    plain
+    Ok(())
 }

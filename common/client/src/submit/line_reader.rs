@@ -1,14 +1,15 @@
-//! Reads a text file of any size line by line, as people and Windows save it: in UTF-8 or UTF-16, with or
-//! without a byte-order mark, and with any line ends.
+//! Reads a text file of any size line by line, as people and Windows save it: in UTF-8, or in UTF-16 with a
+//! byte-order mark, and with any line ends.
 
 use std::io::{self, BufRead as _, BufReader, Read};
 
+use encoding_rs::{Encoding, UTF_8};
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use sorcha_text::TextError;
-use sorcha_text::file::{Utf16Unit, detect_utf16};
 
 /// Bytes read at a time. The first read decides the encoding and the line ends.
 const READ_BYTES: usize = 64 * 1024;
-/// The longest line in the file's own encoding. An export needs up to three characters for each byte of a
+/// The longest line. An export needs up to three characters for each byte of a
 /// body, and a body has at most 256 MiB.
 const LINE_BYTES_MAX: usize = 1 << 30;
 /// The byte-order mark. Files that were joined have it at the beginning of later lines too.
@@ -37,7 +38,7 @@ impl std::fmt::Display for LineError {
             ),
             Self::Binary { line } => write!(
                 out,
-                "line {line} has a zero byte: the file is compressed, is no text, or has parts in UTF-16; unpack it, or save it as UTF-8"
+                "line {line} has a zero byte: the file is compressed, is no text, or is UTF-16 without a byte-order mark; unpack it, or save it as UTF-8"
             ),
             Self::TooLong { line } => write!(out, "line {line} is longer than 1 GiB: split it"),
         }
@@ -52,9 +53,9 @@ impl From<io::Error> for LineError {
 
 /// Reads the lines that are not blank, each with its number in the file.
 pub(super) struct LineReader<R> {
-    source: BufReader<R>,
-    /// `None`: the file is UTF-8.
-    utf16: Option<Utf16Unit>,
+    /// In UTF-8. Invalid UTF-8 passes unchanged, and invalid UTF-16 becomes `U+FFFD`.
+    source: BufReader<DecodeReaderBytes<BufReader<R>, Vec<u8>>>,
+    is_utf16: bool,
     /// A line feed, or a carriage return in a file that has no line feeds, as Excel for Mac writes it.
     line_end: u8,
     number: u64,
@@ -65,25 +66,24 @@ impl<R: Read> LineReader<R> {
     pub(super) fn new(source: R) -> Result<Self, LineError> {
         let mut source = BufReader::with_capacity(READ_BYTES, source);
         let start = source.fill_buf()?;
-        let utf16 = detect_utf16(start).map_err(LineError::Encoding)?;
-        let contains = |letter: u8| match utf16 {
-            Some(unit) => start.as_chunks::<2>().0.iter().any(|pair| unit(*pair) == u16::from(letter)),
-            None => start.contains(&letter),
-        };
+        let is_utf16 = Encoding::for_bom(start).is_some_and(|(encoding, _)| encoding != UTF_8);
+        let (text, ..) = UTF_8.decode(start);
         // A line feed may follow the last carriage return in the next read.
-        let is_undecided = start.len() == READ_BYTES && start[READ_BYTES - 2..].contains(&b'\r');
-        let line_end = if contains(b'\r') && !contains(b'\n') && !is_undecided { b'\r' } else { b'\n' };
-        Ok(Self { source, utf16, line_end, number: 0 })
+        let is_undecided = start.len() == READ_BYTES && text.ends_with('\r');
+        let line_end =
+            if text.contains('\r') && !text.contains('\n') && !is_undecided { b'\r' } else { b'\n' };
+        let decoded = DecodeReaderBytesBuilder::new().utf8_passthru(true).build(source);
+        Ok(Self { source: BufReader::with_capacity(READ_BYTES, decoded), is_utf16, line_end, number: 0 })
     }
 
     /// The next line without its end; `None` at the end of the file.
     pub(super) fn next_line(&mut self) -> Result<Option<(u64, String)>, LineError> {
         while !self.source.fill_buf()?.is_empty() {
             self.number += 1;
-            let mut line = match self.utf16 {
-                Some(unit) => self.read_utf16(unit)?,
-                None => self.read_utf8()?,
-            };
+            let mut line = self.read_line()?;
+            if self.is_utf16 && (line.contains(char::REPLACEMENT_CHARACTER) || is_appended_utf8(&line)) {
+                return Err(LineError::BrokenUtf16 { line: self.number });
+            }
             line.truncate(line.trim_end_matches(['\r', '\n', END_OF_FILE]).len());
             let marks = line.len() - line.trim_start_matches(MARK).len();
             line.replace_range(..marks, "");
@@ -94,7 +94,7 @@ impl<R: Read> LineReader<R> {
         Ok(None)
     }
 
-    fn read_utf8(&mut self) -> Result<String, LineError> {
+    fn read_line(&mut self) -> Result<String, LineError> {
         let line = self.number;
         let mut bytes = Vec::new();
         // In steps, so that a large file of zeros is refused before it fills the memory.
@@ -116,36 +116,15 @@ impl<R: Read> LineReader<R> {
             LineError::Encoding(TextError::OtherEncoding { line: line as usize, byte })
         })
     }
-
-    fn read_utf16(&mut self, to_unit: Utf16Unit) -> Result<String, LineError> {
-        let line = self.number;
-        let mut units = Vec::new();
-        while units.last() != Some(&u16::from(self.line_end)) && !self.source.fill_buf()?.is_empty() {
-            if 2 * units.len() > LINE_BYTES_MAX {
-                return Err(LineError::TooLong { line });
-            }
-            let mut pair = [0; 2];
-            match self.source.read_exact(&mut pair) {
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                    return Err(LineError::BrokenUtf16 { line });
-                }
-                read => read?,
-            }
-            units.push(to_unit(pair));
-        }
-        let text = String::from_utf16(&units).ok().filter(|text| !text.contains('\0') && !is_utf8(&units));
-        text.ok_or(LineError::BrokenUtf16 { line })
-    }
 }
 
 /// Whether the last line of a file in UTF-16 is really UTF-8 that another program has appended. Such bytes
 /// would decode as Chinese characters, without an error.
-fn is_utf8(units: &[u16]) -> bool {
+fn is_appended_utf8(line: &str) -> bool {
     /// A few real characters may happen to be valid UTF-8 too (guess).
     const UNITS_MIN: usize = 8;
-    units.len() >= UNITS_MIN
-        && units.last().is_some_and(|last| last.to_be_bytes()[0] == b'\n')
-        && String::from_utf8(units.iter().flat_map(|unit| unit.to_le_bytes()).collect()).is_ok()
+    let bytes: Vec<u8> = line.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    bytes.len() >= 2 * UNITS_MIN && bytes.ends_with(b"\n") && str::from_utf8(&bytes).is_ok()
 }
 
 #[cfg(test)]
@@ -176,8 +155,9 @@ mod tests {
         for end in ["\n", "\r\n", "\r", "\r\r\n"] {
             for (mark, last) in [("", ""), ("\u{feff}", end), ("", "\u{1a}")] {
                 let text = format!("{mark}{}{last}", lines.join(end));
+                let marked = format!("{MARK}{text}");
                 let files =
-                    [to_utf16(&text, u16::to_le_bytes), to_utf16(&text, u16::to_be_bytes), text.into()];
+                    [to_utf16(&marked, u16::to_le_bytes), to_utf16(&marked, u16::to_be_bytes), text.into()];
                 for file in files {
                     assert!(read_all(&file).unwrap() == expected, "{end:?} {mark:?} {:?}", &file[..8]);
                 }
@@ -193,7 +173,8 @@ mod tests {
             ([b"one\n", &utf16[..]].concat(), "line 2 has a zero byte"),
             ([&utf16[..], b"a second line in UTF-8.\n"].concat(), "line 2 is not valid UTF-16"),
             ([&utf16[..], b"four\n"].concat(), "line 2 is not valid UTF-16"),
-            (b"\xff\xfe\0\0a\0\0\0".to_vec(), "UTF-32"),
+            (b"\xff\xfe\0\0a\0\0\0".to_vec(), "line 1 has a zero byte"),
+            (to_utf16("one", u16::to_le_bytes), "without a byte-order mark"),
         ] {
             let error = read_all(&file).unwrap_err();
             assert!(error.contains(expected), "{error}");

@@ -34,7 +34,6 @@ fn a_value_of_the_file_means_the_same_in_every_ordinary_form() {
                 "state:\n  directory: |\n    /srv/sorcha\n",
                 "state: {directory: \u{201c}/srv/sorcha\u{201d}}",
                 "state: {directory: \"'/srv/sorcha'\"}",
-                "state:\n\u{a0}\u{a0}directory:\u{a0}/srv/sorcha\u{a0}",
                 "state.directory: /srv/sorcha",
                 "state: {directory: /srv/sorcha}\n---\n# nothing more\n",
             ][..],
@@ -80,8 +79,6 @@ fn a_value_of_the_file_means_the_same_in_every_ordinary_form() {
             assert_eq!(file(form), meant_config, "{form}");
         }
     }
-    let fenced = format!("```yaml\n{LEAST}```\n");
-    assert_eq!(loaded(&fenced, &[]).config, file(""));
 }
 
 #[test]

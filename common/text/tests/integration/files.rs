@@ -18,8 +18,6 @@ fn one_text_is_read_however_it_was_saved() {
         text.replace('\n', "\r").into_bytes(),
         utf16(&marked, u16::to_le_bytes),
         utf16(&marked, u16::to_be_bytes),
-        utf16(&with_crlf, u16::to_le_bytes),
-        utf16(&with_crlf, u16::to_be_bytes),
     ] {
         assert_eq!(decode_text(&bytes).as_deref(), Ok(text), "{bytes:?}");
     }
@@ -33,7 +31,8 @@ fn a_binary_file_is_refused_with_its_format() {
     for (bytes, error) in [
         (b"a: 1\nb: M\xfcller\n".to_vec(), TextError::OtherEncoding { line: 2, byte: 0xfc }),
         (joined, TextError::BrokenUtf16),
-        (vec![0xff, 0xfe, 0, 0, b'a', 0, 0, 0], TextError::Utf32),
+        (vec![0xff, 0xfe, 0, 0, b'a', 0, 0, 0], TextError::Binary),
+        (utf16("a: 1", u16::to_le_bytes), TextError::Binary),
         (b"\x7fELF\x02\x01\0\0".to_vec(), TextError::Binary),
     ] {
         assert_eq!(decode_text(&bytes), Err(error));

@@ -8,7 +8,7 @@ use sorcha_text::size::parse_thousandths;
 use sorcha_text::{
     clean_token, format_duration, format_size, format_time, looks_like_address, parse_boolean,
     parse_duration, parse_host_port, parse_ip, parse_network, parse_size, parse_time, plain_letters,
-    plain_yaml,
+    read_yaml,
 };
 
 #[test]
@@ -239,7 +239,7 @@ fn networks_are_addresses_with_a_length() {
         ("::ffff:192.0.2.7", "192.0.2.7", 32),
         ("::ffff:10.0.0.0/104", "10.0.0.0", 8),
     ] {
-        assert_eq!(parse_network(text), Ok((address.parse().expect("an address"), length)), "{text}");
+        assert_eq!(parse_network(text), format!("{address}/{length}").parse(), "{text}");
     }
     for text in
         ["", "10.0.0.0/33", "::/129", "10.0.0.0/", "10.0.0.0/+8", "10/8", "192.0.2.300", "example.org"]
@@ -389,26 +389,13 @@ fn letters_of_word_processors_are_those_of_a_keyboard() {
 }
 
 #[test]
-fn yaml_is_read_as_it_was_pasted() {
-    let meant = "listen:\n  peer: a:1\nlist:\n  - b\n  - -5\n";
-    for text in [
-        meant.to_owned(),
-        meant.replace("  ", "\u{a0}\u{a0}"),
-        meant.replace(": ", ":\u{a0}"),
-        meant.replace("- b", "-\u{a0}b\u{a0}"),
-        format!("\u{feff}{}", meant.replace("  ", " \u{200b} ")),
-    ] {
-        assert_eq!(plain_yaml(&text), meant, "{text:?}");
+fn yaml_that_was_pasted_from_a_web_page_is_refused_with_its_character() {
+    for (text, line) in [("a:\n\u{a0}\u{a0}b: c", 2), ("a:\u{a0}b", 1), ("a:\n  -\u{a0}b", 2)] {
+        let error = read_yaml(text).expect_err(text);
+        assert!(error.line == Some(line) && error.message.contains("\\u{a0}"), "{error:?}");
     }
-    assert_eq!(
-        plain_yaml(&format!("```yaml\n{meant}```\n")),
-        format!("\n{meant}\n"),
-        "lines keep their numbers"
-    );
-    assert_eq!(plain_yaml("a:\u{a0}{b:\u{a0}c,\u{a0}d: 'e:\u{a0}f'}"), "a: {b: c, d: 'e:\u{a0}f'}");
-    for kept in ["site: 5\u{a0}km north\n", "a: |\n  see b:\u{a0}c\n", "a: ```\n", ""] {
-        assert_eq!(plain_yaml(kept), kept);
-    }
+    assert!(read_yaml("```yaml\na: b\n```\n").expect_err("a fence").message.starts_with("this is not YAML"));
+    assert!(read_yaml("site: 5\u{a0}km north\n").is_ok());
 }
 
 #[test]
@@ -423,7 +410,7 @@ proptest::proptest! {
     fn no_input_panics_a_parser(text in "\\PC{0,40}|[0-9a-zA-Z .:/+-]{0,30}") {
         let _ = (parse_duration(&text), parse_time(&text), parse_size(&text), parse_network(&text));
         let _ = (parse_boolean(&text), parse_host_port(&text, Some(1)), looks_like_address(&text), clean_value(&text));
-        let _ = (without_comment(&text), split_list(&text).count(), plain_letters(&text), plain_yaml(&text));
+        let _ = (without_comment(&text), split_list(&text).count(), plain_letters(&text), read_yaml(&text));
     }
 
     #[test]
