@@ -1,4 +1,4 @@
-# Runs .ci/run, which holds all checks for Linux, and tries the kubectl plugin on macOS.
+# Runs .ci/run, which holds all checks for Linux. Also runs the lint and the default tests alone, and tries the kubectl plugin on macOS.
 name: CI
 
 on:
@@ -114,6 +114,24 @@ jobs:
           micromamba --version
           cargo xtask cluster check
           .ci/run
+
+  # Two short jobs, which tell of most mistakes long before the job above ends.
+  quick:
+    strategy:
+      fail-fast: false
+      matrix:
+        task: [lint, test]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      RUSTUP_TOOLCHAIN: "1.100"
+      CARGO_INCREMENTAL: 0
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt --no-self-update
+      - run: cargo xtask ${{ matrix.task }}
 
   # Only the kubectl plugin is meant to run on macOS.
   macos:
