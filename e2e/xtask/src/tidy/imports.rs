@@ -8,7 +8,7 @@ use super::source::Source;
 const CORE: &str = "peer/core";
 
 /// The subsystems, each with those that it may import; what concerns any other passes through `peer.rs`.
-const SUBSYSTEMS: [(&str, &[&str]); 11] = [
+pub(super) const SUBSYSTEMS: [(&str, &[&str]); 11] = [
     ("links", &[]),
     ("trust", &[]),
     ("submission", &[]),

@@ -10,6 +10,7 @@ mod imports;
 mod layout;
 mod purity;
 mod source;
+mod tables;
 mod texts;
 
 use std::path::Path;
@@ -45,6 +46,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
             violations.extend(file::check(&source));
             violations.extend(layout::check(&source));
             violations.extend(purity::check(&source));
+            violations.extend(tables::check(&source));
             sources.push(source);
         }
     }
