@@ -21,6 +21,11 @@ pub fn released(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(file)
 }
 
+/// Extracts an archive of `e2e/released/`.
+pub fn extract(archive: &str, directory: &Path) -> anyhow::Result<()> {
+    run(Command::new("tar").arg("-xJf").arg(released(archive)).arg("-C").arg(directory))?.ok().map(drop)
+}
+
 /// A released commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {
@@ -210,31 +215,6 @@ macro_rules! released_programs {
             Ok(released) => released,
             Err(reason) => $crate::skip!($test, reason),
         }
-    };
-}
-
-/// Returns the programs of every release, oldest first, or skips the test.
-#[macro_export]
-macro_rules! all_released_programs {
-    ($test:expr) => {
-        [
-            $crate::released_programs!($test, $crate::released::Release::First),
-            $crate::released_programs!($test, $crate::released::Release::Second),
-            $crate::released_programs!($test, $crate::released::Release::Third),
-            $crate::released_programs!($test, $crate::released::Release::Fourth),
-            $crate::released_programs!($test, $crate::released::Release::Fifth),
-        ]
-    };
-}
-
-/// Returns the programs of the two releases that call themselves 0.1.0, or skips the test.
-#[macro_export]
-macro_rules! programs_of_0_1_0 {
-    ($test:expr) => {
-        [
-            $crate::released_programs!($test, $crate::released::Release::First),
-            $crate::released_programs!($test, $crate::released::Release::Second),
-        ]
     };
 }
 

@@ -5,8 +5,6 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-
 use super::net::{BRIDGE, Host, Net, Prefix, UPLINK};
 
 /// How a NAT chooses external ports.
@@ -127,13 +125,5 @@ impl Gateway {
         self.outside.script(&format!(
             "nft add rule ip lab in iifname {UPLINK} meta l4proto '{{ tcp, udp }}' th dport {ports} dnat to {to}"
         ))
-    }
-
-    /// The kernel's connection tracking table, which shows each host's external address and port. For failure
-    /// messages.
-    pub fn translations(&self) -> anyhow::Result<String> {
-        let output = self.outside.command("cat").arg("/proc/net/nf_conntrack").output()?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).context("the kernel writes ASCII")
     }
 }

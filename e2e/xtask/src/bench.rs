@@ -54,7 +54,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
     /// `jetstream`: also measure this second build of sorcha-peer. `shops`: the older sorcha-peer of `rest`
-    /// and `released` (that of 0.2.0 by default)
+    /// and `released` (that of the latest release by default)
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
     #[command(flatten)]

@@ -20,12 +20,11 @@ struct Release<'a> {
     programs: &'a [&'a str],
 }
 
-const RELEASES: [Release<'static>; 5] = [
-    Release { commit: "780105f", programs: &["sorcha-peer", "sorcha-operator"] },
-    Release { commit: "aae4963", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
-    Release { commit: "29e9f09", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
-    Release { commit: "012bf8a", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
+/// The latest release, the one that is refused as too old, and the last that wrote a store to be imported.
+const RELEASES: [Release<'static>; 3] = [
     Release { commit: "fa70361", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
+    Release { commit: "012bf8a", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
+    Release { commit: "aae4963", programs: &["sorcha-peer", "sorcha-operator", "sorcha-bridge"] },
 ];
 
 /// Build the programs of the releases from their commits, or say that they are built already.
@@ -145,7 +144,7 @@ mod tests {
         let kept = tempfile::tempdir().unwrap();
         let error =
             RELEASES[0].build(&Workspace::find().unwrap(), repository.path(), kept.path()).unwrap_err();
-        assert!(error.to_string().contains("does not have commit 780105f"), "{error}");
+        assert!(error.to_string().contains("does not have commit fa70361"), "{error}");
     }
 
     #[test]

@@ -15,11 +15,12 @@ use sorcha_config::Config;
 use sorcha_peer_identity::tls::Credentials;
 use sorcha_pki::files::{self, AUTHORITY_KEY_FILE, IdentityFiles, TRUST_FILE};
 use sorcha_pki::{Authority, CertificateInfo, IssueRequest, SpiffeId, certificates_from_pem, describe};
+use sorcha_settings::TLS_DIRECTORY_DEFAULT;
 use sorcha_text::file::read_input;
 
+use super::admin;
 use super::config_file::host_name;
 use super::options::GlobalOptions;
-use super::{admin, tls_directory};
 
 /// The directory for a new CA in example commands.
 const EXAMPLE_CA_DIRECTORY: &str = "sorcha-ca";
@@ -109,12 +110,12 @@ pub(super) async fn cert(
         CertCommand::Show { path: None, name: None } if options.peer.is_some() => {
             let settings = admin::settings(options).await?;
             let value = |key| settings.iter().find(|setting| setting.key == key).map(|it| it.value.as_str());
-            let directory = value("tls.directory").map_or_else(tls_directory::default, PathBuf::from);
-            show(&directory, value("name"), options.output, console)
+            let directory = value("tls.directory").map_or(Path::new(TLS_DIRECTORY_DEFAULT), Path::new);
+            show(directory, value("name"), options.output, console)
         }
         CertCommand::Show { path, name } => {
-            let path = path.clone().unwrap_or_else(tls_directory::default);
-            show(&path, name.as_deref(), options.output, console)
+            let path = path.as_deref().unwrap_or(Path::new(TLS_DIRECTORY_DEFAULT));
+            show(path, name.as_deref(), options.output, console)
         }
         CertCommand::CreateCa(args) => create(args, console),
         CertCommand::Issue(args) => issue(args, console),

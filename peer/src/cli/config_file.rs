@@ -14,7 +14,7 @@ use sorcha_pki::SpiffeId;
 use sorcha_text::decode_text;
 use sorcha_text::file::read_input;
 
-use super::{referenced_files, tls_directory};
+use super::referenced_files;
 
 /// The default path of the file.
 pub(super) const FILE_DEFAULT: &str = "/etc/sorcha/peer.yaml";
@@ -80,7 +80,6 @@ pub(super) fn load_with_digest(
         return Err(refuse(file, slips.iter()));
     }
     loaded.warnings.extend(slips);
-    tls_directory::resolve(&mut loaded);
     Ok((loaded, Sha256::digest(&bytes).into()))
 }
 

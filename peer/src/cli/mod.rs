@@ -30,7 +30,6 @@ mod status;
 mod store;
 mod target;
 mod temporary_peer;
-mod tls_directory;
 
 #[cfg(test)]
 mod tests;

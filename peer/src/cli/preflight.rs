@@ -16,10 +16,11 @@ use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
 use sorcha_peer_identity::tls::Credentials;
 use sorcha_peer_net::transport::probe;
 use sorcha_peer_store::{DiskSpace, estimate_import_bytes};
+use sorcha_settings::TLS_DIRECTORY_DEFAULT;
 
 use super::config_file::{self, FILE_DEFAULT};
 use super::options::GlobalOptions;
-use super::{cert, config_backup, referenced_files, tls_directory};
+use super::{cert, config_backup, referenced_files};
 
 /// Warns if the certificate expires sooner; peers renew theirs 10 days before.
 const CERTIFICATE_TIME_MIN: jiff::SignedDuration = jiff::SignedDuration::from_hours(10 * 24);
@@ -116,13 +117,12 @@ fn certificate(config: &Config, checks: &mut Checks) -> Option<Credentials> {
     } else {
         checks.ok("certificate", format!("valid until {until}"));
     }
-    if tls_directory::is_volatile(&config.tls.directory) {
+    if ["/run", "/var/run"].iter().any(|volatile| config.tls.directory.starts_with(volatile)) {
         let directory = config.tls.directory.display();
         checks.warn(
             "certificate",
             format!(
-                "{directory} is emptied when this machine restarts: move the files to {}",
-                tls_directory::DEFAULT
+                "{directory} is emptied when this machine restarts: move the files to {TLS_DIRECTORY_DEFAULT}"
             ),
         );
     }

@@ -4,7 +4,6 @@
 use anyhow::ensure;
 use sorcha_e2e::client::{create_open, items, submit};
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::released::Release;
 use sorcha_e2e::worker::Worker;
 use sorcha_e2e::{programs, released_programs};
 
@@ -100,36 +99,6 @@ fn a_loss_in_an_encrypted_backup_is_accepted_only_with_yes() -> anyhow::Result<(
     ensure!(accepted["accepted"] == true && items(&accepted["losses"]).len() == 1, "{accepted}");
     ensure!(location.inspect("verify", &[&key])?.ok()?.text().contains("has an accepted loss"));
     Ok(())
-}
-
-#[test]
-fn a_released_writer_continues_a_directory_only_until_it_is_encrypted() -> anyhow::Result<()> {
-    let released = released_programs!(
-        "a_released_writer_continues_a_directory_only_until_it_is_encrypted",
-        Release::Third
-    );
-    let location = Location::directory()?;
-    let peer = &Solo::prepare("owner")?;
-    let run_released = |verb: &str| {
-        let mut command = programs::command_of(&released.peer);
-        command.args(["--api", &peer.api(), "backup", verb, &location.address()]);
-        Worker::start(&command)?.finish(SOON)
-    };
-    let _running = peer.start()?;
-    submit(peer, FORECASTS, &marked_body(1, 200))?;
-    location.back_up(peer, &[])?;
-    run_released("verify")?.ok()?;
-    create_orders(peer, &[])?;
-    create_open(&[peer], FORECASTS)?;
-    submit(peer, ORDERS, &marked_body(2, 200))?;
-    run_released("write")?.ok()?;
-    assert_eq!(location.ensure_whole()?, 2);
-
-    let key = save_keys(peer, "backup.key", &generate_key()?)?;
-    location.back_up(peer, &[&key])?;
-    ensure_one_message(&run_released("write")?, &[&location.address()])?;
-    ensure_unreadable(&location)?;
-    location.inspect("verify", &[&key])?.ok().map(drop)
 }
 
 #[test]

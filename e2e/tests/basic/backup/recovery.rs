@@ -12,8 +12,8 @@ use sorcha_e2e::client::{
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::process::Process;
 use sorcha_e2e::programs;
-use sorcha_e2e::released::Release;
-use sorcha_e2e::{released_programs, wait};
+use sorcha_e2e::released::extract;
+use sorcha_e2e::wait;
 
 use super::harness::{SOON, copy_directory};
 use crate::joining::{manage, path_of, prepare_machine, set_up};
@@ -284,22 +284,13 @@ fn a_machine_that_knows_of_its_replacement_refuses_submissions() -> anyhow::Resu
 
 #[test]
 fn a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed() -> anyhow::Result<()> {
-    let released =
-        released_programs!("a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed", Release::Third);
-    let (office, code_file) = init_office()?;
-    let running = office.start()?;
+    if let Err(reason) = sorcha_e2e::needs::program("xz") {
+        sorcha_e2e::skip!("a_backup_of_0_2_0_comes_back_once_its_root_is_confirmed", reason);
+    }
+    let office = prepare_machine("office")?;
+    extract("29e9f09/backup-of-a-machine.tar.xz", office.path())?;
     let backup = path_of(&office, "backup");
-    submit(&office, "news", b"open")?;
-    programs::run(programs::command_of(&released.peer).args([
-        "--api",
-        &office.api(),
-        "backup",
-        "write",
-        &backup,
-    ]))?
-    .ok()?;
-    drop(running);
-    wipe(&office)?;
+    let code_file = path_of(&office, "code");
 
     let roots = programs::peer(&["backup", "roots", &backup, "-o", "json"])?.ok()?.json()?;
     let root = text(&roots[0]["fingerprint"]);

@@ -1,9 +1,8 @@
 //! Bridges work beside later versions of Sorcha, and `status` names what they cannot work with.
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use serde_json::{Value, json};
-use sorcha_e2e::released::Release;
-use sorcha_e2e::{released_programs, wait};
+use sorcha_e2e::wait;
 
 use crate::bridge::installation::docket::{items, unique};
 use crate::bridge::installation::redis::skip_without_redis;
@@ -150,22 +149,6 @@ fn installations_of_both_versions_copy_from_each_other() -> anyhow::Result<()> {
     }
     ensure!(!tested.bridge.cli(&["status"])?.contains(NEWER));
     Ok(())
-}
-
-#[test]
-fn a_released_bridge_copies_from_a_later_sorcha() -> anyhow::Result<()> {
-    skip_without_redis!();
-    let released = released_programs!("a_released_bridge_copies_from_a_later_sorcha", Release::Third);
-    let mut sites = site::prepare(["home", "copy"])?;
-    sites[0].installation.upgrade();
-    sites[0].create(REGISTER, "Orders", 3);
-    sites[1].bridge.program = released.bridge.clone().context("the release has a bridge")?;
-    sites[1].bridge.set("ORGANISATION", ORGANISATION);
-    site::launch(&mut sites)?;
-    let [home, copy] = &sites;
-    home.bridge.cli(&["share", REGISTER, "--with", "copy"])?;
-    copy.subscribe(REGISTER)?;
-    copy.await_height(REGISTER, 3)
 }
 
 #[test]

@@ -6,12 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::figure;
-use sorcha_e2e::released::Release;
 use sorcha_stopwatch::Stopwatch;
 
 use crate::bridge::installation::docket::{items, unique};
 use crate::bridge::installation::redis::skip_without_redis;
-use crate::bridge::released::use_released_bridge;
 use crate::bridge::site::{self, Sharing, Site};
 use crate::bridge::{A_WHILE, REGISTER};
 
@@ -70,13 +68,6 @@ fn a_sealed_docket_is_at_a_copy_within_300_ms() -> anyhow::Result<()> {
         let delays = measure_delays(&site::start_sharing(sharing, ["home", "copy"])?)?;
         report(&format!("{sharing:?}"), &delays)?;
         ensure!(delays.p95_without_load < DELAY_MAX, "{sharing:?}: p95 is {:?}", delays.p95_without_load);
-    }
-    if std::env::var_os("SORCHA_MEASURE").is_some() {
-        let released = sorcha_e2e::released_programs!("the delay of the released bridge", Release::Second);
-        let mut sites = site::prepare(["home", "copy"])?;
-        sites.iter_mut().try_for_each(|site| use_released_bridge(site, released))?;
-        site::launch_sharing(Sharing::Listed, &mut sites)?;
-        report(&format!("release {}", released.release), &measure_delays(&sites)?)?;
     }
     Ok(())
 }

@@ -19,6 +19,9 @@ use crate::bridge::{A_WHILE, REGISTER};
 /// Makes the next start one of the released bridge, without the settings that it does not know.
 pub(crate) fn use_released_bridge(site: &mut Site, released: &Released) -> anyhow::Result<()> {
     site.bridge.program = released.bridge.clone().context("the release has a bridge")?;
+    if released.release == Release::LATEST {
+        return Ok(());
+    }
     for name in ["SERVICES_REDIS", "SERVICES_SEALED_WITHIN", "HEARTBEAT"] {
         site.bridge.settings.remove(name);
     }
@@ -51,7 +54,7 @@ fn ensure_working(home: &Site, copy: &Site) -> anyhow::Result<()> {
 #[test]
 fn a_released_bridge_is_the_home_of_a_new_one() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("a_released_bridge_is_the_home_of_a_new_one", Release::Second);
+    let released = released_programs!("a_released_bridge_is_the_home_of_a_new_one");
     let mut sites = site::prepare(["home", "copy"])?;
     use_released_bridge(&mut sites[0], released)?;
     site::launch_sharing(Sharing::Listed, &mut sites)?;
@@ -74,7 +77,7 @@ fn a_released_bridge_is_the_home_of_a_new_one() -> anyhow::Result<()> {
 #[test]
 fn a_released_bridge_is_a_copy_of_a_new_one() -> anyhow::Result<()> {
     skip_without_redis!();
-    let released = released_programs!("a_released_bridge_is_a_copy_of_a_new_one", Release::Second);
+    let released = released_programs!("a_released_bridge_is_a_copy_of_a_new_one");
     for sharing in [Sharing::Listed, Sharing::Public] {
         let mut sites = site::prepare(["home", "copy"])?;
         let listed = format!("{REGISTER}=home");

@@ -16,7 +16,7 @@ const BUILD_RELEASED: &str = r#"cd "$0"
 install -D -m 755 "$1" package/usr/bin/sorcha-peer
 install -D -m 644 -t package/usr/lib/systemd/system peer/packaging/sorcha-peer.service
 install -D -m 755 -t package/DEBIAN peer/packaging/post* peer/packaging/pre*
-[ "$2" = 0.1.0 ] || install -D -m 644 peer/packaging/sysusers.conf package/usr/lib/sysusers.d/sorcha-peer.conf
+install -D -m 644 peer/packaging/sysusers.conf package/usr/lib/sysusers.d/sorcha-peer.conf
 printf 'Package: sorcha-peer\nVersion: %s\nArchitecture: %s\nMaintainer: Sorcha Peer Network\nDescription: a peer\n' \
     "$2" "$(dpkg --print-architecture)" >package/DEBIAN/control
 chmod -R go+rX,go-w package
@@ -123,14 +123,7 @@ fn an_upgrade_waits_until_the_peer_can_start_and_applications_have_a_token() -> 
 
 #[test]
 fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Result<()> {
-    for release in [Release::Second, Release::Third, Release::Fourth, Release::Fifth] {
-        upgrade_remove_reinstall_and_purge(release).with_context(|| format!("from {release}"))?;
-    }
-    Ok(())
-}
-
-fn upgrade_remove_reinstall_and_purge(release: Release) -> anyhow::Result<()> {
-    let programs = match find_programs(release) {
+    let programs = match find_programs(Release::LATEST) {
         Ok(programs) => programs,
         Err(reason) => skip!("packages::lifecycle", reason),
     };
@@ -180,67 +173,19 @@ fn upgrade_remove_reinstall_and_purge(release: Release) -> anyhow::Result<()> {
 }
 
 #[test]
-fn an_upgrade_without_room_for_the_import_is_aborted_unless_the_peer_is_stopped() -> anyhow::Result<()> {
-    const STATE: &str = "/mnt/disk/100% \"state\"";
-    let programs = match find_programs(Release::Second) {
+fn an_upgrade_that_skips_the_latest_release_is_aborted() -> anyhow::Result<()> {
+    let programs = match find_programs(Release::Fourth) {
         Ok(programs) => programs,
-        Err(reason) => skip!("packages::no_room", reason),
-    };
-    let (_sources, released) = released_package(programs)?;
-    let current = package("sorcha-peer_")?;
-    let lab = Lab::new()?;
-    let host = lab.public.host()?;
-    let machine = Machine::with_systemd(&host)?;
-    machine.install(&released)?;
-    // The released `init` does not open the service's sandbox for another state directory.
-    machine.shell(&format!(
-        "mkdir -p /mnt/disk /etc/systemd/system/sorcha-peer.service.d; mount -t tmpfs -o size=64m,mode=755 tmpfs /mnt/disk
-         printf '[Service]\\nReadWritePaths=/mnt/disk\\n' >/etc/systemd/system/sorcha-peer.service.d/disk.conf; systemctl daemon-reload
-         install -d -m 700 -o sorcha -g sorcha '{STATE}'; sorcha-peer init acme --name office --state '{STATE}'
-         sorcha-peer submit --text kept; fallocate --length 50M /mnt/disk/filler"
-    ))?;
-
-    let main_process = || machine.shell("systemctl show --property MainPID sorcha-peer");
-    let before = main_process()?;
-
-    create_token_as_told(&machine, &current)?;
-    let printed = expect_abort(&machine, &current)?;
-    ensure!(main_process()? == before, "the peer was restarted");
-    for words in ["17 MiB of free space", "4 MiB more", STATE, "--via"] {
-        ensure!(printed.contains(words), "{printed}");
-    }
-
-    // The way on, as docs/operating/upgrade.md says.
-    machine.shell("systemctl stop sorcha-peer")?;
-    let output = machine.install(&current)?;
-    ensure!(output.contains("before you start the peer"), "{output}");
-    // The filler stands for old files that are large enough to make room by moving away.
-    machine.shell(&format!(
-        "rm /mnt/disk/filler; mkdir /srv/spare; sorcha-peer store import '{STATE}' --via /srv/spare; systemctl start sorcha-peer"
-    ))?;
-    machine.await_status("version", env!("CARGO_PKG_VERSION"))?;
-    machine.await_status("transactions", 1)?;
-
-    // An imported store needs no room for further upgrades.
-    machine.shell(
-        "fallocate --length $(($(df --output=avail /mnt/disk | tail -n 1) - 12288))K /mnt/disk/filler",
-    )?;
-    without_complaint(machine.install(&current)?).map(drop)
-}
-
-#[test]
-fn a_peer_that_the_released_package_disabled_on_removal_returns() -> anyhow::Result<()> {
-    let programs = match find_programs(Release::Second) {
-        Ok(programs) => programs,
-        Err(reason) => skip!("packages::after_released_removal", reason),
+        Err(reason) => skip!("packages::too_old", reason),
     };
     let (_sources, released) = released_package(programs)?;
     let lab = Lab::new()?;
     let host = lab.public.host()?;
     let machine = Machine::with_systemd(&host)?;
     machine.install(&released)?;
-    machine.shell("sorcha-peer init acme --name office; dpkg --remove sorcha-peer")?;
-    without_complaint(machine.install(&package("sorcha-peer_")?)?)?;
+    machine.shell("sorcha-peer init acme --name office")?;
+    let printed = expect_abort(&machine, &package("sorcha-peer_")?)?;
+    ensure!(printed.contains("runs 0.3.0: upgrade it to 0.4.0 first"), "{printed}");
     expect_service(&machine, "active enabled")
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Args, Output, load_generator};
 use crate::assets;
-use crate::shell::{Workspace, output, print_error, print_line};
+use crate::shell::{Workspace, output, print_line};
 
 /// The names of systems in the report, for `--only`, and as options of the Go program.
 const SYSTEMS: [&str; 3] = ["sorcha", "jetstream", "jetstream-default"];
@@ -54,9 +54,6 @@ pub(super) struct Options {
     /// `jetstream` alone: measure only these systems, and the baseline if there is one
     #[arg(long, value_name = "SYSTEM,...", value_delimiter = ',', value_parser = SYSTEMS)]
     only: Vec<String>,
-    /// Accepted for scripts that were written for 0.2.0.
-    #[arg(long, hide = true)]
-    rate_max: Option<u32>,
 }
 
 impl Options {
@@ -76,9 +73,6 @@ impl Options {
 /// Builds the programs, runs the measurement, and compares its report with the targets.
 pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let options = &args.jetstream;
-    if options.rate_max.is_some() {
-        print_error("warning: --rate-max is ignored: choose the rates with --loads");
-    }
     let targets = options.select_targets();
     ensure!(!args.check || !targets.is_empty(), "--only and --loads leave no target: leave --check out");
     let mut command = load_generator::prepare_command(workspace, "compare", args)?;

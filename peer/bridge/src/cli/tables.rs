@@ -57,8 +57,7 @@ pub(super) async fn show_status(
     } else {
         console.value(format, &bridge.get::<Vec<Value>>(REGISTERS_PATH).await?)?;
     }
-    // Released bridges do not have this route.
-    let installation: InstallationStatus = bridge.get(INSTALLATION_PATH).await.unwrap_or_default();
+    let installation: InstallationStatus = bridge.get(INSTALLATION_PATH).await?;
     for warning in &installation.warnings {
         if format == Format::Table {
             writeln!(console.out, "\nwarning: {}", escape::text(warning))?;
