@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::Input;
-use sorcha_peer_core::delivery::{AckMode, Arrival, CursorState, Feed, FeedItem, FeedStep, Progress};
 use sorcha_peer_core::event::Submit;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::Message;
 use sorcha_peer_core::tree::Body;
+use sorcha_peer_cursors::delivery::{AckMode, Arrival, CursorState, Feed, FeedItem, FeedStep, Progress};
 use sorcha_peer_sim::scenario::scripted::ScriptedNetwork;
 
 const PEERS: usize = 8;

@@ -249,12 +249,6 @@ impl Declaration {
         self.changes(peer, role).last().is_some_and(|last| last.is_grant)
     }
 
-    /// Whether a peer was a member at that time.
-    pub fn was_member_at(&self, peer: &str, unix_ms: u64) -> bool {
-        let last = self.changes(peer, Role::Member).iter().rfind(|change| change.at_unix_ms <= unix_ms);
-        last.is_some_and(|last| last.is_grant)
-    }
-
     /// All peers that are or were members, by URI.
     pub fn peers(&self) -> impl Iterator<Item = &str> {
         self.history.chunk_by(|one, other| one.peer == other.peer).map(|changes| &*changes[0].peer)

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_api::fuzzing::list_operations;
-use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::erasure::{
     Confirmation, Confirmations, Erasure, ErasureMessage, ErasureSummary, SignedErasure,
 };
-use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedState, Stream};
 use sorcha_peer_core::message::{Frame, Message};
 use sorcha_peer_core::path::{PunchStep, TraversalMessage};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::failover::{CursorReplica, ParkedEntry, ParkedState};
 use sorcha_proto::v1;
 
 use crate::attackers::step;

@@ -4,7 +4,7 @@
 //! The folders of `src/` are layered. `data` and `network` have plain values. `message` has what peers send
 //! each other, and `event` and `view` have what the core exchanges with its driver. `context` has the state
 //! that all subsystems share. `clock_trust` says what time it is, and `retention` what may be deleted.
-//! `delivery` and `failover` serve the cursors of applications. The other folders are subsystems, apart from
+//! The other folders are subsystems, apart from
 //! `collections` and `peer`.
 //!
 //! This crate uses no socket, disk, clock or entropy: time and a random seed are passed in, and all side
@@ -26,12 +26,10 @@ mod collections;
 pub mod config;
 mod context;
 mod data;
-pub mod delivery;
 mod dissemination;
 mod durability;
 mod erasures;
 pub mod event;
-pub mod failover;
 pub mod failure_domain;
 mod links;
 mod membership;
@@ -61,7 +59,8 @@ pub mod rules {
 
 pub use config::{Identity, ProtocolConfig};
 pub use data::{
-    chunk_set, envelope, erasure, headers, keeping, label, participation, payload, register, sharing, tree,
+    chunk_set, envelope, erasure, headers, keeping, label, participation, payload, register, sequence,
+    shared_key, sharing, tree,
 };
 pub use event::{Input, Output};
 pub use membership::KnownRecords;

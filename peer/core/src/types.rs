@@ -7,6 +7,10 @@ pub use sorcha_settings::TransportKind;
 
 use crate::sha256::sha256;
 
+/// How long a backlog that has stopped arriving is still expected. Guess: long enough for an outage of a
+/// mobile connection and the reconnect.
+pub const BACKLOG_PAUSE_MAX: Duration = Duration::from_secs(120);
+
 /// A point on the peer's own monotonic clock: microseconds since an arbitrary start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Time(u64);
@@ -31,7 +35,8 @@ impl Time {
     }
 
     /// The point that is this much earlier, or the clock's start.
-    pub(crate) const fn before(self, earlier: Duration) -> Self {
+    #[must_use]
+    pub const fn before(self, earlier: Duration) -> Self {
         Self(self.0.saturating_sub(earlier.as_micros() as u64))
     }
 

@@ -8,12 +8,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{Run, Series, StoredTransaction};
 use sorcha_peer_core::envelope::Header;
-use sorcha_peer_core::failover::{
-    CursorReplica, EarlierTrack, FilterHistory, RegisterLabel, Selection, Stream, TrackId, TrackPositions,
-};
+use sorcha_peer_core::sequence::{Series, Stream};
 
+use crate::delivery::{Run, StoredTransaction};
+use crate::failover::{
+    CursorReplica, EarlierTrack, FilterHistory, RegisterLabel, Selection, TrackId, TrackPositions,
+};
 use crate::removed_positions::is_settled;
 use crate::storage::StoreView;
 

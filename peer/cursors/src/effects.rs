@@ -14,11 +14,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use sorcha_peer_core::failover::{CursorReplica, TrackId};
 use sorcha_peer_core::types::{Now, Time};
 
 use crate::error::CursorError;
 use crate::event::{Notice, OperationId, Output, RequestId};
+use crate::failover::{CursorReplica, TrackId};
 use crate::limits::fails_over;
 use crate::request::Reply;
 use crate::storage::{CursorWrite, LogRead, Start, StoreView};

@@ -7,9 +7,9 @@
 
 use std::collections::VecDeque;
 
-use sorcha_peer_core::delivery::{StoredErasure, StoredTransaction};
 use sorcha_peer_core::types::WallTime;
 
+use crate::delivery::{StoredErasure, StoredTransaction};
 use crate::filter::Filter;
 use crate::storage::StoreView;
 

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::TooManyUnacknowledged;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::PeerId;
+
+use crate::delivery::TooManyUnacknowledged;
 
 /// A refusal. Variants with a text carry the name of the cursor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

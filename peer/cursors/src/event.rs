@@ -15,11 +15,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{ExchangeMessage, ParkedEntry};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId};
 
 use crate::error::CursorError;
+use crate::failover::{ExchangeMessage, ParkedEntry};
 use crate::reader::Mark;
 use crate::request::{Reply, Request};
 use crate::storage::{CursorWrite, LogData, LogRead};

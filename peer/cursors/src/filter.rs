@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::StoredTransaction;
-use sorcha_peer_core::failover::{RegisterLabel, Selection};
 use sorcha_peer_core::types::WallTime;
 use sorcha_text::excerpt;
+
+use crate::delivery::StoredTransaction;
+use crate::failover::{RegisterLabel, Selection};
 
 /// How many names and patterns of a filter a message quotes.
 const QUOTED_MAX: usize = 5;

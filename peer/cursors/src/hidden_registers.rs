@@ -8,7 +8,7 @@
 //! *incomplete*. No subscriber continues its *track*, the progress under that filter. Where a keeper asks
 //! what the filter may select, the filter is *widened*: treated as if it selected all private registers.
 
-use sorcha_peer_core::failover::{CursorReplica, FilterHistory, Selection, TrackId};
+use crate::failover::{CursorReplica, FilterHistory, Selection, TrackId};
 
 /// The filters of a track, widened. An empty list means that the track may want any transaction.
 ///
@@ -52,7 +52,7 @@ pub(crate) fn merge_histories(history: &mut FilterHistory, other: &FilterHistory
 
 #[cfg(test)]
 mod tests {
-    use sorcha_peer_core::failover::RegisterLabel;
+    use crate::failover::RegisterLabel;
     use sorcha_peer_core::register::RegisterId;
     use sorcha_peer_core::types::WallTime;
 

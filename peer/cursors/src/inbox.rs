@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::CursorState;
-use sorcha_peer_core::failover::{CursorChange, CursorIdentity, CursorReplica, ExchangeMessage, TrackId};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
+use crate::delivery::CursorState;
 use crate::effects::{Context, ReadPurpose, WritePurpose};
 use crate::event::Notice;
+use crate::failover::{CursorChange, CursorIdentity, CursorReplica, ExchangeMessage, TrackId};
 use crate::hidden_registers::merge_histories;
 use crate::keeper::Keeper;
 use crate::limits::fails_over;

@@ -6,13 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use sorcha_peer_core::failover::{Claim, CursorExchange, Route};
 use sorcha_peer_core::sha256::sha256;
 use sorcha_peer_core::types::{PeerId, Time};
 
 use crate::effects::Context;
 use crate::error::CursorError;
 use crate::event::PeerHealth;
+use crate::failover::{Claim, CursorExchange, Route};
 use crate::hand_over::HandOver;
 use crate::limits::fails_over;
 use crate::request::Members;

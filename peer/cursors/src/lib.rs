@@ -27,17 +27,21 @@
 //! | `keeper`, `unserved`, `new_disks`, `takeovers`, `hand_over` | decide which peer serves a cursor, and hand the cursors over |
 //! | `replication`, `inbox`, `translation` | exchange progress with the other keepers |
 //! | `removed_ranges`, `removed_positions`, `start_times` | tell whether a subscriber has missed what retention has removed |
+//! | [`delivery`] | the order in which a subscriber gets transactions, and what it has acknowledged |
+//! | [`failover`] | the replica of a cursor, and the messages between keepers |
 //! | [`ledger`] | a state machine of its own, which tells what the whole peer has missed |
 
 mod awaited_workers;
 mod batch_sender;
 mod cursor_view;
+pub mod delivery;
 mod diagnosis;
 mod effects;
 mod erasures;
 mod error;
 mod event;
 mod expiry_log;
+pub mod failover;
 mod filter;
 mod group;
 mod hand_over;
@@ -59,6 +63,7 @@ mod removed_ranges;
 mod replication;
 mod request;
 mod resumption;
+mod run_set;
 mod service;
 mod session;
 mod sessions;
@@ -66,6 +71,8 @@ mod setbacks;
 mod start_times;
 mod storage;
 mod takeovers;
+#[cfg(test)]
+mod testing;
 mod transition;
 mod translation;
 mod unserved;

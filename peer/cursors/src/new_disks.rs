@@ -9,11 +9,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::failover::{Claim, ExchangeMessage};
 use sorcha_peer_core::types::{PeerId, Time};
 
 use crate::effects::Context;
 use crate::event::Notice;
+use crate::failover::{Claim, ExchangeMessage};
 use crate::keeper::Keeper;
 use crate::limits::fails_over;
 use crate::removed_positions::owes_old_transaction;

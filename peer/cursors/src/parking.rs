@@ -11,13 +11,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::StoredTransaction;
-use sorcha_peer_core::failover::{CursorReplica, PARKED_MAX, ParkedEntry, ParkedState};
 use sorcha_peer_core::types::{Time, TxId};
 
+use crate::delivery::StoredTransaction;
 use crate::effects::{Context, GroupRead, ReadPurpose, WritePurpose};
 use crate::error::CursorError;
 use crate::event::{Notice, RequestId};
+use crate::failover::{CursorReplica, PARKED_MAX, ParkedEntry, ParkedState};
 use crate::lease::{Job, JobKind};
 use crate::queued_event::QueuedEvent;
 use crate::reader::Event;

@@ -7,12 +7,13 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use sorcha_peer_core::failover::{Numbered, PARKED_MAX};
+use sorcha_peer_core::sequence::Numbered;
 use sorcha_peer_core::types::TxId;
 
 use crate::diagnosis::Diagnosis;
 use crate::effects::{Context, GroupRead, ReadPurpose};
 use crate::event::RequestId;
+use crate::failover::PARKED_MAX;
 use crate::limits::fails_over;
 use crate::parking::{Parking, remove_reserving};
 use crate::queued_event::QueuedEvent;

@@ -11,16 +11,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{
-    Arrival, CursorState, Feed, FeedItem, FeedStep, FilteredLog, LogItem, Progress, Run, RunSet, Series,
-    StoredErasure, StoredTransaction, TooManyUnacknowledged,
-};
-use sorcha_peer_core::failover::{Selection, Stream};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{Now, PeerId, Time};
 
 use crate::cursor_view::CursorView;
+use crate::delivery::{
+    Arrival, CursorState, Feed, FeedItem, FeedStep, FilteredLog, LogItem, Progress, Run, RunSet,
+    StoredErasure, StoredTransaction, TooManyUnacknowledged,
+};
 use crate::erasures::ErasureFeed;
+use crate::failover::Selection;
 use crate::filter::Filter;
 use crate::storage::{LogData, LogRead, StoreView, is_erased};
 

@@ -11,11 +11,10 @@
 
 use std::slice;
 
-use sorcha_peer_core::delivery::{CursorState, Run, RunSet};
-use sorcha_peer_core::failover::{
-    AcknowledgedNumbers, CursorReplica, Numbered, ReplicatedCursor, Selection, TrackId,
-};
+use sorcha_peer_core::sequence::Numbered;
 
+use crate::delivery::{CursorState, Run, RunSet};
+use crate::failover::{AcknowledgedNumbers, CursorReplica, ReplicatedCursor, Selection, TrackId};
 use crate::hidden_registers::list_selections;
 use crate::removed_ranges::{RemovedRange, RemovedRanges};
 use crate::start_times::read_start_times;

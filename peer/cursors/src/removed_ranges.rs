@@ -7,10 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use sorcha_peer_core::delivery::{Run, Series};
-use sorcha_peer_core::failover::{Numbered, Selection, Stream};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Numbered, Series, Stream};
 use sorcha_peer_core::types::WallTime;
+
+use crate::delivery::Run;
+use crate::failover::Selection;
 
 /// The limit on ranges in all streams together, about 700 kB in a snapshot.
 const RANGES_MAX: usize = 8_192;

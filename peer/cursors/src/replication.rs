@@ -13,13 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{ExchangeMessage, Replicas};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, Time};
 
 use crate::awaited_workers::limit_entries;
 use crate::effects::{Context, WritePurpose};
 use crate::event::{Notice, Output};
+use crate::failover::{ExchangeMessage, Replicas};
 use crate::hand_over::HandOver;
 use crate::keeper::{Keeper, hash_name};
 use crate::limits::fails_over;

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_peer_core::failover::ParkedEntry;
 use sorcha_peer_core::types::{PeerId, TxId};
 
+use crate::failover::ParkedEntry;
 use crate::filter::Filter;
 use crate::lease::{BatchId, BatchResults, Holder};
 use crate::reader::{Event, Reader};

@@ -14,9 +14,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use sorcha_peer_core::failover::CursorIdentity;
 use sorcha_peer_core::types::{Time, TxId};
 
+use crate::failover::CursorIdentity;
 use crate::filter::Filter;
 use crate::lease::{BatchId, Holder, Job, JobKind};
 use crate::parking::LOOK_UP_INTERVAL;

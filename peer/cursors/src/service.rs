@@ -15,16 +15,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::AckMode;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::CursorExchange;
 use sorcha_peer_core::types::{Now, PeerId, Time, TxId};
 
 use crate::awaited_workers::{ListSource, WorkerLists};
+use crate::delivery::AckMode;
 use crate::diagnosis::GroupStatus;
 use crate::effects::{Context, Effects, PendingWrite, ReadPurpose, WritePurpose};
 use crate::error::CursorError;
 use crate::event::{Input, OperationId, Output, RequestId};
+use crate::failover::CursorExchange;
 use crate::filter::Filter;
 use crate::group::ConsumerGroup;
 use crate::inbox::{Inbox, write_new_replica};

@@ -15,17 +15,17 @@
 
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{AckMode, CursorState, Progress, Run};
-use sorcha_peer_core::failover::{
-    AcknowledgedNumbers, Claim, CursorChange, CursorIdentity, CursorReplica, FilterHistory, ParkedEntry,
-    TrackId, TrackPositions,
-};
 use sorcha_peer_core::types::TxId;
 
 use crate::cursor_view::CursorView;
+use crate::delivery::{AckMode, CursorState, Progress, Run};
 use crate::effects::{Context, WritePurpose};
 use crate::error::CursorError;
 use crate::event::{OperationId, RequestId};
+use crate::failover::{
+    AcknowledgedNumbers, Claim, CursorChange, CursorIdentity, CursorReplica, FilterHistory, ParkedEntry,
+    TrackId, TrackPositions,
+};
 use crate::filter::Filter;
 use crate::limits::fails_over;
 use crate::reader::{Mark, Reader};

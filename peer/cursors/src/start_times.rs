@@ -16,12 +16,12 @@
 
 use std::collections::BTreeMap;
 
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::{CursorReplica, ReplicatedCursor, Stream, TrackId, TrackNumbers};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
+use crate::failover::{CursorReplica, ReplicatedCursor, TrackId, TrackNumbers};
 use crate::limits::fails_over;
 use crate::storage::{Start, StoreView};
 

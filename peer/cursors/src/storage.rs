@@ -10,16 +10,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::{
-    CursorState, FilteredLog, LogItem, Run, StartWindow, StoredErasure, StoredTransaction,
-};
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{
-    CursorChange, CursorReplica, Numbered, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
-};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::Numbered;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
+use crate::delivery::{
+    CursorState, FilteredLog, LogItem, Run, StartWindow, StoredErasure, StoredTransaction,
+};
+use crate::failover::{
+    CursorChange, CursorReplica, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
+};
 use crate::limits::fails_over;
 use crate::removed_ranges::RemovedRanges;
 

@@ -10,10 +10,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_peer_core::failover::{CursorReplica, SharedFilter};
 use sorcha_peer_core::types::PeerId;
 
 use crate::effects::{Context, WritePurpose};
+use crate::failover::{CursorReplica, SharedFilter};
 
 /// How long another keeper may need to report an acknowledgement: a tick of 200 ms, a write at each peer, and
 /// a message.

@@ -13,15 +13,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::{CursorState, Run};
-use sorcha_peer_core::failover::{
-    CursorChange, CursorIdentity, CursorReplica, FilterHistory, SILENCE_MAX, Selection, SharedFilter, TrackId,
-};
 use sorcha_peer_core::types::{Time, WallTime};
 
+use crate::delivery::{CursorState, Run};
 use crate::effects::{Context, ReadPurpose, WritePurpose};
 use crate::error::CursorError;
 use crate::event::{Notice, RequestId};
+use crate::failover::{
+    CursorChange, CursorIdentity, CursorReplica, FilterHistory, SILENCE_MAX, Selection, SharedFilter, TrackId,
+};
 use crate::filter::Filter;
 use crate::hidden_registers::count_unknown_register;
 use crate::keeper::Keeper;

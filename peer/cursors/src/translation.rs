@@ -12,13 +12,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{CursorState, Run};
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{
-    CursorChange, CursorIdentity, CursorReplica, Numbered, Replicas, ReplicatedCursor, TrackId, TrackNumbers,
-};
+use sorcha_peer_core::sequence::Numbered;
 
+use crate::delivery::{CursorState, Run};
 use crate::effects::{Context, ReadPurpose, WritePurpose};
+use crate::failover::{
+    CursorChange, CursorIdentity, CursorReplica, Replicas, ReplicatedCursor, TrackId, TrackNumbers,
+};
 use crate::removed_positions::{find_passable, find_passed_numbers};
 use crate::storage::{LogData, LogRead};
 

@@ -16,9 +16,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_peer_core::failover::REASON_CHARS_MAX;
 use sorcha_peer_core::types::Time;
 
+use crate::failover::REASON_CHARS_MAX;
 use crate::lease::{BatchResults, FirstDelivery, Holder, Job, JobKind, Lease, Report, Tried};
 use crate::setbacks::Setbacks;
 

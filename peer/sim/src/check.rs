@@ -24,15 +24,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::{Run, Series};
 use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::event::{EvidenceKind, Verdict, Verifiable};
-use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::message::{Frame, Message, short_id};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{LinkId, PeerId, TxId};
 use sorcha_peer_cursors::Event;
+use sorcha_peer_cursors::delivery::Run;
 use sorcha_peer_cursors::ledger::MissedNumbers;
 
 pub use self::convergence::{Holdings, counts, floor};

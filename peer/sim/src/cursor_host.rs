@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::StoredErasure;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{
-    CursorReplica, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
-};
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Now, PeerId, TxId, WallTime};
+use sorcha_peer_cursors::delivery::StoredErasure;
+use sorcha_peer_cursors::failover::{
+    CursorReplica, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
+};
 use sorcha_peer_cursors::ledger::LedgerStore;
 use sorcha_peer_cursors::{CursorError, CursorService, RemovedRanges, Reply, RequestId, StoreView};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use sorcha_peer_core::failover::{RegisterLabel, Selection};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::failover::{RegisterLabel, Selection};
 use sorcha_peer_cursors::{Filter, RegisterRule};
 
 use crate::disk::Store;

@@ -18,7 +18,7 @@ use sorcha_cli::confirm::{ConfirmArgs, Effect};
 use sorcha_cli::{Console, Failure};
 use sorcha_peer_api::application_port::directory::APPLICATIONS_FILE;
 use sorcha_peer_api::auth::applications;
-use sorcha_peer_core::failover::ServingPeers;
+use sorcha_peer_cursors::failover::ServingPeers;
 use sorcha_pki::applications::{ApplicationRoot, is_issued_by};
 use sorcha_pki::files::{self, AUTHORITY_KEY_FILE, CERTIFICATE_FILE, KEY_FILE, TRUST_FILE};
 use sorcha_pki::{certificates_from_pem, describe};

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::Run;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_cursors::delivery::Run;
 
 use crate::error::StoreError;
 

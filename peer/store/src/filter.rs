@@ -2,8 +2,8 @@
 //! register (a named series of transactions).
 
 use bytes::Bytes;
-use sorcha_peer_core::failover::{RegisterLabel, Selection};
 use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::failover::{RegisterLabel, Selection};
 use sorcha_registers::wildcard::matches_any;
 
 /// Which transactions a subscriber wants: those that match one of the registers or patterns, and one of the

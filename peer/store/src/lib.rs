@@ -81,17 +81,18 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-pub use sorcha_peer_core::delivery::{CursorState, Run};
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::erasure::{Confirmations, SignedErasure};
 use sorcha_peer_core::event::{
     OutboxList, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
 };
-use sorcha_peer_core::failover::{self, CursorReplica, Numbered, Replicas, Stream, TrackId, TrackPositions};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate, Selection, StoredAs, TransactionNumber};
+use sorcha_peer_core::sequence::{Numbered, Stream};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_peer_cursors::RemovedRanges;
+pub use sorcha_peer_cursors::delivery::{CursorState, Run};
+use sorcha_peer_cursors::failover::{self, CursorReplica, Replicas, TrackId, TrackPositions};
 use sorcha_peer_cursors::ledger::DatedNumber;
 use tokio::sync::watch;
 

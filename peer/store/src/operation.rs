@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::erasure::SignedErasure;
 use sorcha_peer_core::event::{OutboxList, RetentionLimits, RetentionStep, StoreFault};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::delivery::CursorState;
 
 use crate::filter::CursorFilter;
 use crate::log::change::LossRecord;

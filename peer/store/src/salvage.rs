@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::position_before_start;
 use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_cursors::delivery::position_before_start;
 use sorcha_peer_system::{clock, random};
 
 use crate::contents::Contents;

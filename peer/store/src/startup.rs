@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::config::next_incarnation;
-use sorcha_peer_core::delivery::position_before_start;
 use sorcha_peer_core::register::{RegisterUpdate, StoredRegister};
 use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_cursors::delivery::position_before_start;
 use sorcha_peer_system::{clock, random};
 
 use crate::directory::{STORE_FOLDER, create_directory, lock_directory};

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::CursorState;
-pub use sorcha_peer_core::delivery::{FilteredLog, LogItem, StoredErasure, StoredTransaction};
 use sorcha_peer_core::envelope::SignedRecord;
 use sorcha_peer_core::erasure::StoredErasures;
-pub use sorcha_peer_core::failover::{CursorChange, ReplicatedCursor};
 use sorcha_peer_core::register::{RegisterId, StoredRegister};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
+use sorcha_peer_cursors::delivery::CursorState;
+pub use sorcha_peer_cursors::delivery::{FilteredLog, LogItem, StoredErasure, StoredTransaction};
+pub use sorcha_peer_cursors::failover::{CursorChange, ReplicatedCursor};
 
 /// Settings of a store.
 #[derive(Debug, Clone)]

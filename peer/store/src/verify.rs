@@ -9,10 +9,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
-use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::tree;
 use sorcha_peer_core::types::bounds::CHUNK_BYTES;
 use sorcha_peer_core::types::{TxId, WallTime};
+use sorcha_peer_cursors::delivery::CursorState;
 
 use crate::contents::Contents;
 use crate::error::{OpenError, StoreError};

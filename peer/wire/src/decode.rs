@@ -10,7 +10,6 @@ use prost::Message as _;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord};
-use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::keeping::Keeping;
 use sorcha_peer_core::message::{
@@ -19,6 +18,7 @@ use sorcha_peer_core::message::{
 };
 use sorcha_peer_core::payload::{Codings, Payload};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::shared_key::SharedKey;
 use sorcha_peer_core::site::{SITES_MAX, SiteId};
 use sorcha_peer_core::types::bounds::{
     ADDRESS_BYTES_MAX, BACKLOG_HELD_MAX, BODY_BYTES_MAX, CERTIFICATE_BYTES_MAX, CHUNK_BYTES,
@@ -31,15 +31,12 @@ use sorcha_peer_core::types::bounds::{
 use sorcha_peer_core::types::{Address, Hash, NodeId, PeerId, TxId, WallTime};
 use sorcha_proto::v1;
 
-use crate::address;
 use crate::coding::{read_coding, unpack};
 use crate::deflate::inflate;
-use crate::erasures;
 use crate::error::FrameError;
-use crate::extension::Extension;
+use crate::extension::{Extension, REQUIRED_FRAMES};
 use crate::fields::{at_most, exactly, list, value_at_most};
-use crate::registers;
-use crate::traversal;
+use crate::{address, erasures, registers, traversal};
 
 /// The field numbers of `headers` and `submitted_unix_ms` in `TransactionHeader`.
 const NEWER_FIELDS: [u32; 2] = [14, 15];
@@ -405,7 +402,7 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         references: hello.references,
         offers: Extension::ChunkOffer.is_in(&hello.extensions),
         traversal: Extension::Traversal.is_in(&hello.extensions),
-        is_too_old: !hello.quiet || !Extension::REQUIRED.iter().all(|it| it.is_in(&hello.extensions)),
+        is_too_old: !hello.quiet || !REQUIRED_FRAMES.iter().all(|frame| hello.extensions.contains(frame)),
         is_hub: hello.is_hub,
     })
 }

@@ -15,7 +15,7 @@ use sorcha_peer_core::types::{Hash, TxId, WallTime};
 use sorcha_proto::{declaration, v1};
 
 use crate::erasures;
-use crate::extension::Extension;
+use crate::extension::{Extension, REQUIRED_FRAMES};
 use crate::registers;
 use crate::traversal;
 
@@ -173,15 +173,11 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
             references: hello.references,
             quiet: !hello.is_too_old,
             is_hub: hello.is_hub,
-            extensions: Extension::list(&[
-                (Extension::Registers, true),
-                (Extension::ChunkOffer, hello.offers),
-                (Extension::WitnessedDeclarations, true),
-                (Extension::ErasureExchange, true),
-                (Extension::RemovalReports, true),
-                (Extension::Traversal, hello.traversal),
-                (Extension::Backlog, true),
-            ]),
+            extensions: REQUIRED_FRAMES
+                .into_iter()
+                .chain(hello.offers.then_some(Extension::ChunkOffer as u32))
+                .chain(hello.traversal.then_some(Extension::Traversal as u32))
+                .collect(),
             chosen: match &hello.holds {
                 OpenRegisters::Chosen(ids) => Some(v1::ChosenRegisters {
                     ids: registers::id_bytes(ids),

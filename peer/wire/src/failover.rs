@@ -6,14 +6,13 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::{
-    AcknowledgedNumbers, Claim, CursorIdentity, CursorReplica, ExchangeMessage, FilterUse, ParkedEntry,
-    ParkedState, Phase, REASON_CHARS_MAX, RegisterLabel, Selection, SharedFilter, Stream, TrackId,
-    TrackNumbers,
-};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::failover::{
+    AcknowledgedNumbers, Claim, CursorIdentity, CursorReplica, ExchangeMessage, FilterUse, ParkedEntry,
+    ParkedState, Phase, REASON_CHARS_MAX, RegisterLabel, Selection, SharedFilter, TrackId, TrackNumbers,
+};
 use sorcha_proto::v1;
 use sorcha_proto::v1::{cursor_exchange, filter_use, parked_entry};
 

@@ -18,11 +18,10 @@ use sorcha_proto::v1::frame::Body;
 
 use crate::encode::push_to_proto;
 use crate::error::FrameError;
-use crate::extension::Extension;
 use crate::fields::at_most;
 
 /// The field number of `PushGroup` in `Frame`.
-const PUSH_GROUP: u32 = Extension::PushGroup.fields()[0];
+const PUSH_GROUP: u32 = 41;
 /// The receiver can use none of a group before it has all of it. At the size of a chunk, a slow line waits no
 /// longer than it does for those.
 pub const GROUP_BYTES_MAX: usize = CHUNK_BYTES;

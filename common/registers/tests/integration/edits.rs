@@ -20,8 +20,9 @@ fn demoted(of: &Declaration, signer: &str, last: u64) -> Declaration {
 fn the_history_gives_the_readers_at_any_time() {
     let removed = changed(&founded(), "alice", &[("will", None)]);
     let back = changed(&removed, "bob", &[("will", Some(READER))]);
-    let could_read = [999, 1000, 1999, 2000, 2999, 3000].map(|at| back.was_member_at(&uri("will"), at));
-    assert_eq!(could_read, [false, true, true, false, false, true]);
+    let changes = back.changes(&uri("will"), Role::Member);
+    let changes: Vec<_> = changes.iter().map(|change| (change.at_unix_ms, change.is_grant)).collect();
+    assert_eq!(changes, [(1000, true), (2000, false), (3000, true)]);
     assert_eq!(names(&back, Role::Writer), ["alice", "bob"]);
 }
 

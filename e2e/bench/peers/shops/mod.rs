@@ -34,7 +34,7 @@ pub(crate) struct Args {
     /// Pairs of shops for each delay and number of NATs
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pairs: u32,
-    /// The older sorcha-peer of `rest` and `released`; that of 0.2.0 by default
+    /// The older sorcha-peer of `rest` and `released`; that of the latest release by default
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// The peers' `log.level`

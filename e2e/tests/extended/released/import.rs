@@ -1,5 +1,4 @@
-//! The import of a store that a release wrote: it survives kills, works by way of another folder, and cannot
-//! be undone by mistake.
+//! The import of a store that a release wrote: it survives kills, and works by way of another folder.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
@@ -11,7 +10,7 @@ use serde_json::Value;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::programs::{self, ProgramOutput, run};
 use sorcha_e2e::released::{Release, Released};
-use sorcha_e2e::{load, programs_of_0_1_0, released_programs, skip, store_files, wait};
+use sorcha_e2e::{load, released_programs, skip, store_files, wait};
 
 const SOON: Duration = Duration::from_secs(60);
 /// Transactions of which an import writes several groups.
@@ -96,41 +95,6 @@ fn copy_contents(from: &Path, to: &Path) -> anyhow::Result<()> {
     run(Command::new("cp").args(["-aT", "--sparse=never"]).args([from, to]))?.ok().map(drop)
 }
 
-#[test]
-fn released_programs_refuse_an_imported_store_and_change_nothing() -> anyhow::Result<()> {
-    let releases = programs_of_0_1_0!("released_programs_refuse_an_imported_store_and_change_nothing");
-    for writer in releases {
-        let (mut peer, contents) = fill_and_kill(writer, 10)?;
-        contents.check_imported(&peer)?;
-        let folder = peer.state().join("store");
-        let list_files =
-            |state: &Path| store_files::read_files(state).map(|files| files.into_keys().collect::<Vec<_>>());
-        let before = store_files::read_files(&folder)?;
-        let names = list_files(&peer.state())?;
-        for released in releases {
-            peer = peer.by(&released.peer);
-            std::fs::remove_file(peer.path().join("peer.log"))?;
-            let (code, log) = peer.refused()?;
-            ensure!(
-                code == Some(1) && log.contains("run the newer sorcha-peer"),
-                "{}: {log}",
-                released.release
-            );
-            for command in ["check", "repair"] {
-                let output =
-                    run(programs::command_of(&released.peer).args(["store", command]).arg(peer.state()))?;
-                ensure!(output.code == Some(1), "{command} of {}: {output:?}", released.release);
-            }
-            // The bytes of the marker may change: a released peer opens it for writing before it reads the
-            // format.
-            store_files::check_unchanged(&folder, &before)?;
-            assert_eq!(list_files(&peer.state())?, names);
-        }
-        contents.check_imported(&peer.by(&programs::directory().join("sorcha-peer")))?;
-    }
-    Ok(())
-}
-
 /// Starts the peer and kills it ever later, until its new store has its final name. Returns the delay of each
 /// kill.
 fn kill_until_imported(peer: &Solo, seed: usize) -> anyhow::Result<Vec<Duration>> {
@@ -175,23 +139,22 @@ fn a_store_is_imported_although_the_peer_is_killed_at_random_moments() -> anyhow
 
 #[test]
 fn an_import_by_way_of_another_folder_leaves_nothing_there() -> anyhow::Result<()> {
-    for released in programs_of_0_1_0!("an_import_by_way_of_another_folder_leaves_nothing_there") {
-        let (peer, contents) = fill_and_kill(released, 100)?;
-        let via = peer.path().join("spare");
-        let before = store_files::read_files(&peer.state())?;
-        let refused = import_via(&peer, &via)?;
-        ensure!(refused.code == Some(1) && refused.err.contains("name a folder that exists"), "{refused:?}");
-        store_files::check_unchanged(&peer.state(), &before)?;
+    let released =
+        released_programs!("an_import_by_way_of_another_folder_leaves_nothing_there", Release::Second);
+    let (peer, contents) = fill_and_kill(released, 100)?;
+    let via = peer.path().join("spare");
+    let before = store_files::read_files(&peer.state())?;
+    let refused = import_via(&peer, &via)?;
+    ensure!(refused.code == Some(1) && refused.err.contains("name a folder that exists"), "{refused:?}");
+    store_files::check_unchanged(&peer.state(), &before)?;
 
-        std::fs::create_dir(&via)?;
-        // The second call finds nothing to do.
-        for _ in 0..2 {
-            assert_eq!(import_via(&peer, &via)?.ok()?.json()?["transactions"], contents.transactions.len());
-            assert_eq!(std::fs::read_dir(&via)?.count(), 0);
-        }
-        contents.check_imported(&peer)?;
+    std::fs::create_dir(&via)?;
+    // The second call finds nothing to do.
+    for _ in 0..2 {
+        assert_eq!(import_via(&peer, &via)?.ok()?.json()?["transactions"], contents.transactions.len());
+        assert_eq!(std::fs::read_dir(&via)?.count(), 0);
     }
-    Ok(())
+    contents.check_imported(&peer)
 }
 
 #[test]

@@ -25,12 +25,8 @@ mod routes;
 mod store;
 mod stored_by_0_3_0;
 
-use std::path::Path;
-use std::process::Command;
-
 use serde_json::Value;
-use sorcha_e2e::programs::run;
-use sorcha_e2e::released::released;
+use sorcha_e2e::released::{extract, released};
 
 /// Today's objects may have further fields.
 fn assert_includes(found: &Value, wanted: &Value, path: &str) {
@@ -47,11 +43,6 @@ fn assert_includes(found: &Value, wanted: &Value, path: &str) {
         }
         _ => assert_eq!(found, wanted, "{path}"),
     }
-}
-
-/// Extracts an archive of `e2e/released/`.
-fn extract(archive: &str, directory: &Path) -> anyhow::Result<()> {
-    run(Command::new("tar").arg("-xJf").arg(released(archive)).arg("-C").arg(directory))?.ok().map(drop)
 }
 
 /// Lines of `before` that `now` lacks.

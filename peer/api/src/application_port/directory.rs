@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use rustls::ServerConfig;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use sorcha_peer_core::failover::ServingPeers;
+use sorcha_peer_cursors::failover::ServingPeers;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_pki::files::{CERTIFICATE_FILE, KEY_FILE};
 use sorcha_pki::{certificates_from_pem, describe, files, private_key_from_pem};

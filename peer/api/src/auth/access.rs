@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use http::Extensions;
 use sha2::{Digest as _, Sha256};
-use sorcha_peer_core::failover::SharedKey;
+use sorcha_peer_core::shared_key::SharedKey;
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::types::bounds::IDEMPOTENCY_KEY_BYTES_MAX;
 use sorcha_peer_node::handle::SubmissionKey;

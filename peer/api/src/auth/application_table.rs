@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use ring::hmac;
 use sha2::{Digest as _, Sha256};
-use sorcha_peer_core::failover::{ServingPeers, SharedKey};
+use sorcha_peer_core::shared_key::SharedKey;
+use sorcha_peer_cursors::failover::ServingPeers;
 
 use crate::auth::applications::{Application, ApplicationList, Credential};
 use crate::auth::quota::{Quota, ResourcePool};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use sorcha_peer_core::failover::SharedKey;
+use sorcha_peer_core::shared_key::SharedKey;
 use tokio::sync::{Mutex, watch};
 
 use crate::auth::application_table::{ApplicationTable, Authenticated};

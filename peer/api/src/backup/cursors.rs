@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica, ParkedSet, TrackId, TrackNumbers};
+use sorcha_peer_cursors::failover::{AcknowledgedNumbers, CursorReplica, ParkedSet, TrackId, TrackNumbers};
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{CursorChange, CursorState, ReplicatedCursor, Run, Store};
 use sorcha_peer_wire::{decode_replica, encode_replica};

@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
-use sorcha_peer_core::failover::ExchangeMessage;
 use sorcha_peer_core::types::{PeerId, Time};
+use sorcha_peer_cursors::failover::ExchangeMessage;
 use sorcha_peer_cursors::{
     CursorError, CursorService, CursorStatus, Input, Output, Reply, Request, RequestId,
 };

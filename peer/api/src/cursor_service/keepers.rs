@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::failover::SILENCE_MAX;
 use sorcha_peer_cursors::{CursorService, Input, PeerHealth};
 use sorcha_peer_net::transport::{KeeperMessage, Transport};
 use sorcha_peer_node::handle::{NodeHandle, Stopped, describe_difference};
@@ -63,7 +64,7 @@ async fn report_health(
             }));
         }
         let keeps_clients = !keepers.is_empty() && {
-            let hears_any_peer = node.inspect(|peer| peer.view.hears_any_peer(peer.now)).await?;
+            let hears_any_peer = node.inspect(|peer| peer.view.hears_any_peer(SILENCE_MAX, peer.now)).await?;
             let shut_out = ShutOut::at(node);
             !shut_out.excludes(&node.identity().uri)
                 && is_best_keeper(&keepers, |peer| shut_out.excludes_id(peer), hears_any_peer)

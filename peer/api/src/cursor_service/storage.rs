@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use sorcha_peer_core::delivery::{StartWindow, is_ahead_of_clock, position_before_start};
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{
-    CursorReplica, RegisterLabel, Replicas, Selection, TrackId, TrackPositions,
-};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::delivery::{StartWindow, is_ahead_of_clock, position_before_start};
+use sorcha_peer_cursors::failover::{
+    CursorReplica, RegisterLabel, Replicas, Selection, TrackId, TrackPositions,
+};
 use sorcha_peer_cursors::{CursorWrite, LogData, LogRead, RemovedRanges, Start, StoreView};
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_store::{

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
 use sorcha_peer_core::event::Privacy;
-use sorcha_peer_core::failover::PARKED_MAX;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_peer_cursors::SetAside;
+use sorcha_peer_cursors::failover::PARKED_MAX;
 use sorcha_proto::v1;
 use sorcha_proto::v1::node_server::Node;
 use tonic::metadata::MetadataMap;
@@ -21,7 +21,6 @@ use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind, GrpcResult};
 use crate::grpc::submit_stream;
 use crate::manage::{admin_events, bans, drain, members, outbox, ping, status};
-use crate::problems;
 use crate::publish::ack_level::AckLevel;
 use crate::publish::preview;
 use crate::publish::submit::{self, CompleteSubmission};
@@ -33,7 +32,7 @@ use crate::subscribe::{batches, cursors, parked, subscription};
 use crate::transactions::lookup::{self, IdPrefix};
 use crate::transactions::register_filter::FILTER_MAX;
 use crate::transactions::{open_registers, search, trace};
-use crate::view;
+use crate::{problems, view};
 
 /// Bytes of a message besides its body: register, key, framing.
 const OVERHEAD_BYTES: usize = 64 * 1024;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::Progress;
+use sorcha_peer_cursors::delivery::Progress;
 use sorcha_peer_cursors::{Filter, Input, Mark, Reader, ReaderOutput};
 use sorcha_proto::v1;
 use sorcha_proto::v1::subscribe_event::Event;

@@ -1,8 +1,7 @@
 //! Converts the events of the cursor service into the messages of the API.
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::Stream;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_cursors::{Event, Filter, GapCause, OriginGap};
 use sorcha_peer_node::handle::NodeHandle;

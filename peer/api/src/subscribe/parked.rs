@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedSet, ParkedState};
 use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_cursors::failover::{CursorReplica, ParkedEntry, ParkedSet, ParkedState};
 use sorcha_peer_cursors::{Reply, Request, SetAside};
 use sorcha_peer_store::Store;
 use sorcha_peer_system::clock::wall_now;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
-use sorcha_peer_core::delivery::{AckMode, Progress};
+use sorcha_peer_cursors::delivery::{AckMode, Progress};
 use sorcha_peer_cursors::{ClientKind, Reader, Reply, Request};
 use sorcha_peer_store::CursorState;
 use sorcha_proto::v1::subscribe_event::Event;

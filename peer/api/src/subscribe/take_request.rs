@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sorcha_peer_core::failover::REASON_CHARS_MAX;
+use sorcha_peer_cursors::failover::REASON_CHARS_MAX;
 use sorcha_peer_cursors::{BatchResults, EventResult, LEASE_MAX, RetryPolicy, Take, WorkerReport};
 use sorcha_peer_net::transport::printable;
 use sorcha_proto::v1;

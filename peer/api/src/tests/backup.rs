@@ -1,8 +1,8 @@
 //! What a peer tells a backup writer, how it shows the writers' reports, and what it accepts in a restore.
 
-use sorcha_peer_core::failover::{CursorIdentity, CursorReplica, ParkedEntry, ParkedState};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_cursors::failover::{CursorIdentity, CursorReplica, ParkedEntry, ParkedState};
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::testing::RunningNode;
 use sorcha_peer_store::Store;

@@ -3,8 +3,8 @@
 use futures::future::join_all;
 use http::Method;
 use serde_json::{Value, json};
-use sorcha_peer_core::failover::{CursorIdentity, CursorReplica};
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::failover::{CursorIdentity, CursorReplica};
 use sorcha_peer_store::CursorFilter;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::{BackupRecords, SubscribeOpen};

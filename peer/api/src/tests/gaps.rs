@@ -2,8 +2,8 @@
 //! continues.
 
 use http::Method;
-use sorcha_peer_core::failover::{CursorChange, CursorReplica};
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::failover::{CursorChange, CursorReplica};
 use sorcha_peer_node::handle::Admission;
 use sorcha_peer_store::Store;
 use sorcha_proto::v1::SubscribeOpen;

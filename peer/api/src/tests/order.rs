@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use sorcha_peer_core::delivery::PREDECESSOR_WAIT;
 use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_cursors::delivery::PREDECESSOR_WAIT;
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;

@@ -6,7 +6,7 @@ use http::{Method, header};
 use http_body_util::BodyExt as _;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use sorcha_peer_core::failover::ServingPeers;
+use sorcha_peer_cursors::failover::ServingPeers;
 use sorcha_pki::applications::{ApplicationRoot, SERVER_VALIDITY};
 use sorcha_proto::v1;
 use sorcha_service_accounts::testing::TokenSigner;

@@ -1,7 +1,7 @@
 //! Answers which cursors have passed a transaction. A cursor is a subscriber's named place in this peer's
 //! log.
 
-use sorcha_peer_core::failover::ParkedState;
+use sorcha_peer_cursors::failover::ParkedState;
 use sorcha_peer_store::StoredTransaction;
 use sorcha_proto::v1;
 

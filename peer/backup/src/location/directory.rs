@@ -57,17 +57,6 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Fails at any file, so that it cannot delete what another writer has just added.
-fn remove_empty_folders(folder: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            remove_empty_folders(&entry.path())?;
-        }
-    }
-    fs::remove_dir(folder)
-}
-
 fn describe_file(path: String, metadata: &fs::Metadata) -> Version {
     let written = metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
     let written_unix_ms = written.unwrap_or_default().as_millis() as u64;
@@ -244,18 +233,5 @@ impl Storage for Directory {
 
     async fn remove_unfinished(&self) -> Result<(), Failure> {
         self.call(Self::remove_unfinished_files).await
-    }
-
-    async fn close_folder(&self, folder: &str, notice: &'static str) -> Result<(), Failure> {
-        let folder = folder.to_owned();
-        self.call(move |it| {
-            let path = it.root.join(&folder);
-            if path.is_file() || !it.list_files(format!("{folder}/"))?.is_empty() {
-                return Ok(());
-            }
-            if_found(remove_empty_folders(&path))?;
-            it.write_file(&folder, notice.as_bytes())
-        })
-        .await
     }
 }

@@ -85,12 +85,6 @@ impl Location {
         self.writable()?.remove_unfinished().await
     }
 
-    /// In a directory, replaces a folder without objects by a file with this notice, so that no writer can
-    /// use the folder.
-    pub(crate) async fn close_folder(&self, folder: &str, notice: &'static str) -> Result<(), Failure> {
-        self.writable()?.close_folder(folder, notice).await
-    }
-
     /// Lists the objects below a folder, or all objects if `folder` is empty.
     pub(crate) async fn list(&self, folder: &str) -> Result<Listing, Failure> {
         let VersionList { versions, is_current_only } = self.storage.list(&prefix_of(folder)).await?;

@@ -93,12 +93,6 @@ pub(crate) trait Storage: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Replaces a folder without objects by a file with this notice, if that keeps other programs from
-    /// writing below it.
-    async fn close_folder(&self, _folder: &str, _notice: &'static str) -> Result<(), Failure> {
-        Ok(())
-    }
-
     /// How long each new version is locked.
     async fn lock_period(&self) -> Result<Option<Duration>, LockError> {
         Ok(None)

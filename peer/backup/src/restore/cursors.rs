@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use sorcha_cli::Failure;
-use sorcha_peer_core::failover::CursorReplica;
+use sorcha_peer_cursors::failover::CursorReplica;
 use sorcha_peer_wire::{decode_replica, encode_replica};
 use sorcha_registers::{RegisterId, Role};
 

@@ -17,7 +17,7 @@ use crate::catalog::VersionStamp;
 use crate::encryption::KeyId;
 use crate::journal::{ErasedIds, Journal, JournalErasure};
 use crate::loaded::LoadedSeries;
-use crate::names::{ObjectName, PLAIN_FOLDER, PackName, RecordKind, SeriesName};
+use crate::names::{ObjectName, PackName, RecordKind, SeriesName};
 use crate::objects::{Repository, check_stored, compute, read_content};
 use crate::pack::Pack;
 
@@ -28,9 +28,6 @@ const READS_MAX: usize = 4;
 /// A locked bucket keeps thousands of superseded checkpoints, which the writer deletes as soon as it can
 /// anyway. Only a thorough check searches more than the newest of them for erased bodies. Guess.
 const CHECKPOINTS_SEARCHED_MAX: usize = 16;
-/// The content of the file that takes the place of the folder for unencrypted objects.
-const ENCRYPTION_NOTICE: &str =
-    "This backup is encrypted. This file keeps sorcha-peer 0.2.0 from adding unencrypted objects.\n";
 
 /// What was read from a location.
 #[derive(Debug, Default)]
@@ -434,15 +431,6 @@ impl Evidence {
                 .series
                 .write_record(repository, RecordKind::Admission, &build_admission(paths), now_unix_ms)
                 .await?;
-        }
-        Ok(())
-    }
-
-    /// Makes a writer of version 0.2.0 fail in a directory whose objects are all encrypted. A bucket offers
-    /// no means to do so.
-    pub(crate) async fn finish_writing(&self, repository: &Repository) -> Result<(), Failure> {
-        if self.is_encrypted() {
-            repository.location.close_folder(PLAIN_FOLDER, ENCRYPTION_NOTICE).await?;
         }
         Ok(())
     }

@@ -313,7 +313,6 @@ impl Writer {
         report.warnings.splice(..0, self.upkeep.list_warnings(repo).into_iter().chain(warnings));
         report.warnings.truncate(WARNINGS_MAX);
         let is_stale = upkeep?;
-        open.evidence.finish_writing(repo).await?;
         // Since the last listing, another writer may have stored a body that has become due now.
         let due_bodies = open.evidence.due_ids(seen_before).ids().count();
         let has_new_due = std::mem::replace(&mut self.due_bodies, due_bodies) < due_bodies;

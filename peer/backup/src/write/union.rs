@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message as _;
-use sorcha_peer_core::delivery::RunSet;
+use sorcha_peer_cursors::delivery::RunSet;
 use sorcha_proto::v1::{BatchedTransaction, PositionRun, TransactionBatch};
 
 use crate::pack::Pack;

@@ -3,7 +3,7 @@
 //! signatures.
 
 use sorcha_cli::Failure;
-use sorcha_peer_core::delivery::RunSet;
+use sorcha_peer_cursors::delivery::RunSet;
 use sorcha_proto::v1::ReadTransactionsRequest;
 
 use crate::calls::Peer;

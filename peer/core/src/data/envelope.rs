@@ -282,14 +282,6 @@ impl Carried {
     pub fn key(&self) -> SyncKey {
         self.signed_part().key()
     }
-
-    /// Bytes that its certificate takes on the wire.
-    pub fn certificate_len(&self) -> usize {
-        match self {
-            Self::Whole(envelope) => envelope.certificate.len(),
-            Self::Referring(referring) => referring.digest.as_bytes().len(),
-        }
-    }
 }
 
 impl From<Arc<Envelope>> for Carried {

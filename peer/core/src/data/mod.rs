@@ -12,6 +12,7 @@ pub mod label;
 pub mod participation;
 pub mod payload;
 pub mod register;
-pub(crate) mod shared_key;
+pub mod sequence;
+pub mod shared_key;
 pub mod sharing;
 pub mod tree;

@@ -9,7 +9,7 @@ use crate::sha256::sha256;
 use crate::types::WallTime;
 
 /// A placeholder for any number in a peer's name: `pool-{ordinal}` matches `pool-0` and `pool-12`.
-pub(crate) const ORDINAL: &str = "{ordinal}";
+pub const ORDINAL: &str = "{ordinal}";
 /// Times that differ by less count as equal. Guess: far below the shortest duplicate window, which is 30 s.
 const TIME_TOLERANCE_MS: u64 = 1_000;
 /// The end of the year 9999. Consumers can subtract times up to this one in SQL and in JavaScript.

@@ -32,7 +32,6 @@ pub(crate) use self::acks::AckTiming;
 use self::acks::Acks;
 pub(crate) use self::capabilities::Capabilities;
 use self::downloads::LinkDownloads;
-pub(crate) use self::downloads::Series;
 use self::hubs::LinkHubs;
 pub(crate) use self::in_flight::{Acknowledged, SENDS_MAX, SentFrame};
 use self::in_flight::{InFlight, Overdue, WATCHED_MAX};

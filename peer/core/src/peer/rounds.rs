@@ -109,7 +109,7 @@ impl<'a> Rounds<'a> {
             // `missing_remotely`. That confirms the delivery of transactions in the outbox.
             if round.is_complete() {
                 let Round { peer, began, floor, age_max, scope, .. } = *round;
-                let missing_remotely = &round.missing_remotely[..];
+                let missing_remotely = &round.findings.missing_remotely[..];
                 let registers = &round.registers[..];
                 durability.covered(
                     &Coverage { peer, began, floor, age_max, missing_remotely, scope, registers },

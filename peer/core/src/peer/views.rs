@@ -9,11 +9,10 @@ use super::sync_state::{is_caught_up, read_sync_state};
 use crate::clock_trust::TimeBounds;
 use crate::data::erasure::ErasuresView;
 use crate::data::register::{OpenRegisters, RegisterId};
-use crate::delivery::Series;
+use crate::data::sequence::{Numbered, Series};
 use crate::dissemination::PENDING_MAX;
 use crate::durability::{is_confined_to_lan, view_backlog, view_waits};
 use crate::event::TransportKind;
-use crate::failover::{Numbered, SILENCE_MAX};
 use crate::failure_domain::FailureDomain;
 use crate::links::budget::LOADS_MAX;
 use crate::network::ban::Ban;
@@ -117,10 +116,10 @@ impl Views<'_> {
         self.peer.context.clock.settled_own_date(now)
     }
 
-    /// Whether a linked peer was heard within [`SILENCE_MAX`]. A silent link stays open for much longer.
-    pub fn hears_any_peer(&self, now: Now) -> bool {
+    /// Whether a linked peer was heard within `silence_max`. A silent link stays open for much longer.
+    pub fn hears_any_peer(&self, silence_max: std::time::Duration, now: Now) -> bool {
         let interval = self.peer.context.config.discovery.heartbeat_interval;
-        self.peer.links.active().any(|session| session.silence(now.time, interval) < SILENCE_MAX)
+        self.peer.links.active().any(|session| session.silence(now.time, interval) < silence_max)
     }
 
     fn register_views(&self) -> RegisterViews<'_> {

@@ -16,13 +16,13 @@ const OPEN_SERIES_MAX: usize = 16_384;
 
 /// A counter that hands out numbers from 1, and reuses freed numbers first.
 #[derive(Debug, Default)]
-struct Series {
+struct NumberPool {
     last: u64,
     /// Numbers up to `last` that no transaction uses.
     free: BTreeSet<u64>,
 }
 
-impl Series {
+impl NumberPool {
     fn take(&mut self) -> u64 {
         self.free.pop_first().unwrap_or_else(|| {
             self.last += 1;
@@ -46,9 +46,9 @@ pub(super) struct Numbers {
 #[derive(Debug, Default)]
 pub(super) struct Numbering {
     /// The counter that all open registers share.
-    open: Series,
-    per_open_register: BTreeMap<RegisterId, Series>,
-    per_private_register: BTreeMap<RegisterId, Series>,
+    open: NumberPool,
+    per_open_register: BTreeMap<RegisterId, NumberPool>,
+    per_private_register: BTreeMap<RegisterId, NumberPool>,
 }
 
 impl Numbering {

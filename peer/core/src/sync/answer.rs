@@ -7,6 +7,7 @@
 
 use super::ranges::Step;
 use super::requests::{StepKind, send_step};
+use super::round::Turn;
 use super::sweeps::StepRequests;
 use super::{Comparison, Reconciliation, Side, SyncOperation, catch_up, ranges, requests, scope, sources};
 use crate::context::timers::Timer;
@@ -34,7 +35,7 @@ impl Reconciliation {
                 // If the store has failed, the round times out.
                 let round = self.schedule.progress(link, Side::Own, ctx.now.time);
                 let (Some(view), Some(round)) = (views.pop(), round) else { return };
-                round.awaits_store = false;
+                round.turn = Turn::RemotePeer;
                 if round.scope == Scope::Open {
                     ctx.store.held = view.fingerprint.count;
                     self.agreement.set_fingerprint(&view.fingerprint, changes);
@@ -69,7 +70,7 @@ impl Reconciliation {
     ) {
         let Comparison { link, side, round: number, mut ranges, listed, list_ids } = comparison;
         let Some((_, round)) = self.schedule.find(link, number) else { return };
-        round.awaits_store = false;
+        round.turn = Turn::RemotePeer;
         if views.len() != ranges.len() {
             return;
         }
@@ -83,7 +84,7 @@ impl Reconciliation {
             self.mark_awaiting_store(link, side, ctx);
             return self.compare(Comparison { link, side, round: number, ranges, listed, list_ids }, ctx);
         }
-        let requested = round.asked;
+        let requested = round.transfer.asked;
         let peer = round.peer;
         let schedule = &self.schedule;
         let now = ctx.now.time;
@@ -96,8 +97,9 @@ impl Reconciliation {
         let first_list = catch_up::first_list(&ranges);
         let mut step = ranges::answer(ranges, views, &listed, list_ids, wants);
         if let Some((round, session)) = self.schedule.get_mut(link, side).zip(links.get(link)) {
-            round.is_truncated |= step.partial || is_backlog || step.want.len() >= IDS_PER_FRAME_MAX;
-            round.missing_from = round.missing_from.into_iter().chain(step.missing_from).min();
+            round.findings.is_truncated |= step.partial || is_backlog || step.want.len() >= IDS_PER_FRAME_MAX;
+            round.findings.missing_from =
+                round.findings.missing_from.into_iter().chain(step.missing_from).min();
             catch_up::note_missing(round, step.want.len(), first_list, session, ctx);
         }
         // The length of a backlog is not known yet, so it counts as larger than any limit.
@@ -142,8 +144,7 @@ impl Reconciliation {
         let Some(((_, round), session)) = self.schedule.find(link, answer.round).zip(links.get(link)) else {
             return;
         };
-        round.awaits_store = false;
-        round.is_exchanging = false;
+        round.turn = Turn::Ended;
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
         if views.len() != answer.ranges.len() || !scope::is_allowed(round, ctx) {
             return;
@@ -207,8 +208,8 @@ impl Reconciliation {
         self.schedule.note_missing_remotely(link, side, std::mem::take(&mut step.missing_remotely));
         if let Some(round) = self.schedule.progress(link, side, ctx.now.time) {
             round.listed = std::mem::take(&mut step.listed);
-            round.is_exchanging = !step.ranges.is_empty();
-            round.is_partial |= step.partial;
+            round.turn = Turn::after_message(!step.ranges.is_empty());
+            round.findings.is_partial |= step.partial;
             send_step(link, (round.number, round.scope), step, kind, links, ctx);
         }
         ctx.wake_at(Timer::SyncRound, ctx.now.time);

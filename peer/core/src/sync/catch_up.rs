@@ -196,16 +196,16 @@ impl CatchUp {
         let key = (round.peer, round.kind());
         let is_proven = round.has_brought_many();
         // The peer really delivers, so its wait starts afresh below, even if it had timed out.
-        if round.backlog.is_some() && is_proven {
+        if round.findings.backlog.is_some() && is_proven {
             self.awaited.remove(&key);
         }
-        if round.backlog.is_none() || has_refused && !is_proven {
+        if round.findings.backlog.is_none() || has_refused && !is_proven {
             return;
         }
         if !self.await_peer(key, WaitReason::Ahead, ctx.now.time) {
             return;
         }
-        let Some(backlog) = round.backlog.take() else { return };
+        let Some(backlog) = round.findings.backlog.take() else { return };
         self.swept.clear();
         self.is_caught_up &= round.is_private();
         for id in round.registers.iter().filter(|id| round.is_private() && backlog.contains(id)) {
@@ -248,10 +248,12 @@ impl CatchUp {
         }
         // A round whose differences did not fit into its messages may have left missing transactions
         // unlisted.
-        let may_hide_more = round.is_truncated && !self.swept.contains(&key);
+        let may_hide_more = round.findings.is_truncated && !self.swept.contains(&key);
         if is_clean && round.is_sweep_step() {
             self.swept.insert(key);
-        } else if !is_clean && (round.has_found_missing || round.has_unsettled || may_hide_more) {
+        } else if !is_clean
+            && (round.findings.has_found_missing || round.findings.has_unsettled || may_hide_more)
+        {
             self.await_peer(key, WaitReason::Ahead, now);
         }
         self.forget_unlinked(links, now);
@@ -306,13 +308,13 @@ pub(super) fn note_missing(
     session: &Session,
     ctx: &Context,
 ) {
-    round.has_found_missing |= count > 0;
+    round.findings.has_found_missing |= count > 0;
     let Some((lower, upper)) = list.filter(|_| count > STRAGGLERS_MAX) else { return };
     let age_ms = |bound: SyncBound| ctx.now.wall.as_unix_ms().saturating_sub(bound.published.as_unix_ms());
     let is_new_link = ctx.now.time.since(session.since.time) < NEW_LINK_AGE;
     let is_all_old = age_ms(upper) > BACKLOG_AGE_MS && lower.register == upper.register;
     let began_before_link = is_new_link && Duration::from_millis(age_ms(lower)) > NEW_LINK_AGE;
     if is_all_old || began_before_link {
-        round.backlog = Some(lower.register..=upper.register);
+        round.findings.backlog = Some(lower.register..=upper.register);
     }
 }

@@ -146,7 +146,9 @@ impl Detours {
         }
         for download in schedule.downloads_mut() {
             let is_over_line = links.active_link_to(&download.peer).is_some_and(|from| !is_on_lan(from));
-            download.is_abandoned |= is_over_line && may_supply(session, download, ctx);
+            if is_over_line && may_supply(session, download, ctx) {
+                download.abandon();
+            }
         }
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }
@@ -172,7 +174,7 @@ impl Detours {
     /// Queues rounds with the sources, and with the peers whose detour has ended. Returns when to call again.
     pub(super) fn advance(&mut self, schedule: &mut Schedule, now: Time) -> Option<Time> {
         self.running.retain(|&(link, kind), detour| {
-            if schedule.rounds().any(|(.., round)| round.kind() == kind && round.received > round.pushed) {
+            if schedule.rounds().any(|(.., round)| round.kind() == kind && round.transfer.is_arriving()) {
                 detour.note_progress(now);
             }
             if now >= detour.ends_at {

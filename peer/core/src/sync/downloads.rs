@@ -11,20 +11,20 @@
 use std::collections::BTreeMap;
 
 use super::catch_up::NEW_LINK_AGE;
-use super::round::{Round, STRAGGLERS_MAX, Side};
+use super::round::{Download, Purpose, Round, STRAGGLERS_MAX, Side, Turn};
 use super::schedule::Schedule;
 use super::{scope, sources};
 use crate::context::timers::Timer;
 use crate::context::{Context, Operations};
 use crate::data::envelope::Carried;
 use crate::data::register::{RegisterKind, Scope};
-use crate::delivery::BACKLOG_PAUSE_MAX;
+use crate::data::sequence::Counter;
 use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Output, RangeDetail, RangeQuery, RangeView, SendPriority};
 use crate::links::Links;
 use crate::message::{BacklogMessage, BacklogPage, BacklogRequest, Message, SyncBound};
 use crate::types::bounds::{BACKLOG_HELD_MAX, SYNC_IDS_MAX};
-use crate::types::{LinkId, OpId, PeerId, Time, TxId};
+use crate::types::{BACKLOG_PAUSE_MAX, LinkId, OpId, PeerId, Time, TxId};
 
 /// A download stops requesting after this many empty pages in a row, because a round finds the next
 /// difference with fewer bytes. Guess.
@@ -59,14 +59,14 @@ impl Downloads {
     pub(super) fn advance(&mut self, schedule: &mut Schedule, links: &Links, ctx: &mut Context) {
         let mut starting = Vec::new();
         for (link, side, round) in schedule.rounds() {
-            if side.is_download() || round.is_exchanging || round.is_sweep_step() || round.is_deferred {
+            if side.is_download() || round.is_exchanging() || round.is_sweep_step() || round.is_deferred {
                 continue;
             }
             let wants_pages = round.has_begun_backlog();
-            // The remote peer is answering the requests: pushes alone do not explain what has arrived.
-            let is_arriving = round.received > round.pushed;
             // A slow round also becomes a download, even without pages, so that other rounds can start.
-            if wants_pages && is_arriving || round.has_worked_long() && !round.waiting.is_empty() {
+            if wants_pages && round.transfer.is_arriving()
+                || round.has_worked_long() && !round.transfer.waiting.is_empty()
+            {
                 starting.push((link, side, wants_pages));
             }
         }
@@ -74,8 +74,9 @@ impl Downloads {
             if !sources::duplicates_download(schedule, link, side)
                 && let Some(download) = schedule.begin_download(link, side, ctx.now.time)
             {
-                self.interrupted
-                    .retain(|backlog, _| download.series.iter().all(|(origin, _)| *origin != backlog.origin));
+                self.interrupted.retain(|backlog, _| {
+                    download.transfer.counters.iter().all(|counter| counter.origin != backlog.origin)
+                });
                 if wants_pages {
                     self.begin_pages(link, download, links, ctx);
                 }
@@ -83,8 +84,11 @@ impl Downloads {
         }
         for download in schedule.downloads_mut() {
             // More than a quarter as many were wasted as stored, plus an allowance for a short download.
-            let is_wasteful = download.wasted > download.received / 4 + 2 * STRAGGLERS_MAX as u64;
-            download.is_abandoned |= is_wasteful || ctx.store.fault.is_some();
+            let is_wasteful =
+                download.transfer.wasted > download.transfer.received / 4 + 2 * STRAGGLERS_MAX as u64;
+            if is_wasteful || ctx.store.fault.is_some() {
+                download.abandon();
+            }
         }
     }
 
@@ -118,7 +122,8 @@ impl Downloads {
         // On a new link, so many missing transactions cannot all be pushes in flight. They count as a backlog
         // even if they are recent.
         if links.get(link).is_some_and(|session| ctx.now.time.since(session.since.time) < NEW_LINK_AGE) {
-            download.backlog = download.missing_from.map(|from| from.register..=from.register);
+            download.findings.backlog =
+                download.findings.missing_from.map(|from| from.register..=from.register);
         }
         self.list_held(link, download, links, ctx);
     }
@@ -126,9 +131,8 @@ impl Downloads {
     /// Asks the store which transactions it holds from the start of the next page, so that the request can
     /// exclude them. `request_page` gets the answer.
     fn list_held(&mut self, link: LinkId, download: &mut Round, links: &Links, ctx: &mut Context) {
-        let Some((session, lower)) = links.get(link).zip(download.missing_from) else { return };
-        download.is_exchanging = true;
-        download.awaits_store = true;
+        let Some((session, lower)) = links.get(link).zip(download.findings.missing_from) else { return };
+        download.turn = Turn::Store;
         let ids_max = (PREFIXES_PER_ID * session.line.list_ids(SYNC_IDS_MAX)) as u32;
         // `parts: 0` lists the first `ids_max` ids instead of splitting the range.
         let queries = vec![RangeQuery { lower, upper: SyncBound::MAX, ids_max, parts: 0, unless: None }];
@@ -154,21 +158,22 @@ impl Downloads {
             return;
         };
         // If the store has failed, the download times out.
-        let Some((view, lower)) = views.pop().zip(download.missing_from) else { return };
+        let Some((view, lower)) = views.pop().zip(download.findings.missing_from) else { return };
         let (stored, upper) = match view.detail {
             RangeDetail::First { ids, until } => (ids, until),
             RangeDetail::Ids(ids) => (ids, SyncBound::MAX),
             RangeDetail::Parts(_) => return,
         };
-        download.awaits_store = false;
+        download.turn = Turn::RemotePeer;
+        let floor = download.floor.max(scope::floor(download.scope, ctx));
+        let Purpose::Download(Download { requested_by_id, .. }) = &mut download.purpose else { return };
         let held_later = view.fingerprint.count.saturating_sub(stored.len() as u64);
-        let held = stored.iter().chain(&download.requested_by_id).map(TxId::prefix);
+        let held = stored.iter().chain(&*requested_by_id).map(TxId::prefix);
         let held: Vec<u64> = held.take(BACKLOG_HELD_MAX).collect();
         let ids = held.len() / PREFIXES_PER_ID;
-        let floor = download.floor.max(scope::floor(download.scope, ctx));
         let request =
             BacklogRequest { download: number, scope: download.scope, floor, lower, upper, held, held_later };
-        download.requested_by_id.retain(|id| download.waiting.contains(id));
+        requested_by_id.retain(|id| download.transfer.waiting.contains(id));
         links.send_list(link, Message::Backlog(BacklogMessage::Request(Box::new(request))), ids, ctx);
     }
 
@@ -185,12 +190,13 @@ impl Downloads {
         let expects_page = |download: &&mut Round| download.expects_message();
         let Some(download) = schedule.find_download(link, page.download).filter(expects_page) else { return };
         download.progress = ctx.now.time;
-        download.empty_pages = if page.count == 0 { download.empty_pages + 1 } else { 0 };
-        if download.missing_from >= Some(page.until) || download.empty_pages >= EMPTY_PAGES_MAX {
-            download.is_exchanging = false;
+        let Purpose::Download(Download { empty_pages, .. }) = &mut download.purpose else { return };
+        *empty_pages = if page.count == 0 { *empty_pages + 1 } else { 0 };
+        if download.findings.missing_from >= Some(page.until) || *empty_pages >= EMPTY_PAGES_MAX {
+            download.turn = Turn::Ended;
             ctx.wake_at(Timer::SyncRound, ctx.now.time);
         } else {
-            download.missing_from = Some(page.until);
+            download.findings.missing_from = Some(page.until);
             self.list_held(link, download, links, ctx);
         }
     }
@@ -199,7 +205,7 @@ impl Downloads {
     /// fallen silent, remembers the origins whose backlog was interrupted.
     pub(super) fn end(&mut self, link: LinkId, download: &Round, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
-        if download.is_exchanging {
+        if download.is_exchanging() {
             links.send(
                 link,
                 SendPriority::Bulk,
@@ -213,7 +219,7 @@ impl Downloads {
         self.interrupted.retain(|_, until| *until > now);
         let is_silent = links.get(link).is_none_or(|session| session.timeouts.awaits_pong());
         if is_silent && download.has_timed_out() && self.interrupted.len() < INTERRUPTED_MAX {
-            for &(origin, _) in &download.series {
+            for &Counter { origin, .. } in &download.transfer.counters {
                 let backlog = InterruptedBacklog { origin, sender: download.peer, kind: download.kind() };
                 self.interrupted.insert(backlog, now + BACKLOG_PAUSE_MAX);
             }
@@ -254,16 +260,16 @@ pub(crate) fn note_served(
     let header = envelope.header();
     let kind = RegisterKind::of(header.private);
     let side = Side::Download(kind);
-    if let Some(download) = schedule.get_mut(link, side).filter(|download| download.is_exchanging) {
+    if let Some(download) = schedule.get_mut(link, side).filter(|download| download.is_exchanging()) {
         if transactions.seen.remembered(&id, now) != TransactionStatus::New {
-            download.wasted += 1;
+            download.transfer.wasted += 1;
         } else if schedule.may_want(&id) {
             schedule.want(link, side, &[id]);
         }
     }
     if let Some(round) = schedule.waiting_for(&id) {
-        let series = (header.origin, header.private);
-        round.note_series(series);
-        session.downloads.last_series[kind] = Some(series);
+        let counter = Counter::of(header);
+        round.transfer.note_counter(counter);
+        session.downloads.last_counter[kind] = Some(counter);
     }
 }

@@ -56,6 +56,7 @@ use crate::types::bounds::SYNC_IDS_MAX;
 use crate::types::{LinkId, PeerId, Time, TxId};
 
 pub(crate) use self::downloads::note_served;
+use self::round::Turn;
 pub(crate) use self::round::{Round, Side};
 
 /// The purpose of a pending store query.
@@ -208,15 +209,15 @@ impl Reconciliation {
         for (_, download) in self.schedule.downloads().filter(|(_, download)| download.progress == now) {
             self.catch_up.note_progress(download, now);
         }
-        let check_wait = |link, side, round: &Round| {
-            let deadline = round.idle_deadline(side, links.get(link)?.downloads.served_at);
+        let check_wait = |link, round: &Round| {
+            let deadline = round.idle_deadline(links.get(link)?.downloads.served_at);
             links.check_wait(link, deadline, ctx)
         };
         let mut ended = Vec::new();
         for (link, side, mut round) in self.schedule.finished(check_wait, now) {
             if side.is_download() {
                 self.downloads.end(link, &round, links, ctx);
-            } else if round.is_truncated {
+            } else if round.findings.is_truncated {
                 sources::review_truncated_round(&mut self.schedule, link, &round, links, now);
             }
             // Differences that a download is already fetching are no reason for a sweep.
@@ -256,8 +257,9 @@ impl Reconciliation {
     /// fetch.
     pub(crate) fn awaited_origins(&self, now: Time) -> impl Iterator<Item = PeerId> {
         let rounds = self.schedule.rounds().map(|(.., round)| round);
-        let arriving =
-            rounds.flat_map(|round| round.series.iter().map(|(origin, _)| *origin).chain([round.peer]));
+        let arriving = rounds.flat_map(|round| {
+            round.transfer.counters.iter().map(|counter| counter.origin).chain([round.peer])
+        });
         let expected = self.schedule.queued_peers().chain(self.detours.bypassed_peers());
         arriving.chain(expected).chain(self.downloads.interrupted_origins(now))
     }
@@ -302,8 +304,8 @@ impl Reconciliation {
         // If the round received transactions, there may be more. Transactions sent are no reason for another
         // round: the remote peer may be unable to store them, and otherwise asks again itself. Nor are
         // transactions whose push was in flight: under load every round finds some.
-        let pushed = if self.catch_up.is_caught_up { round.pushed } else { 0 };
-        let has_brought = round.received > pushed;
+        let pushed = if self.catch_up.is_caught_up { round.transfer.pushed } else { 0 };
+        let has_brought = round.transfer.received > pushed;
         self.detours.round_ended(round, has_brought, side == Side::Own, ctx.now.time);
         if !round.is_private() {
             let is_complete = side == Side::Own && (round.is_complete() || round.ends_sweep());
@@ -319,7 +321,7 @@ impl Reconciliation {
         }
         if round.is_sweep_step() {
             // The sweep goes on by itself.
-        } else if has_brought || side.is_download() && round.received == 0 {
+        } else if has_brought || side.is_download() && round.transfer.received == 0 {
             // Compare again: there may be more, or a download that has brought nothing may have kept a sweep
             // from beginning.
             self.schedule.enqueue(round.peer, round.kind());
@@ -409,7 +411,7 @@ impl Reconciliation {
     /// Marks the round as waiting for the store; `summarize` makes the query.
     fn mark_awaiting_store(&mut self, link: LinkId, side: Side, ctx: &Context) {
         if let Some(round) = self.schedule.progress(link, side, ctx.now.time) {
-            round.awaits_store = true;
+            round.turn = Turn::Store;
         }
     }
 
@@ -451,7 +453,7 @@ impl Reconciliation {
             return None;
         }
         round.sent += sync.want.len() as u64;
-        round.is_partial |= sync.partial;
+        round.findings.is_partial |= sync.partial;
         round.floor = round.floor.max(sync.floor);
         if round.is_sweep_step() {
             let queries = self.sweeps.queries(round, &mut sync)?;
@@ -461,9 +463,9 @@ impl Reconciliation {
             self.summarize(link, side, queries, SyncOperation::Sweep(link, sync), ctx);
             return None;
         }
-        round.is_truncated |= sync.partial && !sync.ranges.is_empty();
+        round.findings.is_truncated |= sync.partial && !sync.ranges.is_empty();
         let listed = std::mem::take(&mut round.listed);
-        round.is_exchanging = !sync.ranges.is_empty();
+        round.turn = Turn::after_message(!sync.ranges.is_empty());
         self.schedule.progress(link, side, now);
         if sync.ranges.is_empty() {
             ctx.wake_at(Timer::SyncRound, now);
@@ -525,7 +527,7 @@ pub(crate) fn plan_round(rounds_per_interval: u32, ctx: &mut Context) {
 /// transactions.
 pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
     let peer = round.peer;
-    let received = round.received;
+    let received = round.transfer.received;
     let sent = round.sent;
     if !round.is_sweep_step() || received > 0 {
         ctx.event(Event::SyncEnded { peer, received, sent });
@@ -535,7 +537,7 @@ pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
 /// Whether the remote peer has finished fetching: it requested transactions in its previous round, and none
 /// in this one.
 fn has_finished_fetching(round: &Round, links: &mut Links) -> bool {
-    if round.is_partial && round.sent == 0 {
+    if round.findings.is_partial && round.sent == 0 {
         return false;
     }
     let Some(session) = links.active_link_to_mut(&round.peer) else { return false };

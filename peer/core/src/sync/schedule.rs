@@ -1,21 +1,16 @@
-//! Decides with which peer to reconcile and when, and tracks the rounds in progress and the transactions that
-//! they wait for. A round is one comparison of stored transactions with a linked peer; `sync/mod.rs`
-//! exchanges its messages.
+//! Decides with which peer to reconcile next, and tracks the [`Round`]s in progress and the transactions that
+//! they wait for. `sync/mod.rs` exchanges their messages.
 //!
-//! This peer opens one round at a time (its "own" round), so that after time offline it catches up from one
-//! peer and not from all at once. It answers a few rounds of other peers concurrently.
-//!
-//! A download, which continues a round that has found many missing transactions, is tracked like a round. It
-//! does not count as the own round.
-//!
-//! A round is *partial* if one of the peers has left something out. It `has_unsettled` if a transaction of
-//! the remote peer has not arrived and is not in flight. A *sweep* compares the whole store in steps, each of
-//! which is a round.
+//! This peer opens one round at a time, its own round, so that after time offline it catches up from one peer
+//! and not from all at once. Beside that, it answers a few rounds of other peers, and runs its downloads.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::round::{ANSWER_TIMEOUT_MAX, MISSING_REMOTELY_MAX, OUTSTANDING_FEW_MAX, Round, Side};
+use super::round::{
+    ANSWER_TIMEOUT_MAX, Download, Findings, MISSING_REMOTELY_MAX, OUTSTANDING_FEW_MAX, Purpose, Round, Side,
+    Transfer, Turn,
+};
 use crate::data::register::RegisterKind;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId};
@@ -148,26 +143,32 @@ impl Schedule {
             .map(|(_, round)| round)
             .filter(|round| round.kind() == kind && round.registers == registers);
         let requested_by_id =
-            alike.flat_map(|round| &round.waiting).copied().take(IDS_PER_FRAME_MAX * 2).collect();
+            alike.flat_map(|round| &round.transfer.waiting).copied().take(IDS_PER_FRAME_MAX * 2).collect();
         let round = self.rounds.get_mut(&(link, side))?;
-        round.has_unsettled = true;
+        round.findings.has_unsettled = true;
         let download = Round {
+            purpose: Purpose::Download(Download { arrived_at: now, requested_by_id, ..Download::default() }),
             scope: round.scope,
             registers,
             floor: round.floor,
             age_max: round.age_max,
-            missing_from: round.missing_from,
-            series: round.series.clone(),
-            backlog: round.backlog.clone(),
-            waiting: std::mem::take(&mut round.waiting),
-            requested_by_id,
-            is_exchanging: false,
-            is_partial: true,
-            received: std::mem::take(&mut round.received),
-            pushed: std::mem::take(&mut round.pushed),
+            turn: Turn::Ended,
+            findings: Findings {
+                is_partial: true,
+                missing_from: round.findings.missing_from,
+                backlog: round.findings.backlog.clone(),
+                ..Findings::default()
+            },
+            transfer: Transfer {
+                counters: round.transfer.counters.clone(),
+                waiting: std::mem::take(&mut round.transfer.waiting),
+                received: std::mem::take(&mut round.transfer.received),
+                pushed: std::mem::take(&mut round.transfer.pushed),
+                ..Transfer::default()
+            },
             ..Round::new(round.peer, round.number, now)
         };
-        self.wanted.extend(download.waiting.iter().map(|id| (*id, key)));
+        self.wanted.extend(download.transfer.waiting.iter().map(|id| (*id, key)));
         Some(self.rounds.entry(key).or_insert(download))
     }
 
@@ -203,7 +204,7 @@ impl Schedule {
     /// Starts a round, which replaces any round of the same side on this link. Returns `false` if too many
     /// rounds are being answered, or if the round that it would replace waits for the store.
     pub(crate) fn start(&mut self, link: LinkId, side: Side, peer: PeerId, number: u64, now: Time) -> bool {
-        if self.rounds.get(&(link, side)).is_some_and(|round| round.awaits_store) {
+        if self.rounds.get(&(link, side)).is_some_and(|round| round.turn == Turn::Store) {
             return false;
         }
         let answering = self.rounds.keys().filter(|(_, side)| *side == Side::Answer).count();
@@ -211,7 +212,7 @@ impl Schedule {
             return false;
         }
         if let Some(old) = self.rounds.insert((link, side), Round::new(peer, number, now)) {
-            self.wanted.retain(|id, _| !old.waiting.contains(id));
+            self.wanted.retain(|id, _| !old.transfer.waiting.contains(id));
         }
         true
     }
@@ -239,11 +240,11 @@ impl Schedule {
     /// transactions, and that has at most `NEXT_ROUND_AT` outstanding. The next round may then open.
     pub(crate) fn nearly_over(&self) -> Option<LinkId> {
         let is_nearly_over = |round: &Round| {
-            !round.is_exchanging
-                && round.asked >= IDS_PER_FRAME_MAX
+            !round.is_exchanging()
+                && round.transfer.asked >= IDS_PER_FRAME_MAX
                 && round.has_brought_many()
                 && !round.is_sweep_step()
-                && (1..=NEXT_ROUND_AT).contains(&round.waiting.len())
+                && (1..=NEXT_ROUND_AT).contains(&round.transfer.waiting.len())
         };
         let found = self.rounds.iter().find(|((_, side), round)| *side == Side::Own && is_nearly_over(round));
         found.map(|((link, _), _)| *link)
@@ -263,8 +264,8 @@ impl Schedule {
             ..Round::new(round.peer, number, now)
         };
         let mut last = std::mem::replace(round, next);
-        round.waiting = std::mem::take(&mut last.waiting);
-        last.has_unsettled = true;
+        round.transfer.waiting = std::mem::take(&mut last.transfer.waiting);
+        last.findings.has_unsettled = true;
         Some(last)
     }
 
@@ -306,9 +307,9 @@ impl Schedule {
     /// Records that these ids were requested.
     pub(crate) fn want(&mut self, link: LinkId, side: Side, ids: &[TxId]) {
         if let Some(round) = self.rounds.get_mut(&(link, side)) {
-            round.asked += ids.len();
+            round.transfer.asked += ids.len();
             for id in ids {
-                round.waiting.insert(*id);
+                round.transfer.waiting.insert(*id);
                 self.wanted.insert(*id, (link, side));
             }
         }
@@ -326,9 +327,9 @@ impl Schedule {
         let Some(round) = self.rounds.get_mut(&(link, side)) else { return };
         for id in ids {
             if !is_arriving(id) || self.wanted.contains_key(id) || self.wanted.len() >= WANTED_MAX {
-                round.has_unsettled |= !round.waiting.contains(id);
+                round.findings.has_unsettled |= !round.transfer.waiting.contains(id);
             } else {
-                round.waiting.insert(*id);
+                round.transfer.waiting.insert(*id);
                 self.wanted.insert(*id, (link, side));
             }
         }
@@ -338,10 +339,10 @@ impl Schedule {
     /// becomes partial.
     pub(crate) fn note_missing_remotely(&mut self, link: LinkId, side: Side, ids: Vec<TxId>) {
         let Some(round) = self.rounds.get_mut(&(link, side)) else { return };
-        if round.missing_remotely.len() + ids.len() > MISSING_REMOTELY_MAX {
-            round.is_partial = true;
+        if round.findings.missing_remotely.len() + ids.len() > MISSING_REMOTELY_MAX {
+            round.findings.is_partial = true;
         } else {
-            round.missing_remotely.extend(ids);
+            round.findings.missing_remotely.extend(ids);
         }
     }
 
@@ -351,11 +352,11 @@ impl Schedule {
         let was_asked_for = self.fetched_by_id.remove(id);
         let Some((link, side)) = self.wanted.remove(id) else { return was_asked_for };
         if let Some(round) = self.rounds.get_mut(&(link, side)) {
-            round.waiting.remove(id);
-            round.received += u64::from(kept);
-            round.has_unsettled |= !kept;
-            round.wasted += u64::from(!kept);
-            round.note_arrival(side, now);
+            round.transfer.waiting.remove(id);
+            round.transfer.received += u64::from(kept);
+            round.findings.has_unsettled |= !kept;
+            round.transfer.wasted += u64::from(!kept);
+            round.note_arrival(now);
         }
         true
     }
@@ -363,16 +364,14 @@ impl Schedule {
     /// Records that a wanted transaction was on its way as a push.
     pub(crate) fn pushed(&mut self, id: &TxId) {
         if let Some(round) = self.waiting_for(id) {
-            round.pushed += 1;
+            round.transfer.pushed += 1;
         }
     }
 
     /// Records that a part of a wanted transaction arrived.
     pub(crate) fn progressed(&mut self, id: &TxId, now: Time) {
-        if let Some(&(link, side)) = self.wanted.get(id)
-            && let Some(round) = self.rounds.get_mut(&(link, side))
-        {
-            round.note_arrival(side, now);
+        if let Some(round) = self.waiting_for(id) {
+            round.note_arrival(now);
         }
     }
 
@@ -391,7 +390,7 @@ impl Schedule {
     /// waiting round again, or `None` if its wait has timed out.
     pub(crate) fn finished(
         &mut self,
-        mut check_wait: impl FnMut(LinkId, Side, &Round) -> Option<Time>,
+        mut check_wait: impl FnMut(LinkId, &Round) -> Option<Time>,
         now: Time,
     ) -> Vec<(LinkId, Side, Round)> {
         let mut keys = Vec::new();
@@ -399,8 +398,8 @@ impl Schedule {
         for (&(link, side), round) in &self.rounds {
             // For a round under way, `has_timed_out` only means that a message or a transaction is still
             // outstanding.
-            let waits = round.has_timed_out() && !round.is_abandoned && now < round.time_limit();
-            match waits.then(|| check_wait(link, side, round)).flatten() {
+            let waits = round.has_timed_out() && !round.is_abandoned() && now < round.time_limit();
+            match waits.then(|| check_wait(link, round)).flatten() {
                 Some(at) => self.check_at = self.check_at.into_iter().chain([at, round.time_limit()]).min(),
                 None => keys.push((link, side)),
             }
@@ -418,17 +417,17 @@ impl Schedule {
 
     fn remove(&mut self, (link, side): (LinkId, Side)) -> Option<Round> {
         let round = self.rounds.remove(&(link, side))?;
-        self.wanted.retain(|id, _| !round.waiting.contains(id));
+        self.wanted.retain(|id, _| !round.transfer.waiting.contains(id));
         Some(round)
     }
 
     /// When to check the rounds next.
     pub(crate) fn next_timeout(&self, now: Time) -> Option<Time> {
-        let deadlines = self.rounds().map(|(_, side, round)| round.idle_deadline(side, Time::ZERO));
+        let deadlines = self.rounds().map(|(.., round)| round.idle_deadline(Time::ZERO));
         deadlines
             .filter(|at| *at > now)
             .chain(self.check_at)
-            .chain(self.downloads().any(|(_, download)| download.is_abandoned).then_some(now))
+            .chain(self.downloads().any(|(_, download)| download.is_abandoned()).then_some(now))
             .min()
     }
 }

@@ -35,17 +35,17 @@ fn find_same_backlog<'a>(
     session: &Session,
     kind: RegisterKind,
 ) -> Option<(LinkId, &'a Round)> {
-    let series = session.downloads.last_series[kind];
+    let series = session.downloads.last_counter[kind];
     let mut downloads = schedule.downloads().filter(|(_, download)| download.kind() == kind);
     downloads.find(|(link, download)| {
-        *link == session.link || series.is_some_and(|series| download.series.contains(&series))
+        *link == session.link || series.is_some_and(|series| download.transfer.counters.contains(&series))
     })
 }
 
 /// Whether a download is fetching from any register that `round` compares.
 pub(super) fn overlaps_download(schedule: &Schedule, round: &Round) -> bool {
     schedule.downloads().any(|(_, download)| {
-        download.is_exchanging
+        download.is_exchanging()
             && download.kind() == round.kind()
             && (round.scope != Scope::Private
                 || round.registers.iter().any(|id| download.registers.binary_search(id).is_ok()))
@@ -55,7 +55,7 @@ pub(super) fn overlaps_download(schedule: &Schedule, round: &Round) -> bool {
 /// Whether a round that has found `missing` transactions should request only a sample. It does so during a
 /// download, if its peer offers the same backlog, or offers a backlog whose series is not known yet.
 pub(super) fn takes_sample(schedule: &Schedule, round: &Round, missing: usize, session: &Session) -> bool {
-    let is_unknown = session.downloads.last_series[round.kind()].is_none();
+    let is_unknown = session.downloads.last_counter[round.kind()].is_none();
     overlaps_download(schedule, round)
         && (find_same_backlog(schedule, session, round.kind()).is_some()
             || is_unknown && missing > STRAGGLERS_MAX)
@@ -64,7 +64,9 @@ pub(super) fn takes_sample(schedule: &Schedule, round: &Round, missing: usize, s
 /// Whether a download brings the same series as this round.
 pub(super) fn duplicates_download(schedule: &Schedule, link: LinkId, side: Side) -> bool {
     schedule.get(link, side).is_some_and(|round| {
-        schedule.downloads().any(|(_, download)| !download.series.is_disjoint(&round.series))
+        schedule
+            .downloads()
+            .any(|(_, download)| !download.transfer.counters.is_disjoint(&round.transfer.counters))
     })
 }
 
@@ -94,7 +96,7 @@ pub(super) fn review_truncated_round(
         let pause = (now.since(round.began) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
         session.downloads.paused_until[kind] = now + pause;
     }
-    let Some(session) = links.get(link).filter(|_| round.has_found_missing) else { return };
+    let Some(session) = links.get(link).filter(|_| round.findings.has_found_missing) else { return };
     let Some((source, download)) = find_same_backlog(schedule, session, kind) else { return };
     let elapsed = now.since(download.began);
     let source_rtt = links.get(source).and_then(|source| source.line.idle_rtt());
@@ -109,7 +111,7 @@ pub(super) fn review_truncated_round(
         && may_be_faster
         && let Some(download) = schedule.get_mut(source, Side::Download(kind))
     {
-        download.is_abandoned = true;
+        download.abandon();
         schedule.enqueue_first(round.peer, kind);
     }
 }

@@ -235,7 +235,7 @@ impl Sweeps {
                 (round.scope, round.registers) = compared;
                 round.age_max = scope::age_max(session, ctx);
                 round.purpose = Purpose::SweepStep;
-                round.is_partial = true;
+                round.findings.is_partial = true;
                 let step = Step { ranges: sweep.memory.tiles.ask(), partial: true, ..Step::default() };
                 send_step(link, (number, sweep.scope), step, StepKind::Opening, links, ctx);
             } else {
@@ -304,13 +304,13 @@ impl Sweeps {
             round.floor = progress.floor;
             round.purpose = Purpose::LastSweepStep { is_caught_up: progress.missed == 0 };
             if let Some(missing_remotely) = memory.tiles.missing_remotely.take() {
-                round.missing_remotely = missing_remotely;
-                round.is_partial = false;
+                round.findings.missing_remotely = missing_remotely;
+                round.findings.is_partial = false;
             }
         } else {
             sweep.progress = Some(progress);
         }
-        has_settled && round.asked > 0
+        has_settled && round.transfer.asked > 0
     }
 }
 

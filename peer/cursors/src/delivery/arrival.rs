@@ -1,7 +1,7 @@
 //! A stored transaction with its time of arrival, and what that time says about how it came.
 
-use crate::data::envelope::Header;
-use crate::types::WallTime;
+use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::types::WallTime;
 
 /// A transaction that arrives at least this long after its publication is assumed to have come by
 /// reconciliation, the periodic fetch of missed transactions. Guess: pushes and announcements take a second

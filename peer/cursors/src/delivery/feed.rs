@@ -19,14 +19,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use sorcha_peer_core::config::INCARNATION_SPREAD_MS;
+use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::sequence::Series;
+use sorcha_peer_core::types::{Now, PeerId, Time, WallTime};
+
 use super::arrival::{Arrival, is_reconciled};
 use super::look_back::{LookBack, summarize};
-use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, Series, StreamOrder};
+use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, StreamOrder};
 use super::skipped::{SequenceRun, SkippedNumbers};
 use super::{CursorState, Run};
-use crate::config::INCARNATION_SPREAD_MS;
-use crate::data::envelope::Header;
-use crate::types::{Now, PeerId, Time, WallTime};
 
 /// How many transactions before the start position are inspected, to learn which sequence number each origin
 /// has reached. Guess: reordering is local.
@@ -146,7 +148,7 @@ impl Feed {
     }
 
     /// Extends the wait for origins whose earlier transactions are still on their way, as listed by
-    /// [`awaited_origins`](crate::peer::Views::awaited_origins). Call it before each step.
+    /// [`awaited_origins`](sorcha_peer_core::peer::Views::awaited_origins). Call it before each step.
     pub fn hold(&mut self, is_awaited: impl Fn(&PeerId) -> bool, now: Time) {
         self.order.hold(is_awaited, now);
     }
@@ -302,7 +304,7 @@ mod tests {
 
     use super::*;
     use crate::testing::envelope;
-    use crate::types::PeerId;
+    use sorcha_peer_core::types::PeerId;
 
     /// Two peers bring what five origins accepted during an outage, each in the order of time, one of them
     /// from the middle on.

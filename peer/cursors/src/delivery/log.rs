@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use sorcha_peer_core::envelope::Envelope;
+use sorcha_peer_core::erasure::SignedErasure;
+use sorcha_peer_core::types::WallTime;
 
 use super::skipped::SkippedNumbers;
-use crate::data::envelope::Envelope;
-use crate::data::erasure::SignedErasure;
-use crate::types::WallTime;
 
 /// One transaction of the log, or a range of positions without transactions.
 #[derive(Debug, Clone)]

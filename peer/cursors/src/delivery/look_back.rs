@@ -10,8 +10,9 @@
 //! are dated well after their arrival count as a backlog too. Where the log shows neither sign, the
 //! subscription still looks back, but only when it is about to report a gap.
 
+use sorcha_peer_core::types::WallTime;
+
 use super::arrival::{Arrival, RECONCILED_AFTER_MS, is_reconciled};
-use crate::types::WallTime;
 
 /// The limit on windows that one subscription reads. Guess: they take about a second, and hold more
 /// transactions than a shop's sales during an outage.

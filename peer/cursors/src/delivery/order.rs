@@ -30,17 +30,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::sequence::{Counter, Series};
+use sorcha_peer_core::types::{PeerId, Time};
+
 use super::Run;
 use super::skipped::SequenceRun;
-use crate::data::envelope::Header;
-use crate::data::register::RegisterId;
-use crate::types::{PeerId, Time};
 
 /// How long a transaction waits for its predecessors after its arrival. Reconciliation runs every 10 s.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
-/// How long subscribers still wait for a backlog that has stopped arriving. Guess: long enough for an outage
-/// of a mobile connection and the reconnect.
-pub const BACKLOG_PAUSE_MAX: Duration = Duration::from_secs(120);
 /// How long the first transaction of an incarnation waits for a sign that the previous one has a backlog.
 /// Guess.
 const INCARNATION_WAIT: Duration = Duration::from_millis(500);
@@ -91,38 +89,11 @@ pub enum FeedItem {
 /// A transaction's place in its stream: the origin's incarnation, and the sequence number.
 type Number = (u64, u64);
 
-/// One of an origin's series of sequence numbers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Series {
-    /// The series that all open registers share.
-    AllOpen,
-    /// The series of one open register.
-    Open(RegisterId),
-    /// The series of one private register.
-    Private(RegisterId),
-}
-
-impl Series {
-    /// The series of a transaction and its sequence there. `None` if its origin has set no sequence for its
-    /// register. With `is_by_register`, an open transaction counts in the series of its own register.
-    pub(crate) fn of(header: &Header, is_by_register: bool) -> Option<(Self, u64)> {
-        match header.private {
-            Some(id) => Some((Self::Private(id), header.sequence)),
-            None if !is_by_register => Some((Self::AllOpen, header.sequence)),
-            None if header.register_sequence == 0 => None,
-            None => Some((Self::Open(header.register_id()), header.register_sequence)),
-        }
-    }
-}
-
-/// An origin and one of its series.
-type Stream = (PeerId, Series);
-
 /// The stream of a transaction and its number there. `None` if its origin has set no sequence for its
 /// register: it is delivered unordered.
-fn locate(header: &Header, is_by_register: bool) -> Option<(Stream, Number)> {
+fn locate(header: &Header, is_by_register: bool) -> Option<(Counter, Number)> {
     let (series, sequence) = Series::of(header, is_by_register)?;
-    Some(((header.origin, series), (header.incarnation, sequence)))
+    Some((Counter { origin: header.origin, series }, (header.incarnation, sequence)))
 }
 
 /// A transaction that waits for its predecessors, or a waiting run of sequence numbers that the filter
@@ -234,16 +205,16 @@ impl StreamQueue {
 pub(super) struct StreamOrder {
     /// Each open register has streams of its own.
     is_by_register: bool,
-    streams: BTreeMap<Stream, StreamQueue>,
+    streams: BTreeMap<Counter, StreamQueue>,
     /// The number of waiting entries in all streams.
     waiting: usize,
     /// A stream was evicted, so a stream that seems new may have had transactions before.
     has_evicted: bool,
     /// For streams without a delivered transaction: the lowest number that [`Self::note_upcoming`] was given.
-    upcoming: BTreeMap<Stream, Number>,
+    upcoming: BTreeMap<Counter, Number>,
     /// The numbers that [`Self::note_before_start`] was given for streams without a queue. They wait here,
     /// because a subscription looks back only once, and an earlier number may still begin the stream.
-    before_unknown: BTreeSet<(Stream, Number)>,
+    before_unknown: BTreeSet<(Counter, Number)>,
     /// Last position whose transaction retention has removed; 0 if there is none.
     removed_to: u64,
     /// Last position that reconciliation has filled.
@@ -300,7 +271,7 @@ impl StreamOrder {
     /// acknowledged at another peer.
     pub(super) fn continue_after(&mut self, header: &Header, last: impl FnOnce(Series) -> Option<u64>) {
         let Some((stream, (incarnation, _))) = locate(header, self.is_by_register) else { return };
-        if let Some(last) = (!self.streams.contains_key(&stream)).then(|| last(stream.1)).flatten() {
+        if let Some(last) = (!self.streams.contains_key(&stream)).then(|| last(stream.series)).flatten() {
             let learned_at = self.removed_to + 1;
             let queue = self.queue(stream, &header.register);
             queue.incarnation = incarnation;
@@ -335,7 +306,7 @@ impl StreamOrder {
         if self.waiting == 0 {
             return;
         }
-        for ((origin, _), queue) in &mut self.streams {
+        for (Counter { origin, .. }, queue) in &mut self.streams {
             if !queue.waiting.is_empty() && is_awaited(origin) {
                 queue.held_until = now + HOLD_CHECK_INTERVAL;
             }
@@ -457,7 +428,7 @@ impl StreamOrder {
     ) -> Vec<FeedItem> {
         let mut items = Vec::new();
         let removed_to = self.removed_to;
-        let stream = (run.origin, Series::AllOpen);
+        let stream = Counter { origin: run.origin, series: Series::AllOpen };
         let number = (run.incarnation, run.from);
         let upcoming = self.upcoming.get(&stream).copied();
         let queue = self.queue(stream, "");
@@ -531,7 +502,7 @@ impl StreamOrder {
 
     /// The queue of a stream, which is created if necessary. At `STREAMS_MAX`, a stream without waiting
     /// transactions is evicted first.
-    fn queue(&mut self, stream: Stream, register: &str) -> &mut StreamQueue {
+    fn queue(&mut self, stream: Counter, register: &str) -> &mut StreamQueue {
         if self.streams.len() >= STREAMS_MAX && !self.streams.contains_key(&stream) {
             let idle = self.streams.iter().find(|(_, queue)| queue.waiting.is_empty());
             if let Some(idle) = idle.map(|(stream, _)| *stream) {
@@ -543,7 +514,7 @@ impl StreamOrder {
             let of_stream = (stream, (0, 0))..=(stream, (u64::MAX, u64::MAX));
             let before_start = self.before_unknown.extract_if(of_stream, |_| true);
             StreamQueue {
-                register: (stream.1 != Series::AllOpen).then(|| register.to_owned()),
+                register: (stream.series != Series::AllOpen).then(|| register.to_owned()),
                 next: 1,
                 before_start: before_start.map(|(_, number)| number).collect(),
                 ..StreamQueue::default()
@@ -561,12 +532,12 @@ impl StreamOrder {
     }
 
     /// Continues a stream without the sequences that are missing, and reports them as a gap.
-    fn skip_missing(&mut self, stream: Stream, items: &mut Vec<FeedItem>) {
+    fn skip_missing(&mut self, stream: Counter, items: &mut Vec<FeedItem>) {
         let Some(queue) = self.streams.get_mut(&stream) else { return };
         let Some((incarnation, sequence)) = queue.waiting.keys().next().copied() else { return };
         for (from, to) in queue.missing_before((incarnation, sequence)) {
             items.push(FeedItem::Gap {
-                origin: stream.0,
+                origin: stream.origin,
                 incarnation,
                 from,
                 to,

@@ -9,7 +9,7 @@
 //! Once a wrong clock has put the positions ahead of the time, the clock no longer tells a copy from its
 //! original. Each start then skips a random distance, so that the two continue far apart, in either order.
 
-use crate::types::WallTime;
+use sorcha_peer_core::types::WallTime;
 
 /// When a store is opened, its positions continue at the Unix time in microseconds. They do not overtake the
 /// clock, because no disk takes a million transactions a second. They stay below 2^53, which every JSON

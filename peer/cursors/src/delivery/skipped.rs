@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 
+use sorcha_peer_core::types::PeerId;
+
 use super::{Run, RunSet};
-use crate::types::PeerId;
 
 /// Consecutive sequence numbers of one origin in open registers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

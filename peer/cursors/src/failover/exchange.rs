@@ -16,10 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sha256::sha256;
+use sorcha_peer_core::types::{PeerId, Time};
+
 use super::replica::{Claim, CursorIdentity, CursorReplica};
-use crate::data::register::RegisterId;
-use crate::sha256::sha256;
-use crate::types::{PeerId, Time};
 
 /// A keeper sends each other keeper a message at least this often.
 const HEARTBEAT: Duration = Duration::from_millis(500);

@@ -12,11 +12,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::WallTime;
+
 use super::selection::{RegisterLabel, Selection};
 use super::tracks::{TrackId, TrackPositions};
-use crate::data::register::RegisterId;
 use crate::delivery::CursorState;
-use crate::types::WallTime;
 
 /// The limit on remembered filters. Beyond it, the filter that was adopted longest ago is forgotten, with
 /// its track.

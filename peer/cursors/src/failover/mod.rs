@@ -6,7 +6,7 @@
 //! send. Progress is a set of sequence numbers that only grows, so a merge can cause a repeated delivery and
 //! never a skipped one.
 //!
-//! This module does no I/O, and is separate from the peer's state machine. The caller owns the replicas,
+//! The cursor service owns the replicas,
 //! passes them to [`CursorExchange`], and sends and receives its messages.
 
 mod exchange;
@@ -21,12 +21,10 @@ mod tracks;
 
 pub use exchange::{CursorExchange, ExchangeMessage, Phase, Replicas, Route, SILENCE_MAX};
 pub use filter_history::{EarlierTrack, FilterHistory, FilterUse};
-pub use numbers::{AcknowledgedNumbers, Numbered, Stream};
+pub use numbers::AcknowledgedNumbers;
 pub use parked::{PARKED_MAX, ParkedEntry, ParkedSet, ParkedState, REASON_CHARS_MAX};
 pub use replica::{Claim, CursorIdentity, CursorReplica, SharedFilter};
 pub use selection::{RegisterLabel, Selection};
 pub use serving_peers::{KEEPERS_MAX, ServingPeers};
 pub use stored::{CursorChange, ReplicatedCursor};
 pub use tracks::{TrackId, TrackNumbers, TrackPositions};
-
-pub use crate::data::shared_key::SharedKey;

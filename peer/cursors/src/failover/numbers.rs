@@ -10,10 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::data::envelope::Header;
-use crate::data::register::RegisterId;
-use crate::delivery::{Run, RunSet, Series};
-use crate::types::PeerId;
+use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Counter, Numbered, Series, Stream};
+use sorcha_peer_core::types::PeerId;
+
+use crate::run_set::{Run, RunSet};
 
 /// The limit on streams of one cursor, about 25 MB: enough for 800 origins that restart daily for three
 /// years. Beyond it, the streams of the earliest incarnations are forgotten.
@@ -21,75 +23,6 @@ const STREAMS_MAX: usize = 1 << 20;
 /// The limit on ranges of one stream, which then fill a third of a message. Beyond it, the earliest ranges
 /// are forgotten, except the first, which is usually long.
 const RANGES_MAX: usize = 1_024;
-
-/// One series of sequence numbers of one start of an origin. An origin counts separately in each private
-/// register, in each open register, and in all open registers together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Stream {
-    /// The number that identifies the origin's start. It is the first field, so that the oldest streams sort
-    /// first.
-    pub incarnation: u64,
-    /// The publishing peer.
-    pub origin: PeerId,
-    /// Which of the origin's series of numbers this is.
-    pub series: Series,
-}
-
-impl Stream {
-    /// The private register of its transactions, if they have one.
-    pub fn private(&self) -> Option<RegisterId> {
-        self.counter().private()
-    }
-
-    fn counter(&self) -> Counter {
-        Counter { origin: self.origin, series: self.series }
-    }
-}
-
-/// One of an origin's counters. It begins a new stream with each start of the origin.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Counter {
-    origin: PeerId,
-    series: Series,
-}
-
-impl Counter {
-    fn private(&self) -> Option<RegisterId> {
-        match self.series {
-            Series::Private(id) => Some(id),
-            Series::AllOpen | Series::Open(_) => None,
-        }
-    }
-
-    fn stream(&self, incarnation: u64) -> Stream {
-        Stream { incarnation, origin: self.origin, series: self.series }
-    }
-}
-
-/// A transaction's position at this peer, and its sequence number, which is the same at every peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Numbered {
-    /// The transaction's place in this peer's order of arrival.
-    pub position: u64,
-    pub stream: Stream,
-    /// The transaction's number within the stream.
-    pub sequence: u64,
-}
-
-impl Numbered {
-    /// Takes the stream and the number from a header. With `is_by_register`, an open transaction is numbered
-    /// within its own register. A peer that holds only some open registers needs that, because it would see
-    /// holes in the series that they all share.
-    pub fn new(position: u64, header: &Header, is_by_register: bool) -> Self {
-        let (series, sequence) =
-            Series::of(header, is_by_register).unwrap_or((Series::AllOpen, header.sequence));
-        Self {
-            position,
-            stream: Stream { incarnation: header.incarnation, origin: header.origin, series },
-            sequence,
-        }
-    }
-}
 
 /// The acknowledged ranges of all streams of one counter, by incarnation and then by number. Most streams
 /// have a single range, so flat lists take a fraction of the memory of a map.
@@ -163,13 +96,13 @@ impl AcknowledgedNumbers {
 
     /// The private registers of the streams. An id may occur several times.
     pub(super) fn private_registers(&self) -> impl Iterator<Item = RegisterId> {
-        self.counters.keys().filter_map(Counter::private)
+        self.counters.keys().filter_map(|counter| counter.series.private())
     }
 
     /// A copy without the private registers that are not in `shared`.
     pub(super) fn limited_to(&self, shared: &BTreeSet<RegisterId>) -> Self {
         let mut limited = self.clone();
-        let is_hidden = |counter: &Counter| counter.private().is_some_and(|id| !shared.contains(&id));
+        let is_hidden = |counter: &Counter| counter.series.private().is_some_and(|id| !shared.contains(&id));
         for (_, all) in limited.counters.extract_if(.., |counter, _| is_hidden(counter)) {
             limited.stream_count -= all.iter().count();
         }
@@ -185,7 +118,7 @@ impl AcknowledgedNumbers {
     ) -> impl Iterator<Item = (Stream, &'a [Run])> {
         let changed = self.counters.iter().filter_map(move |(counter, all)| {
             let known = known.and_then(|known| known.counters.get(counter));
-            let is_shared = counter.private().is_none_or(|id| shared.contains(&id));
+            let is_shared = counter.series.private().is_none_or(|id| shared.contains(&id));
             // `Arc` compares the addresses first.
             (is_shared && known != Some(all)).then_some((counter, all, known))
         });

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::data::register::RegisterId;
-use crate::types::{TxId, WallTime};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{TxId, WallTime};
 
 /// A cursor with this many parked transactions parks no more. Guess: more than a person looks through.
 pub const PARKED_MAX: usize = 1_000;

@@ -10,15 +10,15 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::Stream;
+use sorcha_peer_core::types::PeerId;
 
 use super::filter_history::{FilterHistory, USES_MAX};
-use super::numbers::Stream;
 use super::parked::ParkedSet;
 use super::tracks::{TrackId, TrackNumbers};
-use crate::data::envelope::Header;
-use crate::data::register::RegisterId;
 use crate::delivery::Run;
-use crate::types::PeerId;
 
 /// An upper bound of the encoded size of a replica's head (its identity and claim), without texts and lists.
 const HEAD_BYTES: usize = 108;

@@ -6,10 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::PeerId;
 use sorcha_registers::wildcard::{matches_pattern, patterns_overlap};
-
-use crate::data::register::RegisterId;
-use crate::types::PeerId;
 
 /// One register, or all that match a pattern.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,10 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+use sorcha_peer_core::shared_key::{ORDINAL, SharedKey};
+use sorcha_peer_core::types::PeerId;
 use sorcha_text::excerpt;
-
-use crate::data::shared_key::{ORDINAL, SharedKey};
-use crate::types::PeerId;
 
 /// The limit on keepers. Each keeper sends every change to every other, so the traffic grows with the square
 /// of their number.

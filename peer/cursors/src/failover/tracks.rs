@@ -10,8 +10,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use sorcha_peer_core::register::RegisterId;
+
 use super::numbers::AcknowledgedNumbers;
-use crate::data::register::RegisterId;
 use crate::delivery::CursorState;
 
 /// Names a track of one cursor, and is the same at all peers. A later filter's track has the id of that

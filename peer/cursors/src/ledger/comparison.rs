@@ -7,13 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sorcha_peer_core::delivery::{CursorState, Run, RunSet, Series};
-use sorcha_peer_core::failover::Stream;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{PeerId, WallTime};
 
 use super::expected::Periods;
 use super::report::ExpiredRange;
 use super::storage::{DatedNumber, LedgerStore};
+use crate::delivery::{CursorState, Run, RunSet};
 
 /// The limit on each list of ranges. A store keeps equally many.
 const RANGES_MAX: usize = 8_192;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::sequence::Series;
 use sorcha_peer_core::types::WallTime;
 
 use super::observation::{Observation, Retentions};

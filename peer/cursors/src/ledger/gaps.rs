@@ -8,14 +8,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::{CursorState, RunSet, Series};
-use sorcha_peer_core::failover::{Numbered, Stream};
+use sorcha_peer_core::sequence::{Numbered, Series, Stream};
 use sorcha_peer_core::types::bounds::RETAINED_AGE_MIN;
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_core::view::SyncPhase;
 
 use super::observation::{Observation, Retentions};
 use super::storage::{DatedNumber, LedgerStore};
+use crate::delivery::{CursorState, RunSet};
 
 /// Streams that are followed. A further stream replaces the one that has been silent longest.
 pub(super) const STREAMS_MAX: usize = 16_384;
@@ -262,7 +262,7 @@ fn is_followed(stream: &Stream, number: DatedNumber, own: PeerId) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_peer_core::delivery::Run;
+    use crate::delivery::Run;
 
     use super::*;
 

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use sorcha_peer_core::delivery::{Run, RunSet};
-use sorcha_peer_core::failover::Stream;
+use sorcha_peer_core::sequence::Stream;
+
+use crate::delivery::{Run, RunSet};
 
 /// The missed numbers of each stream.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,7 +58,7 @@ impl MissedNumbers {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_peer_core::delivery::Series;
+    use sorcha_peer_core::sequence::Series;
     use sorcha_peer_core::types::PeerId;
 
     use super::*;

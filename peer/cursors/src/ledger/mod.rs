@@ -28,8 +28,7 @@ mod storage;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::Run;
-use sorcha_peer_core::failover::Stream;
+use sorcha_peer_core::sequence::Stream;
 use sorcha_peer_core::types::{Now, PeerId, Time, WallTime};
 
 use self::comparison::ReportedRanges;
@@ -42,6 +41,7 @@ pub use self::observation::Observation;
 pub use self::report::{ExpiredRange, REPORTED_RANGES_MAX, keep_shared, select_latest};
 use self::schedule::RequestSchedule;
 pub use self::storage::{DatedNumber, LedgerData, LedgerRead, LedgerStore};
+use crate::delivery::Run;
 
 /// The shortest time between two checks. It applies while transactions arrive, or a gap is undecided.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::Numbered;
 use sorcha_peer_core::peer::Views;
+use sorcha_peer_core::sequence::{Numbered, Series};
 use sorcha_peer_core::types::{Now, PeerId, WallTime};
 use sorcha_peer_core::view::{LinkedPeer, SeriesRetention, SyncState};
 

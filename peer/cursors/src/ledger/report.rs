@@ -5,13 +5,13 @@
 
 use std::cmp::Reverse;
 
-use sorcha_peer_core::delivery::{Run, Series};
-use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::peer::Views;
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{PeerId, WallTime};
 
 use super::storage::LedgerStore;
+use crate::delivery::Run;
 
 /// Ranges in one report, each at most 100 bytes.
 pub const REPORTED_RANGES_MAX: usize = 512;

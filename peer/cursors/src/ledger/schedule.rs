@@ -80,7 +80,7 @@ impl RequestSchedule {
 mod tests {
     use std::collections::BTreeSet;
 
-    use sorcha_peer_core::delivery::Series;
+    use sorcha_peer_core::sequence::Series;
     use sorcha_peer_core::types::{PeerId, WallTime};
     use sorcha_peer_core::view::{LagCause, SeriesRetention, SyncPhase, SyncState};
 

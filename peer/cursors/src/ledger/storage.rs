@@ -13,11 +13,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{CursorState, Run};
-use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
+use sorcha_peer_core::sequence::{Numbered, Stream};
 use sorcha_peer_core::types::{PeerId, WallTime};
 
+use crate::delivery::{CursorState, Run};
 use crate::removed_ranges::RemovedRanges;
 
 /// A sequence number and its publication time.

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{LinkId, PeerId, WallTime};
 use sorcha_peer_cursors::ledger::{ExpiredRange, REPORTED_RANGES_MAX, keep_shared, select_latest};
 use sorcha_peer_net::transport::Transport;

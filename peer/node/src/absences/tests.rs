@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::{Run, Series};
 use sorcha_peer_core::event::{RetentionLimits, RetentionStep, StoreFault};
-use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Numbered, Series, Stream};
 use sorcha_peer_core::types::{Now, PeerId, WallTime};
 use sorcha_peer_core::view::{LagCause, SeriesRetention, SyncPhase, SyncState};
+use sorcha_peer_cursors::delivery::Run;
 use sorcha_peer_cursors::ledger::{
     ExpectedTimes, ExpiredRange, LedgerInput, LedgerOutput, MissedNumbers, Observation, SequenceLedger,
     keep_shared,

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_peer_core::failover::{ServingPeers, SharedKey};
+use sorcha_peer_core::shared_key::SharedKey;
+use sorcha_peer_cursors::failover::ServingPeers;
 use tokio::sync::watch;
 
 use super::config_warning::ConfigWarning;

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::{RunSet, Series};
-use sorcha_peer_core::failover::{Numbered, Stream};
+use sorcha_peer_core::sequence::{Numbered, Series, Stream};
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_cursors::RemovedRange;
+use sorcha_peer_cursors::delivery::RunSet;
 use sorcha_peer_cursors::ledger::{ExpiredRange, MissedNumbers};
 
 use super::registers::Finding;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use sorcha_peer_core::delivery::Run;
 use sorcha_peer_core::types::{PeerId, TxId};
+use sorcha_peer_cursors::delivery::Run;
 use sorcha_peer_cursors::{Event, OriginGap};
 
 use super::sequence::OrderChecker;

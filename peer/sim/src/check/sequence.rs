@@ -12,8 +12,8 @@
 
 use std::collections::BTreeMap;
 
-use sorcha_peer_core::delivery::{PREDECESSOR_WAIT, Run, START_WINDOW_BEFORE};
 use sorcha_peer_core::types::{PeerId, TxId};
+use sorcha_peer_cursors::delivery::{PREDECESSOR_WAIT, Run, START_WINDOW_BEFORE};
 
 use crate::disk::{LogEntry, Store};
 use crate::queue::Micros;

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::CursorState;
-use sorcha_peer_core::failover::{
-    CursorChange, CursorReplica, FilterHistory, Replicas, ReplicatedCursor, TrackId, TrackPositions,
-};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_cursors::CursorWrite;
+use sorcha_peer_cursors::delivery::CursorState;
+use sorcha_peer_cursors::failover::{
+    CursorChange, CursorReplica, FilterHistory, Replicas, ReplicatedCursor, TrackId, TrackPositions,
+};
 
 use crate::queue::Micros;
 

@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::StoredErasure;
 use sorcha_peer_core::erasure::{Confirmations, SignedErasure, StoredErasures};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{TxId, WallTime};
+use sorcha_peer_cursors::delivery::StoredErasure;
 
 /// The erasures on one disk.
 #[derive(Debug, Clone, Default)]

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::CursorState;
-use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
+use sorcha_peer_core::sequence::{Numbered, Stream};
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_cursors::RemovedRanges;
+use sorcha_peer_cursors::delivery::CursorState;
 use sorcha_peer_cursors::ledger::{DatedNumber, LedgerData, LedgerRead, LedgerStore};
 
 use super::store::Store;

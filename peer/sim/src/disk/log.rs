@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::Run;
 use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::delivery::Run;
 
 /// What has become of the transaction at a position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

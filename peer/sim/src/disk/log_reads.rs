@@ -4,9 +4,9 @@
 //! The real store may answer a read with a filter by leaving out the other transactions. This model always
 //! returns all of them, which the service accepts too.
 
-use sorcha_peer_core::delivery::{LogItem, StartWindow, StoredTransaction, position_before_start};
-use sorcha_peer_core::failover::Numbered;
+use sorcha_peer_core::sequence::Numbered;
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::delivery::{LogItem, StartWindow, StoredTransaction, position_before_start};
 use sorcha_peer_cursors::{LogData, LogRead, Start};
 
 use super::log::{Fate, LogEntry};

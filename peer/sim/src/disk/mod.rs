@@ -18,12 +18,12 @@ mod write;
 use std::collections::BTreeSet;
 
 use sorcha_peer_core::config::next_incarnation;
-use sorcha_peer_core::delivery::position_before_start;
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{Input, OutboxItem, OutboxList, RetentionLimits, RetentionStep, StoreFault};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{TxId, WallTime};
 use sorcha_peer_cursors::OperationId;
+use sorcha_peer_cursors::delivery::position_before_start;
 
 pub use self::cursors::{Cursors, StoredCursor};
 pub use self::erasures::SavedErasures;

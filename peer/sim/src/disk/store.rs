@@ -15,15 +15,16 @@ use sorcha_peer_core::erasure::{SignedErasure, erased_ids};
 use sorcha_peer_core::event::{
     LoadWhat, Loaded, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
 };
-use sorcha_peer_core::failover::{self, Numbered};
 use sorcha_peer_core::message::SyncBound;
 use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::path::PunchedPath;
 use sorcha_peer_core::register::{
     RegisterId, RegisterUpdate, Selection, StoredAs, StoredRegister, TransactionNumber,
 };
+use sorcha_peer_core::sequence::Numbered;
 use sorcha_peer_core::tree::{self, Body};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime, bounds};
+use sorcha_peer_cursors::failover::{self};
 use sorcha_peer_cursors::ledger::ExpectedTimes;
 use sorcha_peer_cursors::{RemovedRange, RemovedRanges};
 use sorcha_registers::{Change, Declarations, Role};

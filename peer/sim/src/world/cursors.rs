@@ -11,6 +11,7 @@ use std::sync::Arc;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::failover::SILENCE_MAX;
 use sorcha_peer_cursors::{
     CursorWrite, Input, LogRead, Notice, OperationId, Output, PeerHealth, Reply, Request, RequestId,
 };
@@ -159,7 +160,7 @@ fn report_health(state: &mut State, peer: usize) {
         has_store_fault: view.status().store_fault.is_some(),
     };
     // Two keepers always lose each other together, so only their other links tell which of them is cut off.
-    host.keeps_clients_alone = others.len() == 1 && view.hears_any_peer(now);
+    host.keeps_clients_alone = others.len() == 1 && view.hears_any_peer(SILENCE_MAX, now);
     handle(state, peer, Input::Health(health));
     let interval = if is_starting { STARTING_HEALTH_INTERVAL } else { HEALTH_INTERVAL };
     schedule(state, peer, interval, CursorEvent::Health);

@@ -5,8 +5,8 @@
 use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::event::SendPriority;
-use sorcha_peer_core::failover::ExchangeMessage;
 use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::failover::ExchangeMessage;
 use sorcha_peer_wire::{exchange_from_proto, exchange_to_proto};
 use sorcha_proto::v1;
 

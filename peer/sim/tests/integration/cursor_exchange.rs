@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::{
-    Claim, CursorExchange, CursorReplica, ExchangeMessage, ParkedEntry, ParkedState, Phase, Replicas, Route,
-    SILENCE_MAX, Stream,
-};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{PeerId, Time, TxId, WallTime};
+use sorcha_peer_cursors::failover::{
+    Claim, CursorExchange, CursorReplica, ExchangeMessage, ParkedEntry, ParkedState, Phase, Replicas, Route,
+    SILENCE_MAX,
+};
 
 const NAME: &str = "shop/orders";
 const IDS: [PeerId; 2] = [PeerId::from_bytes([1; 32]), PeerId::from_bytes([2; 32])];

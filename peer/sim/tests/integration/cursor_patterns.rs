@@ -10,11 +10,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::RetentionLimits;
-use sorcha_peer_core::failover::{ParkedEntry, ParkedState};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Now, PeerId, Time, WallTime};
+use sorcha_peer_cursors::failover::{ParkedEntry, ParkedState};
 use sorcha_peer_cursors::{
     AfterResults, Batch, BatchResults, CursorError, CursorService, Event, Filter, Input, Members, Output,
     PeerHealth, RegisterRule, Reply, Request, RequestId, RetryPolicy, Start, Subscription, Take,

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::{CursorState, StoredErasure};
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{
-    CursorReplica, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
-};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{Now, PeerId, Time, TxId, WallTime};
+use sorcha_peer_cursors::delivery::{CursorState, StoredErasure};
+use sorcha_peer_cursors::failover::{
+    CursorReplica, Replicas, ReplicatedCursor, Selection, TrackId, TrackPositions,
+};
 use sorcha_peer_cursors::{
     ClientKind, CursorError, CursorService, CursorWrite, Filter, Input, Mark, Members, Output, RegisterRule,
     RemovedRanges, Reply, Request, RequestId, SUBSCRIPTIONS_MAX, Start, StoreView, Subscription,

@@ -7,12 +7,11 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::config::INCARNATION_SPREAD_MS;
-use sorcha_peer_core::delivery::PREDECESSOR_WAIT;
 use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::event::RetentionLimits;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
-
+use sorcha_peer_cursors::delivery::PREDECESSOR_WAIT;
 use sorcha_peer_sim::check::Violation;
 use sorcha_peer_sim::injected_fault::InjectedFault;
 use sorcha_peer_sim::peers::WALL_START_MS;

@@ -11,11 +11,11 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{Run, Series, is_reconciled};
 use sorcha_peer_core::envelope::{Header, SyncKey};
-use sorcha_peer_core::failover::{Numbered, Stream};
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
+use sorcha_peer_core::sequence::{Numbered, Series, Stream};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::delivery::{Run, is_reconciled};
 use twox_hash::XxHash3_64;
 
 use crate::log::frame::Kind;

@@ -10,9 +10,9 @@
 //! them into a table.
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{CursorState, Run, SkippedNumbers};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::delivery::{CursorState, Run, SkippedNumbers};
 use sorcha_registers::wildcard::matches_any;
 
 use super::entry::{Entry, RegisterKey};

@@ -7,8 +7,8 @@
 //! row that continues a run then costs one comparison.
 
 use foldhash::HashMap;
-use sorcha_peer_core::delivery::{SequenceRun, SkippedNumbers};
 use sorcha_peer_core::types::PeerId;
+use sorcha_peer_cursors::delivery::{SequenceRun, SkippedNumbers};
 
 use super::entry::Row;
 
@@ -16,7 +16,7 @@ use super::entry::Row;
 #[derive(Clone, Copy)]
 pub(super) struct SeriesIndex(u32);
 
-struct Series {
+struct OpenRun {
     origin: PeerId,
     incarnation: u64,
     /// The first and the last number of the run that further rows may continue.
@@ -25,12 +25,12 @@ struct Series {
 
 #[derive(Default)]
 pub(super) struct SkippedRuns {
-    series: Vec<Series>,
+    series: Vec<OpenRun>,
     indices: HashMap<(PeerId, u64), SeriesIndex>,
     skipped: SkippedNumbers,
 }
 
-impl Series {
+impl OpenRun {
     fn end_run(&mut self, skipped: &mut SkippedNumbers) {
         if let Some((from, to)) = self.open.take() {
             skipped.numbers.add(SequenceRun { origin: self.origin, incarnation: self.incarnation, from, to });
@@ -42,7 +42,7 @@ impl SkippedRuns {
     /// The index of a series, which is added if it is new.
     pub(super) fn series_of(&mut self, origin: PeerId, incarnation: u64) -> SeriesIndex {
         *self.indices.entry((origin, incarnation)).or_insert_with(|| {
-            self.series.push(Series { origin, incarnation, open: None });
+            self.series.push(OpenRun { origin, incarnation, open: None });
             SeriesIndex(self.series.len() as u32 - 1)
         })
     }

@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::SequenceRun;
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::message::Fingerprint;
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::delivery::SequenceRun;
 
 use super::entry::{Entries, Label, RegisterKey, Row};
 use super::pages::{ID_BYTES, Pages};

@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{SequenceRun, SequenceSet};
 use sorcha_peer_core::message::Fingerprint;
+use sorcha_peer_cursors::delivery::{SequenceRun, SequenceSet};
 
 use super::entry::{Entries, Entry, Label};
 use super::pages::ID_BYTES;

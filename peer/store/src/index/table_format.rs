@@ -17,11 +17,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _};
-use sorcha_peer_core::delivery::SequenceRun;
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::message::Fingerprint;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::delivery::SequenceRun;
 
 use super::entry::{RegisterKey, Row};
 use crate::log::change::PositionSet;

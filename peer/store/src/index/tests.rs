@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{CursorState, SequenceRun, SequenceSet};
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{RangeDetail, RangeQuery};
 use sorcha_peer_core::message::{Fingerprint, SyncBound};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::delivery::{CursorState, SequenceRun, SequenceSet};
 use sorcha_stopwatch::Stopwatch;
 
 use super::entry::{Entries, Entry, Label, RegisterKey, Row};

@@ -5,9 +5,8 @@
 //! stored as ranges for each stream. The number of ranges is limited: of ranges that were *evicted* to keep
 //! that limit, only a position and a time remain.
 
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::Stream;
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{PeerId, WallTime};
 use sorcha_peer_cursors::{EvictedRanges, RemovedRange};
 

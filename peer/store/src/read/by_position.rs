@@ -5,7 +5,7 @@
 //! read with `Refetching`, and `Shared::read` waits and retries. Once that wait is over, `check_gap` lets the
 //! reader pass, and the transaction gets a new position if it returns later.
 
-use sorcha_peer_core::delivery::SkippedNumbers;
+use sorcha_peer_cursors::delivery::SkippedNumbers;
 
 use crate::error::StoreError;
 use crate::filter::CursorFilter;

@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{CursorState, Run, Series};
-use sorcha_peer_core::failover::{Numbered, Stream};
+use sorcha_peer_core::sequence::{Numbered, Series, Stream};
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::delivery::{CursorState, Run};
 use sorcha_peer_cursors::ledger::DatedNumber;
 
 use crate::error::StoreError;

@@ -7,9 +7,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sorcha_peer_core::delivery::Run;
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::types::{TxId, WallTime};
+use sorcha_peer_cursors::delivery::Run;
 
 use crate::error::StoreError;
 use crate::filter::CursorFilter;

@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use parking_lot::MutexGuard;
-use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::event::{RangeQuery, RangeView};
-use sorcha_peer_core::failover::EarlierTrack;
 use sorcha_peer_core::register::{RegisterId, Selection, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_cursors::delivery::CursorState;
+use sorcha_peer_cursors::failover::EarlierTrack;
 
 use crate::contents::Contents;
 use crate::error::StoreError;

@@ -10,8 +10,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::RunSet;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_cursors::delivery::RunSet;
 
 use super::segment_scan::ScannedSegment;
 use crate::damaged_copies::{self, Loss};

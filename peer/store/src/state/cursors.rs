@@ -10,10 +10,10 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::CursorState;
-use sorcha_peer_core::failover::{CursorReplica, EarlierTrack, Replicas, TrackId, TrackPositions};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_cursors::delivery::CursorState;
+use sorcha_peer_cursors::failover::{CursorReplica, EarlierTrack, Replicas, TrackId, TrackPositions};
 
 use crate::filter::CursorFilter;
 use crate::log::change::{Change, CursorRecord, ReplicaRecord, TrackRecord};

@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{CursorState, Run, RunSet};
+use sorcha_peer_cursors::delivery::{CursorState, Run, RunSet};
 
 use crate::log::change::Summary;
 use crate::log::record::Visibility;

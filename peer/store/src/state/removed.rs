@@ -28,7 +28,7 @@ const LABELS_MAX: usize = 8192;
 
 /// The origin and the register of removed transactions.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct LabelKey {
+struct Label {
     origin: PeerId,
     /// The register's name, which an open and a private register may share.
     register: String,
@@ -44,7 +44,7 @@ struct LastRemoved {
 
 #[derive(Default)]
 pub(crate) struct Removed {
-    last_positions: BTreeMap<LabelKey, LastRemoved>,
+    last_positions: BTreeMap<Label, LastRemoved>,
     /// The last removed position whose label is unknown; 0 if there is none.
     last_unknown: u64,
     /// The highest removed number of each origin in each private register.
@@ -64,7 +64,7 @@ impl Removed {
         position: u64,
         published_unix_ms: u64,
     ) {
-        let key = LabelKey { origin, register: register.to_owned(), is_private };
+        let key = Label { origin, register: register.to_owned(), is_private };
         let last = self.last_positions.entry(key).or_default();
         last.position = last.position.max(position);
         last.published_unix_ms = last.published_unix_ms.max(published_unix_ms);
@@ -203,7 +203,7 @@ impl Removed {
         is_private_name: impl Fn(&str) -> bool,
         is_passed: impl Fn(&PeerId, &str, u64) -> bool,
     ) -> bool {
-        let matches = |LabelKey { origin, register, is_private }: &LabelKey| {
+        let matches = |Label { origin, register, is_private }: &Label| {
             let is_named = || filter.registers.contains(register) && *is_private == is_private_name(register);
             filter.matches_origin(origin)
                 && (filter.matches_all_registers() || is_named() || matches_any(&filter.patterns, register))

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sorcha_peer_core::failover::SharedKey;
+use sorcha_peer_core::shared_key::SharedKey;
 
 use super::*;
 use crate::log::record::key_accepted_at;

@@ -1,7 +1,7 @@
 //! What the disk has lost counts as missing until it returns or the loss is accepted, and no cursor gets
 //! twice what it had acknowledged.
 
-use sorcha_peer_core::failover::TrackId;
+use sorcha_peer_cursors::failover::TrackId;
 
 use super::faulty_disk::{PAGE_BYTES, read_position, settings, temporary_directory};
 use super::*;

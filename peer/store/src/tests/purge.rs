@@ -2,7 +2,7 @@
 //! left.
 
 use sorcha_peer_core::erasure::{Confirmation, Confirmations};
-use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedState};
+use sorcha_peer_cursors::failover::{CursorReplica, ParkedEntry, ParkedState};
 
 use super::compaction::is_on_disk;
 use super::faulty_disk::{Failure, FaultyDisk, settings};

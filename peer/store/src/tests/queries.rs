@@ -1,7 +1,7 @@
 //! The queries with which the API, failover and backups follow registers, the log and its cursors.
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::failover::Numbered;
+use sorcha_peer_core::sequence::Numbered;
 
 use super::retention::expire;
 use super::*;

@@ -1,6 +1,7 @@
 //! The store remembers the sequence numbers of what retention has removed.
 
-use sorcha_peer_core::delivery::{Run, Series};
+use sorcha_peer_core::sequence::Series;
+use sorcha_peer_cursors::delivery::Run;
 
 use super::*;
 use crate::log::change::{Change, Removal, RemovedLabel};

@@ -1,9 +1,9 @@
 //! Cursors that other peers keep too: their replicas survive restarts and compaction, and only a greater
 //! identity replaces one.
 
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::{
-    CursorIdentity, CursorReplica, ParkedEntry, ParkedState, RegisterLabel, Selection, Stream, TrackId,
+use sorcha_peer_core::sequence::{Series, Stream};
+use sorcha_peer_cursors::failover::{
+    CursorIdentity, CursorReplica, ParkedEntry, ParkedState, RegisterLabel, Selection, TrackId,
 };
 
 use super::*;

@@ -101,7 +101,7 @@ impl CompactionReminder {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_peer_core::failover::{CursorIdentity, CursorReplica};
+    use sorcha_peer_cursors::failover::{CursorIdentity, CursorReplica};
 
     use super::*;
     use crate::room::MIB;

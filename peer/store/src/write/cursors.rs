@@ -9,9 +9,9 @@
 use std::sync::Arc;
 
 use prost::Message as _;
-use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::failover::{CursorReplica, TrackId, TrackPositions};
+use sorcha_peer_cursors::delivery::CursorState;
+use sorcha_peer_cursors::failover::{CursorReplica, TrackId, TrackPositions};
 
 use super::group::Group;
 use crate::filter::CursorFilter;

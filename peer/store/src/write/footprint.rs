@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::HashSet;
-use sorcha_peer_core::failover::Replicas;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId};
+use sorcha_peer_cursors::failover::Replicas;
 
 use crate::log::record::KeyDigest;
 use crate::operation::WriteOperation;

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::failover::Numbered;
+use sorcha_peer_core::sequence::Numbered;
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_cursors::{EvictedRanges, RemovedRange};
 

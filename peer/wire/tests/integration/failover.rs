@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use sorcha_peer_core::delivery::Series;
-use sorcha_peer_core::failover::{
-    Claim, CursorIdentity, CursorReplica, ExchangeMessage, ParkedEntry, ParkedState, Phase, REASON_CHARS_MAX,
-    RegisterLabel, Selection, SharedFilter, Stream,
-};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_cursors::failover::{
+    Claim, CursorIdentity, CursorReplica, ExchangeMessage, ParkedEntry, ParkedState, Phase, REASON_CHARS_MAX,
+    RegisterLabel, Selection, SharedFilter,
+};
 use sorcha_peer_wire::{decode_replica, encode_replica, exchange_from_proto, exchange_to_proto};
 use sorcha_proto::v1;
 

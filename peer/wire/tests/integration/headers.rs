@@ -1,9 +1,9 @@
 //! An application's headers within the signed header of a transaction.
 
 use sorcha_peer_core::envelope::Header;
-use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::shared_key::SharedKey;
 use sorcha_peer_core::types::bounds::{BODY_BYTES_MAX, NETWORK_BYTES_MAX, REGISTER_BYTES_MAX};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
 use sorcha_peer_wire::{decode_header, encode_header};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use sorcha_peer_core::failover::ParkedState;
+use sorcha_peer_cursors::failover::ParkedState;
 use sorcha_peer_store::{CursorLag, Store};
 use sorcha_proto::v1;
 use tokio::task::{JoinHandle, spawn_blocking};

@@ -8,7 +8,7 @@ use axum::extract::Path;
 use http::StatusCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use sorcha_peer_core::failover::PARKED_MAX;
+use sorcha_peer_cursors::failover::PARKED_MAX;
 use sorcha_peer_cursors::{RetryPolicy, SetAside, Take};
 use sorcha_proto::v1;
 

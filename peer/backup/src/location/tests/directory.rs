@@ -45,19 +45,6 @@ async fn a_read_only_location_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_folder_is_closed_only_after_its_last_object_is_gone() {
-    let root = tempfile::tempdir().unwrap();
-    let location = create_with_one_object(root.path()).await;
-    location.close_folder("series", "closed").await.unwrap();
-    assert_eq!(location.list("series").await.unwrap().objects.len(), 1);
-
-    location.delete("series/a".into()).await.unwrap();
-    location.close_folder("series", "closed").await.unwrap();
-    assert!(location.list("series").await.unwrap().objects.is_empty());
-    assert!(location.write("series/a".into(), "good".into()).await.is_err());
-}
-
-#[tokio::test]
 async fn no_local_directory_is_created_for_an_address_of_scp() {
     for address in ["anna@nas:backups/ledger", "nas:/backups"] {
         let location = Location::open(&address.parse().unwrap(), None).unwrap();

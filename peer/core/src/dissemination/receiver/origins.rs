@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use crate::data::envelope::Header;
-use crate::data::register::RegisterId;
-use crate::types::{PeerId, TxId};
+use crate::data::sequence::{Counter, Stream};
+use crate::types::TxId;
 
 /// Most sequence numbers that are remembered, about 3 MB at most; the oldest run is evicted. Guess: some
 /// minutes of a busy network, within which a reused number shows up after a state directory was copied or
@@ -19,10 +19,6 @@ use crate::types::{PeerId, TxId};
 const NUMBERS_MAX: usize = 16_384;
 /// Most numbers in one run; a run is evicted as a whole. Guess: a small part of `NUMBERS_MAX`.
 const RUN_NUMBERS_MAX: u64 = 64;
-
-/// Identifies one series of sequence numbers: origin, private register (`None`: all open registers) and
-/// incarnation.
-type Series = (PeerId, Option<RegisterId>, u64);
 
 /// Recently used sequence numbers of all origins. Under load, consecutive numbers of one series are stored
 /// one after another. Such a *run* needs only one entry in the index.
@@ -33,16 +29,16 @@ pub(crate) struct OriginSequences {
     /// The position of the front of `ids`. Positions count all transactions since the start.
     first_position: u64,
     /// The positions of each run's transactions, by its series and first number.
-    runs: BTreeMap<Series, BTreeMap<u64, Range<u64>>>,
+    runs: BTreeMap<Stream, BTreeMap<u64, Range<u64>>>,
     /// The keys of `runs`, oldest first.
-    order: VecDeque<(Series, u64)>,
+    order: VecDeque<(Stream, u64)>,
 }
 
 impl OriginSequences {
     /// Records the number of a verified transaction. Returns a different transaction with the same number, if
     /// there is one.
     pub(crate) fn record(&mut self, header: &Header, id: TxId) -> Option<TxId> {
-        let series = (header.origin, header.private, header.incarnation);
+        let series = Counter::of(header).stream(header.incarnation);
         let position = self.first_position + self.ids.len() as u64;
         let runs = self.runs.entry(series).or_default();
         let nearest = runs.range_mut(..=header.sequence).next_back();

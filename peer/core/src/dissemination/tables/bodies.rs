@@ -14,8 +14,7 @@ use std::time::Duration;
 use super::swarm::{CHUNK_WAIT_MIN, Swarm};
 use super::transfer::{HolderLink, ReceivedChunk, Request, SUSPENDED_FOR, Transfer};
 use crate::data::tree::Body;
-use crate::delivery::BACKLOG_PAUSE_MAX;
-use crate::types::{Hash, LinkId, PeerId, Time, TxId};
+use crate::types::{BACKLOG_PAUSE_MAX, Hash, LinkId, PeerId, Time, TxId};
 use crate::view::Size;
 
 /// A transfer without progress for this long is given up; reconciliation starts it again.

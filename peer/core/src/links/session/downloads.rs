@@ -1,12 +1,9 @@
 //! Per-link state of reconciliation, in which two peers compare their stores in *rounds* and fetch the
 //! transactions that they lack. A *download* is the fetching of many such transactions (a *backlog*).
 
-use crate::data::register::{PerKind, RegisterId};
-use crate::types::{PeerId, Time};
-
-/// A series of transactions, identified by their origin (the publishing peer) and their private register.
-/// `None` stands for all open registers.
-pub(crate) type Series = (PeerId, Option<RegisterId>);
+use crate::data::register::PerKind;
+use crate::data::sequence::Counter;
+use crate::types::Time;
 
 /// The state of downloads on one link.
 #[derive(Debug, Default)]
@@ -16,7 +13,7 @@ pub(crate) struct LinkDownloads {
     pub(crate) served_at: Time,
     /// The series of the last requested transaction that arrived. It shows whether this link offers the same
     /// backlog as a download on another link. `PerKind` has one value for open and one for private registers.
-    pub(crate) last_series: PerKind<Option<Series>>,
+    pub(crate) last_counter: PerKind<Option<Counter>>,
     /// Until this time, no round runs on this link if it would only find a backlog that is being downloaded
     /// already.
     pub(crate) paused_until: PerKind<Time>,

@@ -5,8 +5,7 @@ use crate::sync::round::ROUND_MAX;
 
 /// Ends the rounds on links without a queue.
 fn finish(schedule: &mut Schedule, now: Time) -> Vec<(Side, Round)> {
-    let check_wait =
-        |_, side, round: &Round| Some(round.idle_deadline(side, Time::ZERO)).filter(|at| *at > now);
+    let check_wait = |_, round: &Round| Some(round.idle_deadline(Time::ZERO)).filter(|at| *at > now);
     schedule.finished(check_wait, now).into_iter().map(|(_, side, round)| (side, round)).collect()
 }
 
@@ -23,10 +22,10 @@ fn a_round_ends_when_all_requested_transactions_have_arrived() {
     assert_eq!(schedule.next(), None, "one at a time");
     schedule.want(LinkId(1), Side::Own, &[id]);
     assert!(!schedule.may_want(&id));
-    schedule.find(LinkId(1), 9).expect("it runs").1.is_exchanging = false;
+    schedule.find(LinkId(1), 9).expect("it runs").1.turn = Turn::Ended;
     assert!(finish(&mut schedule, Time::ZERO).is_empty());
     assert!(schedule.arrived(&id, true, Time::ZERO));
-    assert_eq!(finish(&mut schedule, Time::ZERO)[0].1.received, 1);
+    assert_eq!(finish(&mut schedule, Time::ZERO)[0].1.transfer.received, 1);
     assert_eq!(schedule.next(), Some((peer, RegisterKind::Open)));
 }
 
@@ -40,7 +39,7 @@ fn a_long_gap_fills_without_a_pause_between_rounds() {
     let later = |ms: u64| Time::from_micros(ms * 1000);
     schedule.start(link, Side::Own, peer, 9, Time::ZERO);
     schedule.want(link, Side::Own, &ids);
-    schedule.find(link, 9).expect("it runs").1.is_exchanging = false;
+    schedule.find(link, 9).expect("it runs").1.turn = Turn::Ended;
     let (first, rest) = ids.split_at(IDS_PER_FRAME_MAX - NEXT_ROUND_AT);
     for id in &first[1..] {
         schedule.arrived(id, true, later(1));
@@ -50,16 +49,16 @@ fn a_long_gap_fills_without_a_pause_between_rounds() {
     assert_eq!(schedule.nearly_over(), Some(link));
 
     let last = schedule.follow(link, 10, later(2)).expect("it ran");
-    assert_eq!((last.received, last.is_caught_up()), (first.len() as u64, false));
+    assert_eq!((last.transfer.received, last.is_caught_up()), (first.len() as u64, false));
     assert!(!schedule.may_want(&rest[0]), "what is on its way is not asked for twice");
     assert!(finish(&mut schedule, later(2)).is_empty());
-    schedule.find(link, 10).expect("it runs").1.is_exchanging = false;
+    schedule.find(link, 10).expect("it runs").1.turn = Turn::Ended;
     assert_eq!(schedule.nearly_over(), None, "it has asked for nothing itself");
     for id in rest {
         schedule.arrived(id, true, later(3));
     }
     let (_, next) = finish(&mut schedule, later(3)).pop().expect("over");
-    assert!(next.is_caught_up() && next.received == rest.len() as u64);
+    assert!(next.is_caught_up() && next.transfer.received == rest.len() as u64);
 }
 
 #[test]
@@ -93,7 +92,7 @@ fn a_timeout_takes_some_round_trips_and_repeated_timeouts_back_off() {
     }
     assert_eq!(waited, [400, 400, 400, 400, 800, 1600, 2000, 2000]);
     schedule.open(link, peer, 8, Duration::from_millis(20), now);
-    schedule.find(link, 8).expect("it runs").1.is_exchanging = false;
+    schedule.find(link, 8).expect("it runs").1.turn = Turn::Ended;
     assert_eq!(finish(&mut schedule, now).len(), 1);
     schedule.open(link, peer, 9, Duration::from_millis(20), now);
     assert_eq!(schedule.next_timeout(Time::ZERO), Some(now + ANSWER_TIMEOUT_MIN));

@@ -2,8 +2,11 @@
 
 use std::iter;
 
+use sorcha_peer_core::types::{Hash, WallTime};
+
+use sorcha_peer_core::register::RegisterId;
+
 use super::*;
-use crate::types::{Hash, WallTime};
 
 fn header(origin: &str, incarnation: u64, sequence: u64) -> Header {
     Header {
@@ -15,7 +18,7 @@ fn header(origin: &str, incarnation: u64, sequence: u64) -> Header {
         private: None,
         register_sequence: 0,
         shared_key: None,
-        headers: crate::data::headers::Headers::default(),
+        headers: sorcha_peer_core::headers::Headers::default(),
         published: WallTime::default(),
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),

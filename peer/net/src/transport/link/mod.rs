@@ -6,10 +6,9 @@
 
 mod byte_counters;
 mod cursor_exchange;
-mod expired_numbers;
 mod message_cost;
 mod packing;
-mod reports;
+mod requests;
 mod send_queue;
 mod send_rate;
 mod separation;
@@ -18,7 +17,7 @@ mod table;
 
 pub use byte_counters::ByteCounts;
 pub use cursor_exchange::KeeperMessage;
-pub use reports::ReportRequest;
+pub use requests::ReportRequest;
 pub use state::Traffic;
 pub(super) use state::{Link, outgoing_frames};
 pub(super) use table::{LinkEnd, LinkTable};

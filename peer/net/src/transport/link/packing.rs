@@ -10,8 +10,7 @@ use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::{Frame, Hello, Message};
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_wire::{
-    BodyBytes, Extension, GROUP_BYTES_MAX, PACKED_BYTES_MAX, PackingBase, PushPacker, deflate_chunk,
-    frame_to_proto,
+    BodyBytes, GROUP_BYTES_MAX, PACKED_BYTES_MAX, PackingBase, PushPacker, deflate_chunk, frame_to_proto,
 };
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
@@ -72,8 +71,6 @@ pub(crate) struct LinkPacking {
     is_on: AtomicBool,
     /// From this peer's Hello.
     base: OnceLock<PackingBase>,
-    /// The remote peer's Hello names the packed frame.
-    is_understood: AtomicBool,
     /// One of the Hellos names no coding, as with `links.compression: none`.
     is_deflate_off: AtomicBool,
 }
@@ -83,7 +80,7 @@ impl LinkPacking {
         self.is_on.store(is_on, Ordering::Relaxed);
     }
 
-    /// Whether the core regards the link as slow or distant, whatever the remote peer reads.
+    /// Whether the core regards the link as slow or distant.
     pub(super) fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Relaxed)
     }
@@ -96,7 +93,6 @@ impl LinkPacking {
     pub(super) fn note_remote_hello(&self, hello: &v1::Hello) {
         self.is_deflate_off
             .fetch_or(!hello.codings.contains(&v1::Coding::Lz4Block.into()), Ordering::Relaxed);
-        self.is_understood.store(Extension::PackedPushes.is_in(&hello.extensions), Ordering::Release);
     }
 
     fn may_deflate(&self) -> bool {
@@ -106,7 +102,6 @@ impl LinkPacking {
     /// Whether a message is to be queued for [`Self::pack`].
     pub(super) fn accepts(&self, class: SendPriority, message: &Message, budget: &PackingBudget) -> bool {
         self.is_on()
-            && self.is_understood.load(Ordering::Acquire)
             && self.base.get().is_some()
             && matches!(class, SendPriority::Push | SendPriority::Bulk)
             && match message {

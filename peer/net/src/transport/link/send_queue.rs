@@ -80,8 +80,6 @@ struct State {
     classes: [ClassQueue; 4],
     /// Frames that are pushed from now on are dropped; queued ones are still sent.
     finished: bool,
-    /// The remote peer reads groups of pushes.
-    is_grouping: bool,
     /// Unpacked frames of this turn are held back, and so is everything that would be sent after them.
     turn: u64,
 }
@@ -90,7 +88,7 @@ struct State {
 struct ClassQueue {
     frames: VecDeque<(QueuedFrame, usize)>,
     bytes: usize,
-    /// Set if the last of `frames` is a push or a group, and the remote peer reads groups.
+    /// Set if the last of `frames` is a push or a group.
     open_group: Option<OpenGroup>,
 }
 
@@ -117,11 +115,6 @@ impl SendQueue {
         Self { state: Mutex::default(), reader: AtomicWaker::new(), total, drained: Notify::new() }
     }
 
-    /// Lets pushes share frames from now on.
-    pub(super) fn start_grouping(&self) {
-        self.state.lock().is_grouping = true;
-    }
-
     /// Queues a frame of `bytes` encoded bytes; drops it if the queue is finished. The error says which bound
     /// is exceeded.
     pub(super) fn push(&self, class: SendPriority, frame: v1::Frame, bytes: usize) -> Result<(), String> {
@@ -139,7 +132,7 @@ impl SendQueue {
             return Ok(bytes);
         }
         let encoded = frame_to_proto(frame);
-        let open_group = OpenGroup::after(frame).filter(|_| state.is_grouping);
+        let open_group = OpenGroup::after(frame);
         let bytes = encoded.encoded_len();
         self.add_frame(state, class, (QueuedFrame::Encoded(encoded), bytes), open_group).map(|()| bytes)
     }

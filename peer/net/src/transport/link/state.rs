@@ -18,9 +18,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use super::byte_counters::ByteCounters;
-use super::expired_numbers::LinkExpiredNumbers;
 use super::packing::{LinkPacking, PackingBudget};
-use super::reports::LinkReports;
+use super::requests::AwaitedAnswers;
 use super::send_queue::{QueuedBytes, QueuedFrame, SendQueue};
 use super::send_rate::SendRate;
 use super::separation::separate_large_frames;
@@ -82,10 +81,9 @@ pub(crate) struct Link {
     pub(crate) outdated: Notify,
     /// For further calls on the connection of a link that this side has dialled.
     pub(crate) channel: OnceLock<Channel>,
-    pub(super) reports: LinkReports,
-    pub(super) expired: LinkExpiredNumbers,
-    /// The Hello of the remote peer has named the frame for cursors.
-    pub(super) reads_cursors: AtomicBool,
+    pub(super) awaited: AwaitedAnswers,
+    /// The Hello of the remote peer has arrived.
+    pub(super) is_greeted: AtomicBool,
     /// The relayed connections that this link carries.
     pub(crate) relay: Arc<LinkRelay>,
     /// Why this side closed it; the first reason counts.
@@ -113,9 +111,8 @@ impl Link {
             own_certificate_sha256,
             outdated: Notify::new(),
             channel: OnceLock::new(),
-            reports: LinkReports::default(),
-            expired: LinkExpiredNumbers::default(),
-            reads_cursors: AtomicBool::new(false),
+            awaited: AwaitedAnswers::default(),
+            is_greeted: AtomicBool::new(false),
             close_reason: OnceLock::new(),
             read_ended: CancellationToken::new(),
         }
@@ -138,7 +135,11 @@ impl Link {
             self.queue.push_transaction(class, frame)
         } else {
             let mut frame = sorcha_peer_wire::frame_to_proto(frame);
-            self.offer_extensions(&mut frame);
+            if let Some(Body::Hello(hello)) = &mut frame.body
+                && self.relay.is_direct()
+            {
+                hello.extensions.push(Extension::Relay as u32);
+            }
             let bytes = frame.encoded_len();
             self.queue.push(class, frame, bytes).map(|()| bytes)
         };
@@ -174,60 +175,53 @@ impl Link {
         self.send_rate.lock().bytes_per_second(Instant::now())
     }
 
-    /// Adds the frames that the transport itself reads to the extensions of a Hello; leaves other frames as
-    /// they are.
-    fn offer_extensions(&self, frame: &mut v1::Frame) {
-        if let Some(Body::Hello(hello)) = &mut frame.body {
-            hello.extensions.extend(Extension::list(&[
-                (Extension::Reports, true),
-                (Extension::Relay, self.relay.is_direct()),
-                (Extension::PushGroup, true),
-                (Extension::CursorExchange, true),
-                (Extension::ExpiredNumbers, true),
-                (Extension::PackedPushes, true),
-            ]));
-        }
-    }
-
     /// Looks for the remote peer's Hello among the frames that the link receives.
     pub(super) fn note_received(&self, frame: &v1::Frame) {
         self.relay.note_received(frame);
-        let Some(Body::Hello(hello)) = &frame.body else { return };
-        if Extension::PushGroup.is_in(&hello.extensions) {
-            self.queue.start_grouping();
+        if let Some(Body::Hello(hello)) = &frame.body {
+            self.packing.note_remote_hello(hello);
+            self.is_greeted.store(true, Ordering::Relaxed);
         }
-        self.packing.note_remote_hello(hello);
-        self.expired.note_hello(hello);
-        self.reads_cursors.store(Extension::CursorExchange.is_in(&hello.extensions), Ordering::Relaxed);
     }
 
-    /// The message is dropped if the queue is full.
-    pub(crate) fn send_cursors(&self, message: v1::CursorExchange) {
-        let frame = v1::Frame { body: Some(Body::CursorExchange(message)), ..v1::Frame::default() };
+    /// Queues a frame that bypasses the protocol's state machine, and returns its length. `None` if the frame
+    /// is dropped, because the handshake is not over or the queue is full.
+    fn send_unnumbered(&self, class: SendPriority, body: Body) -> Option<usize> {
+        let frame = v1::Frame { body: Some(body), ..v1::Frame::default() };
         let bytes = frame.encoded_len();
-        if self.queue.push(SendPriority::Control, frame, bytes).is_ok() {
-            self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
-        }
+        let is_queued =
+            self.is_greeted.load(Ordering::Relaxed) && self.queue.push(class, frame, bytes).is_ok();
+        is_queued.then_some(bytes)
     }
 
-    /// `None` if the remote peer gives no reports.
+    pub(crate) fn send_cursors(&self, message: v1::CursorExchange) {
+        let bytes = self.send_unnumbered(SendPriority::Control, Body::CursorExchange(message));
+        self.sent.fetch_add(bytes.unwrap_or(0) as u64, Ordering::Relaxed);
+    }
+
+    /// Waits for the remote peer's next reports. `None` if the request was dropped.
     pub(crate) async fn request_reports(&self, request: v1::ReportRequest) -> Option<v1::Reports> {
-        self.reports.request(&self.queue, request).await
+        let mut answers = self.awaited.reports.subscribe();
+        self.send_unnumbered(SendPriority::Announce, Body::ReportRequest(request))?;
+        answers.changed().await.ok()?;
+        Some(answers.borrow().clone())
     }
 
-    /// The reports are dropped if the queue is full.
     pub(crate) fn send_reports(&self, reports: v1::Reports) {
-        self.reports.send(&self.queue, Body::Reports(reports));
+        self.send_unnumbered(SendPriority::Announce, Body::Reports(reports));
     }
 
-    /// `None` if the remote peer does not tell what its retention has removed.
+    /// Asks what the remote peer's retention has removed. `None` if the request was dropped.
     pub(crate) async fn request_expired(&self) -> Option<Vec<v1::ExpiredRange>> {
-        self.expired.request(&self.queue).await
+        let answer = self.awaited.await_expired();
+        let request = v1::ExpiredNumbers { is_request: true, ranges: Vec::new() };
+        self.send_unnumbered(SendPriority::Announce, Body::ExpiredNumbers(request))?;
+        answer.await.ok()
     }
 
-    /// The ranges are dropped if the queue is full.
     pub(crate) fn send_expired(&self, ranges: Vec<v1::ExpiredRange>) {
-        self.expired.send(&self.queue, v1::ExpiredNumbers { is_request: false, ranges });
+        let answer = v1::ExpiredNumbers { is_request: false, ranges };
+        self.send_unnumbered(SendPriority::Announce, Body::ExpiredNumbers(answer));
     }
 
     pub(crate) fn traffic(&self) -> Traffic {

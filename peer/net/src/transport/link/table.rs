@@ -28,7 +28,7 @@ use tonic::{Status, Streaming};
 
 use super::cursor_exchange::CursorInbox;
 use super::message_cost::MessageCostLimit;
-use super::reports::ReportRequest;
+use super::requests::ReportRequest;
 use super::state::{CLOSE_TIMEOUT, Link, SharedLinkState};
 use crate::error_text::{call_error_text, printable};
 use crate::transport::connection::PeerInfo;
@@ -104,7 +104,7 @@ impl LinkTable {
     pub(crate) fn to_keeper(&self, peer: &PeerId) -> Option<Arc<Link>> {
         let by_id = self.by_id.lock();
         let mut open = by_id.values().filter(|link| link.close_reason.get().is_none());
-        open.rfind(|link| link.info.peer.id == *peer && link.reads_cursors.load(Ordering::Relaxed)).cloned()
+        open.rfind(|link| link.info.peer.id == *peer && link.is_greeted.load(Ordering::Relaxed)).cloned()
     }
 
     /// The next direct link after `last` that this side has dialled, in round-robin order. Local and punched
@@ -252,23 +252,21 @@ impl LinkTable {
                 }
                 continue;
             }
-            if let Some(Body::ExpiredNumbers(message)) = frame.body {
-                if message.is_request {
-                    let _unanswered = self.expired_requests.send(id);
-                } else {
-                    link.expired.receive_answer(message.ranges);
-                }
-                tokio::time::sleep(costs.take_report(Instant::now())).await;
-                continue;
-            }
             link.note_received(&frame);
-            let Some(frame) = link.reports.receive(id, frame, &self.report_requests) else {
-                tokio::time::sleep(costs.take_report(Instant::now())).await;
-                continue;
-            };
-            if self.pass_on(id, frame, bytes, &mut base, &mut costs).await.is_err() {
-                return closed("the peer is shutting down");
+            // A request is dropped if this peer answers none.
+            match frame.body {
+                Some(Body::ExpiredNumbers(message)) if message.is_request => {
+                    drop(self.expired_requests.send(id));
+                }
+                Some(Body::ExpiredNumbers(message)) => link.awaited.receive_expired(message.ranges),
+                Some(Body::ReportRequest(request)) => drop(self.report_requests.send((id, request))),
+                Some(Body::Reports(reports)) => drop(link.awaited.reports.send_replace(reports)),
+                _ => match self.pass_on(id, frame, bytes, &mut base, &mut costs).await {
+                    Ok(()) => continue,
+                    Err(DriverEnded) => return closed("the peer is shutting down"),
+                },
             }
+            tokio::time::sleep(costs.take_report(Instant::now())).await;
         };
         // The frames after an unreadable one cannot be read either.
         if self.inputs.send(Input::BadFrame { link: id, error: error.clone() }).await.is_ok() {

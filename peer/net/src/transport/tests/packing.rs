@@ -15,11 +15,11 @@ use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree;
 use sorcha_peer_core::types::{LinkId, OpId, PeerId, WallTime};
 use sorcha_peer_identity::verify::HeaderSigner;
-use sorcha_peer_wire::{GROUP_BYTES_MAX, decode_record, frame_len, frame_to_proto};
+use sorcha_peer_wire::{GROUP_BYTES_MAX, decode_record, frame_len};
 use sorcha_proto::v1;
 
 use super::orders::order;
-use super::relay::{MockLink, hello};
+use super::relay::hello;
 use super::{Peer, TestAuthority, chunk, link, ping};
 
 const SHOP: &str = "spiffe://example.org/net/shop";
@@ -27,7 +27,6 @@ const INCARNATION: u64 = 1_790_000_000_000;
 
 /// A shop whose link to an office packs.
 struct PackingLink {
-    authority: TestAuthority,
     shop: Peer,
     office: Peer,
     id: LinkId,
@@ -63,7 +62,7 @@ impl PackingLink {
         shop.next().await;
         office.next().await;
         shop.transport.set_packing(at_shop.link, true);
-        Self { authority, shop, office, id: at_shop.link, signer: HeaderSigner::new(tls), sequence: 1_000 }
+        Self { shop, office, id: at_shop.link, signer: HeaderSigner::new(tls), sequence: 1_000 }
     }
 
     /// The pushes of the next orders, under one signature.
@@ -197,16 +196,11 @@ async fn beyond_the_processor_budget_only_a_backlog_is_packed() {
 }
 
 #[tokio::test]
-async fn nothing_is_packed_once_packing_is_off_or_for_a_peer_whose_hello_lacks_it() {
+async fn nothing_is_packed_once_packing_is_off() {
     let mut link = PackingLink::open([Codings::ALL; 2]).await;
     let frames = link.sign_each(1, 1);
     link.shop.transport.set_packing(link.id, false);
     assert_eq!(link.transfer(SendPriority::Bulk, &frames).await, [frame_len(&frames[0])]);
-    let mut mock = MockLink::open(&link.authority, &mut link.shop, &[]).await;
-    link.shop.transport.set_packing(mock.id, true);
-    link.shop.transport.send(mock.id, SendPriority::Bulk, &frames[0]);
-    link.shop.transport.flush();
-    assert_eq!(mock.incoming.message().await.unwrap(), Some(frame_to_proto(&frames[0])));
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::message::{Frame, Message, Push};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
-use sorcha_peer_wire::{Extension, encode_header, frame_len, frame_to_proto};
+use sorcha_peer_wire::{encode_header, frame_len};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 
@@ -59,23 +59,10 @@ async fn waiting_pushes_arrive_in_order_and_both_sides_count_the_bytes_of_their_
 }
 
 #[tokio::test]
-async fn a_peer_whose_hello_lacks_groups_gets_single_pushes() {
-    let authority = TestAuthority::new();
-    let mut alice = authority.peer("alice").await;
-    let mut mock = MockLink::open(&authority, &mut alice, &[]).await;
-    for sequence in 1..=3 {
-        alice.transport.send(mock.id, SendPriority::Push, &push(sequence));
-    }
-    for sequence in 1..=3 {
-        assert_eq!(mock.incoming.message().await.unwrap(), Some(frame_to_proto(&push(sequence))));
-    }
-}
-
-#[tokio::test]
 async fn an_invalid_group_is_a_bad_frame() {
     let authority = TestAuthority::new();
     let mut alice = authority.peer("alice").await;
-    let mock = MockLink::open(&authority, &mut alice, Extension::PushGroup.fields()).await;
+    let mock = MockLink::open(&authority, &mut alice, &[]).await;
     let body = Some(Body::PushGroup(v1::PushGroup::default()));
     mock.outgoing.send(v1::Frame { body, ..v1::Frame::default() }).await.unwrap();
     assert_eq!(alice.bad_frame().await, "push_group.pushes is missing");

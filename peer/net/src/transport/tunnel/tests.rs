@@ -25,8 +25,6 @@ const BURST_BYTES: usize = 3_000;
 #[derive(Debug, Clone, Copy, Default)]
 struct Conditions {
     bytes_per_second: usize,
-    /// The server's answers have no `calls_max`, as those of 0.3.0.
-    is_released: bool,
     /// Some requests and responses are lost, and calls overtake each other.
     is_faulty: bool,
 }
@@ -71,16 +69,14 @@ impl Calls for Arc<Line> {
         request: ExchangeRequest,
         silence_max: Duration,
     ) -> Result<ExchangeResponse, String> {
-        assert!(!(request.is_pipelined && self.conditions.is_released));
         let line = Arc::clone(self);
         // A request that has left arrives even if the client gives up.
         let call = tokio::spawn(async move {
             line.carry(0, request.data.len()).await?;
             let remote = SocketAddr::from(([127, 0, 0, 1], 1));
-            let mut answer = line.server.exchange(request, Self::TRANSPORT, remote).await.unwrap();
+            let answer = line.server.exchange(request, Self::TRANSPORT, remote).await.unwrap();
             line.carry(1, answer.data.len()).await?;
             line.progress.record();
-            answer.calls_max *= u32::from(!line.conditions.is_released);
             Ok(answer)
         });
         self.progress.watch(silence_max, call).await.ok_or("timed out")?.unwrap()
@@ -154,9 +150,9 @@ async fn a_backlog_of_a_minute_fills_the_line_with_a_small_window_and_is_sent_on
 
 #[tokio::test(start_paused = true)]
 async fn a_full_buffer_drains_steadily_and_once_at_32_kbit() {
-    for (is_released, is_upload) in [(false, false), (false, true), (true, false), (true, true)] {
+    for is_upload in [false, true] {
         let (line, mut ends) =
-            open(Conditions { bytes_per_second: 4_000, is_released, is_faulty: false }, is_upload).await;
+            open(Conditions { bytes_per_second: 4_000, is_faulty: false }, is_upload).await;
         let longest_pause = transfer(&mut ends, 200, 200).await;
         assert!(longest_pause < Duration::from_secs(6), "{longest_pause:?}");
         assert_eq!(line.data_bytes.load(Ordering::Relaxed), 200 * (BURST_BYTES + 1));
@@ -166,7 +162,7 @@ async fn a_full_buffer_drains_steadily_and_once_at_32_kbit() {
 #[tokio::test(start_paused = true)]
 async fn lost_and_reordered_calls_lose_no_bytes_and_cause_no_long_pause() {
     for is_upload in [true, false] {
-        let conditions = Conditions { bytes_per_second: 125_000, is_released: false, is_faulty: true };
+        let conditions = Conditions { bytes_per_second: 125_000, is_faulty: true };
         let (_line, mut ends) = open(conditions, is_upload).await;
         let longest_pause = transfer(&mut ends, 5_000, 40).await;
         assert!(longest_pause < Duration::from_secs(6), "{longest_pause:?}");

@@ -7,8 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sorcha_peer_core::failover::{Claim, CursorIdentity};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
+use sorcha_peer_cursors::failover::{Claim, CursorIdentity};
 
 use super::tenure::{DiskId, Tenure};
 use crate::queue::Micros;

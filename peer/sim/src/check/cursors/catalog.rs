@@ -4,10 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::Series;
 use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::erasure::{SignedErasure, erased_ids};
-use sorcha_peer_core::failover::Stream;
+use sorcha_peer_core::sequence::{Series, Stream};
 use sorcha_peer_core::types::TxId;
 
 use crate::disk::LogEntry;

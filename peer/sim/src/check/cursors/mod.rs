@@ -16,12 +16,12 @@ mod workers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::Run;
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::erasure::SignedErasure;
-use sorcha_peer_core::failover::{Claim, ExchangeMessage, ParkedState};
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::FRAME_BYTES_MAX;
+use sorcha_peer_cursors::delivery::Run;
+use sorcha_peer_cursors::failover::{Claim, ExchangeMessage, ParkedState};
 use sorcha_peer_cursors::{CursorWrite, Event, GapCause, fails_over};
 
 use self::account::{Account, Confirmation, FilterGap};

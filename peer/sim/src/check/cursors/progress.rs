@@ -8,10 +8,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{CursorState, Run};
-use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorIdentity, CursorReplica, ParkedState, TrackId};
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
+use sorcha_peer_cursors::delivery::{CursorState, Run};
+use sorcha_peer_cursors::failover::{
+    AcknowledgedNumbers, CursorIdentity, CursorReplica, ParkedState, TrackId,
+};
 use sorcha_peer_cursors::{START_TIMES_ORIGIN, fails_over};
 
 use super::account::Account;

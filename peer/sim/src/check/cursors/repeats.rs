@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use sorcha_peer_core::failover::Claim;
+use sorcha_peer_cursors::failover::Claim;
 
 use super::account::{Confirmation, IdentityRecord};
 use super::tenure::DiskId;

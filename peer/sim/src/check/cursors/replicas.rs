@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use sorcha_peer_core::failover::{CursorReplica, ExchangeMessage};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::TxId;
+use sorcha_peer_cursors::failover::{CursorReplica, ExchangeMessage};
 
 use crate::check::registers::Finding;
 use crate::peers::Machine;

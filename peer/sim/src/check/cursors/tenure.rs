@@ -1,6 +1,6 @@
 //! Names the disks of the *keepers*, the peers that store a cursor, and the subscriptions that they serve.
 
-use sorcha_peer_core::failover::{Claim, CursorIdentity};
+use sorcha_peer_cursors::failover::{Claim, CursorIdentity};
 use sorcha_peer_cursors::fails_over;
 
 use crate::disk::Store;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
-use sorcha_peer_core::failover::KEEPERS_MAX;
+use sorcha_peer_cursors::failover::KEEPERS_MAX;
 
 use crate::adversary::Malice;
 use crate::network::geography::{Geography, REGIONS_MAX};

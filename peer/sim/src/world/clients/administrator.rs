@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sorcha_peer_core::failover::{ParkedEntry, ParkedState};
 use sorcha_peer_core::types::WallTime;
+use sorcha_peer_cursors::failover::{ParkedEntry, ParkedState};
 use sorcha_peer_cursors::{Request, RequestId, SetAside, Start};
 
 use super::workload::Workload;

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{PREDECESSOR_WAIT, Run};
 use sorcha_peer_core::types::Time;
+use sorcha_peer_cursors::delivery::{PREDECESSOR_WAIT, Run};
 use sorcha_peer_cursors::{Event, Input, Mark, Reader, ReaderOutput, RequestId};
 
 use crate::disk::read_log;

@@ -8,19 +8,20 @@ use prost::Message as _;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use rand_chacha::ChaCha8Rng;
-use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, Header, Record};
 use sorcha_peer_core::erasure::{Confirmations, Erasure};
 use sorcha_peer_core::event::RetentionLimits;
-use sorcha_peer_core::failover::{
-    CursorChange, CursorIdentity, CursorReplica, Numbered, ParkedEntry, ParkedState, SharedFilter,
-};
 use sorcha_peer_core::headers::Headers;
 use sorcha_peer_core::participation::Participation;
 use sorcha_peer_core::register::{Basis, Declaration, RegisterId, RegisterUpdate, TransactionNumber};
+use sorcha_peer_core::sequence::Numbered;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{OpId, PeerId, WallTime};
 use sorcha_peer_cursors::CursorWrite;
+use sorcha_peer_cursors::delivery::CursorState;
+use sorcha_peer_cursors::failover::{
+    CursorChange, CursorIdentity, CursorReplica, ParkedEntry, ParkedState, SharedFilter,
+};
 use sorcha_peer_sim::disk::Write;
 use sorcha_peer_sim::peers::WALL_START_MS;
 use sorcha_peer_sim::{random, seal};

@@ -5,11 +5,11 @@ use std::ops::ControlFlow;
 
 use rand::RngExt;
 use rand::rngs::StdRng;
-use sorcha_peer_core::delivery::is_reconciled;
 use sorcha_peer_core::message::SyncBound;
 use sorcha_peer_core::register::Selection;
 use sorcha_peer_core::tree;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
+use sorcha_peer_cursors::delivery::is_reconciled;
 
 use super::model::{Model, OPEN, ORIGINS, PRIVATE, Row, matches_exactly};
 use crate::tests::ranges::compare_queries;

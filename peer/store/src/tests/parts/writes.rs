@@ -1,6 +1,6 @@
 //! Rare cases of single write operations, and what each operation weighs in the queue.
 
-use sorcha_peer_core::failover::{CursorReplica, TrackId};
+use sorcha_peer_cursors::failover::{CursorReplica, TrackId};
 
 use super::*;
 use crate::log::change::{Change, CursorRecord, LossRecord};
