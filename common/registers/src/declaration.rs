@@ -1,11 +1,9 @@
-//! A declaration: who is a member, writer or owner of one private register, with every change since it was
-//! founded. A private register is a named series of transactions that only its members get. This file has the
-//! data and the rules to query, merge and validate it.
+//! The data of a declaration, and the rules to query, merge and validate it.
 //!
 //! The changes of one peer in one role alternate: granted, removed, granted. Two declarations merge entry by
 //! entry, and the longer list of changes counts (a causal-length set: Yu and Rostad, PaPoC 2020). So a
-//! removal wins over a grant that knew of no removal. `resolve` lets it also win over a grant that knew only
-//! of another one.
+//! removal wins over a grant that knew of no removal. `resolve` also lets a removal win over a grant that
+//! knew only of a different removal.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +50,7 @@ impl Role {
 /// The place of a transaction among those of its origin in one register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct TransactionNumber {
-    /// Identifies one start of the origin, the peer that published the transaction.
+    /// The origin's incarnation.
     pub incarnation: u64,
     /// From 1 in each incarnation.
     pub sequence: u64,
@@ -68,7 +66,7 @@ impl TransactionNumber {
 /// Whether the last valid transaction in a removal can still rise. The numbers are encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finality {
-    /// In a grant, and in all that a version before 0.3.0 has signed. Such a removal counts as final.
+    /// In a grant, and in older declarations, which lack this field. Such a removal counts as final.
     Unstated = 0,
     /// Later transactions stay valid too, if a member stored them before it learnt of the removal.
     Pending = 1,
@@ -111,7 +109,8 @@ impl Change {
         if self.rank() < other.rank() {
             *self = other.clone();
         }
-        // An owner before 0.3.0 has not asked the members, so its removal must not end the wait.
+        // An older removal without a finality was signed without asking the members, so it must not end the
+        // wait for their reports.
         if is_stated {
             self.finality = self.finality.max(Finality::Pending);
         }
@@ -188,8 +187,8 @@ pub struct Declaration {
     /// How often a peer has taken over the register with the consent of the members' administrators.
     pub recoveries: u32,
     /// Ids of the removals that the signer knew and the history lacks, because another owner removed the same
-    /// peer at the same time; sorted. `None` in declarations of version 0.1.0 and of the operator, which
-    /// count as having known every removal.
+    /// peer at the same time; sorted. `None` in older declarations and in those of the operator, which count
+    /// as having known every removal.
     pub concurrent_removals: Option<Vec<u64>>,
     /// All changes, by peer and role, and within those in the order in which they were made.
     pub history: Vec<Change>,
@@ -328,7 +327,6 @@ impl Declaration {
             && unlisted.all(|id| (id ^ first.id()) & SUBJECT_BITS != 0 || knows(*id))
     }
 
-    /// Its removals.
     pub(crate) fn removals(&self) -> impl Iterator<Item = &Change> {
         self.history.iter().filter(|change| !change.is_grant)
     }

@@ -1,10 +1,10 @@
-//! The signed declarations that a peer keeps of one private register: which further ones it admits, and which
-//! it passes on. Owners sign independently, so a peer may keep several. `resolve` says what they mean
-//! together.
+//! The signed declarations that a peer keeps of one private register: which further declarations it admits,
+//! and which it passes on. Owners sign independently, so a peer may keep several. `resolve` says what they
+//! mean together.
 //!
-//! A peer admits the declarations of the owners. It admits that of a removed owner if another member
-//! *witnesses* it: that member stored it before it learnt of the removal. So a removal that has reached one
-//! member reaches all, whatever becomes of its signer.
+//! A peer admits the declarations of the owners. It admits a declaration of a removed owner if another member
+//! *witnesses* it: that member stored the declaration before it learnt of the removal. So a removal that has
+//! reached one member reaches all, whatever becomes of its signer.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -76,8 +76,8 @@ impl Declarations {
         (!kept.is_empty()).then(|| Self::of(kept))
     }
 
-    /// As [`Declarations::restore`], also for a store of version 0.1.0, which has no `bases`. `me`: the URI
-    /// of this peer.
+    /// As [`Declarations::restore`], also for an older store, which has no `bases`. `me`: the URI of this
+    /// peer.
     pub fn load(signed: Vec<Arc<SignedDeclaration>>, bases: &[Basis], me: &str) -> Option<Self> {
         if bases.len() == signed.len() || signed.is_empty() {
             Self::restore(signed, bases)

@@ -1,5 +1,4 @@
-//! Makes the next declaration of a private register: the history of its members, writers and owners, which an
-//! owner signs.
+//! Makes the next declaration of a private register, for an owner to sign.
 //!
 //! The caller describes the wanted state in an `Edit`. `Declaration::edited` checks that the signer may make
 //! the change, and adds a grant or removal to the history for each role that differs.

@@ -1,5 +1,4 @@
-//! Encodes and decodes a declaration (the history of a private register's members and their roles) as
-//! protobuf.
+//! Encodes and decodes a declaration as protobuf.
 //!
 //! The structs repeat the messages `Declaration` and `RoleChange` of register.proto, so that `peer/core`,
 //! which knows no other protobuf, can keep declarations encoded. Each URI is written once, in `uris`; the

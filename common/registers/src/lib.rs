@@ -1,6 +1,5 @@
 //! Private registers: their names, who may read and write them, and how declarations change and merge
-//! (docs/internals/registers.md). A private register is a named series of transactions that only its members
-//! get. Its declaration is the signed history of its members, writers and owners.
+//! (docs/internals/registers.md).
 //!
 //! Pure, and shared by peers and the operator. Signing and sending happen elsewhere.
 

@@ -1,5 +1,4 @@
-//! Names and ids of registers, the named series of transactions. An open register has a free label, and any
-//! peer may hold it. A private register is named `<trust domain>/<name>`, and only its members get it.
+//! Validates the names of registers, and derives their ids.
 
 use std::fmt;
 

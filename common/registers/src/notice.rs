@@ -1,6 +1,8 @@
-//! Chooses the declarations that tell a peer that it is no member. It may learn nothing that happened
-//! afterwards, so it gets the declaration that ended its membership, and those that prove the signer, if they
-//! list the peer as a member or say nothing more.
+//! Chooses the declarations that tell a peer that it is no member.
+//!
+//! The peer must learn nothing that happened after its removal. So it gets the declaration that ended its
+//! membership, and the declarations that prove that the signer was an owner. Such a proof is sent only if it
+//! lists the peer as a member, or reveals nothing more.
 
 use crate::declaration::{Change, Declaration, Role};
 use crate::declarations::Declarations;

@@ -1,9 +1,9 @@
 //! Computes what the declarations of one register say together (docs/internals/registers.md).
 //!
-//! The declarations of the remaining owners are joined. To that come the *late removals*: those of a removed
-//! owner that its remover had not seen. Such an owner may have been a thief, so its grants end with it, and
-//! its removals void no transaction. Last, a removal is repeated if the peer was admitted again by an owner
-//! that did not know of it.
+//! The declarations of the remaining owners are joined. Then the *late removals* are added: the removals that
+//! a removed owner signed and that its remover had not seen. Such an owner may have been a thief, so its
+//! grants end with it, and its removals void no transaction. Last, a removal is repeated if the peer was
+//! admitted again by an owner that did not know of it.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(crate) struct Resolution {
     pub(crate) of_owners: Option<Arc<Declaration>>,
 }
 
-/// Resolves at least one declaration.
+/// `kept` must not be empty.
 pub(crate) fn resolve(kept: &[&KeptDeclaration]) -> Resolution {
     let resolution = join(kept);
     // A repeated removal ends a term too. Members then refuse what this peer has signed in it, so this peer

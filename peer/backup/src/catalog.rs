@@ -114,7 +114,6 @@ impl Series {
         self.records.iter().filter(|record| record.kind == kind).copied().collect()
     }
 
-    /// The packs that are known to be damaged.
     pub(crate) fn damaged_packs(&self) -> impl Iterator<Item = PackName> {
         self.damaged
             .keys()

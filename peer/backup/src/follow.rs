@@ -68,7 +68,6 @@ pub struct WriteArgs {
     is_configured: bool,
 }
 
-/// The output of one run.
 #[derive(Serialize)]
 struct RunOutput {
     #[serde(flatten)]

@@ -55,8 +55,8 @@ impl LoadedSeries {
         }
         let checkpoint = checkpoints.into_iter().next().unwrap_or_default();
         if checkpoint.journal_ids.is_empty() {
-            // Version 0.2.0 only counts the entries. If some are lost, the checkpoint's time stands in for
-            // their ids.
+            // Older checkpoints have only the number of journal entries. If some are lost, the checkpoint's
+            // time stands in for their ids.
             let later = journal.count_written_after(checkpoint.written_unix_ms);
             let present = series.records(RecordKind::Journal).len().saturating_sub(later) as u64;
             acknowledged

@@ -1,5 +1,4 @@
-//! The first step of a restore in a network that `init` created: gives the peer the backed-up roster, the
-//! signed list of members.
+//! The first step of a restore in a network that `init` created: gives the peer the backed-up roster.
 //!
 //! The peer may run on an old copy of its files. The roster brings the roots that verify later transactions,
 //! and shuts out the machines that were removed since, before they can read anything that is restored.

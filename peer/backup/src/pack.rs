@@ -1,5 +1,4 @@
-//! Encodes and reads packs, the objects with transactions. The same transactions always give the same pack,
-//! and so the same name.
+//! Encodes and reads packs. The same transactions always give the same pack, and so the same name.
 
 use std::sync::Arc;
 

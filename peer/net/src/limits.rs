@@ -14,7 +14,6 @@ use sorcha_rate_limit::{RateLimit, address_key};
 /// bounds their connections.
 const KEYS_MAX: usize = 65_536;
 
-/// A rate limit for each key.
 #[derive(Debug)]
 pub(crate) struct KeyedRateLimit<K> {
     /// The time in which one use refills.

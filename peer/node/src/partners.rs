@@ -1,5 +1,4 @@
-//! Partners: the other trust domains of the network, such as other regions or organisations. This module
-//! dials their addresses and asks their peers for reports.
+//! Dials the addresses of partners, and asks their peers for reports.
 //!
 //! The addresses are in the file `partners` beside the configuration, which is read again while the peer
 //! runs. Each line has a trust domain and its addresses; `#` begins a comment. The file grants no trust: only

@@ -1,7 +1,7 @@
 //! Everything that a roster says about one name, and what follows from it.
 //!
-//! An admission counts while its issuer is not removed, and a removal for ever. The member is the latest
-//! admission that undoes every removal; without such an admission the name is removed.
+//! An admission counts as long as its issuer is not removed. A removal counts for ever. The member is the
+//! latest admission that undoes every removal; without such an admission the name is removed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

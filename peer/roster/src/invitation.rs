@@ -1,4 +1,4 @@
-//! Single-use invitations, by which a new peer joins a network without an operator.
+//! Creates invitations, and checks the requests of the new peers that use them.
 //!
 //! The inviting peer stores an `IssuedInvitation`, and a person copies the `Invitation`, one line of text, to
 //! the new machine. The new peer sends its public key with an HMAC under the invitation's secret, which

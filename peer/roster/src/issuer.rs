@@ -1,8 +1,6 @@
-//! The work of an issuer: a peer that admits, removes and certifies the members of a network without an
-//! operator.
+//! The work of an issuer: admitting, removing and certifying members.
 //!
-//! Each issuer has its own root certificate, and signs its changes and its list of certificates with that
-//! root's key. The network key, which a person keeps, decides which peers are issuers.
+//! An issuer signs its changes and its list of certificates with the key of its own root.
 
 use std::sync::Arc;
 

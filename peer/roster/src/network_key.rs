@@ -1,5 +1,5 @@
-//! The network key of a network without an operator: an Ed25519 key that signs which peers may issue
-//! certificates. It is derived from a recovery code, 28 letters and digits that a person writes down.
+//! Derives the network key, an Ed25519 key, from the recovery code: 28 letters and digits that a person
+//! writes down.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,7 +1,6 @@
-//! The roster: the issuers and members that every peer of a network without an operator stores and passes on.
+//! Answers questions about the issuers and members of a roster.
 //!
-//! `Statements` holds what is signed, and a `History` for each name what follows from it. This file answers
-//! questions from both.
+//! `Statements` holds what is signed, and a `History` for each name holds what follows from those statements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! Converts protobuf from other peers or from the store to the core's types: frames (the messages on a link),
-//! transaction headers, and records (a peer's signed description of itself). All input is untrusted until its
-//! bounds are checked here. Signatures are not verified here.
+//! Converts protobuf from other peers or from the store to the core's types: frames, transaction headers and
+//! records. All input is untrusted until its bounds are checked here. Signatures are not verified here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +77,8 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
         return Err(FrameError::invalid("header.sequence", 0, "sequences start at 1"));
     }
     value_at_most("header.body_bytes", header.body_bytes, BODY_BYTES_MAX)?;
-    // Earlier versions relay any value of these fields, so a wrong one must not make the header invalid.
+    // Older stored headers may have any value in these fields, so a wrong one must not make the header
+    // invalid.
     let hash = header.idempotency_hash[..].try_into().ok();
     let has_peers = (1..=SharedKey::PEERS_BYTES_MAX).contains(&header.serving_peers.len());
     Ok(Header {
@@ -101,8 +101,8 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
     })
 }
 
-/// Skips [`NEWER_FIELDS`], as peers up to 0.2.0 do. They store and relay a header in which one of them has
-/// another wire type, so such a header must stay valid.
+/// Skips [`NEWER_FIELDS`]. In an older stored header, one of these fields may have another wire type, and
+/// such a header must stay valid.
 fn decode_without_newer_fields(mut rest: Bytes) -> Result<v1::TransactionHeader, prost::DecodeError> {
     let mut header = v1::TransactionHeader::default();
     while !rest.is_empty() {

@@ -71,7 +71,7 @@ pub fn encode_header(header: &Header) -> Bytes {
     .into()
 }
 
-/// Encodes a record (a peer's description of itself) to the bytes that the peer signs.
+/// Encodes a record to the bytes that the peer signs.
 pub fn encode_record(record: &Record) -> Bytes {
     v1::PeerRecord {
         uri: record.uri.clone(),

@@ -1,5 +1,5 @@
-//! Converts the frames about erasures to protobuf and back, for `encode.rs` and `decode.rs`. An *erasure* is
-//! an owner's signed order to remove transaction bodies from a private register.
+//! Converts the frames about erasures to protobuf and back, for `encode.rs` and `decode.rs`. See
+//! `sorcha_registers::Erasure`.
 
 use std::sync::Arc;
 

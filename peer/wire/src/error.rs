@@ -14,7 +14,6 @@ impl FrameError {
         Self(format!("{field} is '{actual}': {rule}"))
     }
 
-    /// A required field is missing.
     pub(crate) fn missing(field: &str) -> Self {
         Self(format!("{field} is missing"))
     }

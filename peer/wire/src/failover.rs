@@ -1,8 +1,5 @@
-//! Converts the failover messages to protobuf (failover.proto) and back. The store writes replicas in the
-//! same encoding.
-//!
-//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a
-//! *replica*), so that the subscriber can fail over between them.
+//! Converts the failover messages to protobuf (failover.proto) and back. The store writes the replicas of
+//! cursors in the same encoding.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -1,5 +1,4 @@
-//! Combines consecutive *pushes* (frames that each carry one transaction) into one frame, and splits such a
-//! frame again.
+//! Combines consecutive pushes into one frame, and splits such a frame again.
 //!
 //! Transactions that one peer publishes in quick succession share a certificate, a header prefix and a batch
 //! signature. The combined frame carries each of these only once. The core still sees individual pushes, each

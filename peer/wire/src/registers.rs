@@ -1,8 +1,7 @@
 //! Converts the frames and fields about registers to protobuf and back, for `encode.rs` and `decode.rs`.
 //!
-//! A register is a named series of transactions: open to all peers, or private to the members that its signed
-//! declaration lists. Peers find differing declarations by exchanging `RegisterDigest` and `RegisterList`,
-//! and send them in `RegisterDeclarations`.
+//! Peers find differing declarations by exchanging `RegisterDigest` and `RegisterList`, and send them in
+//! `RegisterDeclarations`.
 
 use std::sync::Arc;
 

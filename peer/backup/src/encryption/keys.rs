@@ -111,7 +111,6 @@ impl Keys {
         self.0.iter().map(|key| key.id).collect()
     }
 
-    /// The key with this id.
     pub(crate) fn find(&self, id: KeyId) -> Option<&Key> {
         self.0.iter().find(|key| key.id == id)
     }

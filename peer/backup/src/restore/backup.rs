@@ -1,4 +1,4 @@
-//! Hands the union of a backup's series to a peer, and has the judge say whether that was everything.
+//! Hands the union of a backup's series to a peer, and asks `verdict` whether that was everything.
 
 use std::collections::BTreeSet;
 

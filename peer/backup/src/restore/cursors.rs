@@ -19,7 +19,6 @@ use crate::loaded::LoadedSeries;
 /// In the stored name of a cursor that fails over, after that of its application.
 const FAILOVER_SEPARATOR: char = '/';
 
-/// The cursors for one peer.
 #[derive(Default)]
 pub(super) struct SelectedCursors {
     pub(super) encoded: Vec<Bytes>,

@@ -169,7 +169,7 @@ impl<'a> InitialRestore<'a> {
         let repository = self.from.open_read_only()?;
         let uri = client.describe_target().await?.uri;
         let evidence = Evidence::read(&repository).await?;
-        // Version 0.2.0 recorded its restores in the journal.
+        // In older backups, the journal records the restores.
         let own = evidence.series.iter().filter(|it| it.series.name.is_of(&uri));
         let recorded: Vec<_> = own.map(|it| it.journal.restore.clone()).collect();
         if let Some(finished) = find_finished(client, recorded, &self.describe_options()).await? {

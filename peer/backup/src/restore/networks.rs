@@ -17,8 +17,8 @@ pub struct BackedUpNetwork {
     pub written_unix_ms: u64,
     /// Every root that the peer has trusted, as DER.
     pub roots: Vec<Bytes>,
-    /// The encoded roster. It is empty unless `init` created the network, and in a backup of version 0.2.0.
-    /// If journal entries are lost, it may be empty or older than the checkpoint.
+    /// The encoded roster. It is empty unless `init` created the network. Older backups lack it too. If
+    /// journal entries are lost, it may be empty or older than the checkpoint.
     pub roster: Bytes,
     /// In the form of the file `denied`.
     pub revocations: String,

@@ -19,7 +19,6 @@ use crate::pack::Pack;
 /// The options of a restore, applied to one backup and one peer.
 pub(super) struct Selection<'a> {
     args: &'a RestoreArgs,
-    /// The peer's URI.
     pub(super) uri: &'a str,
     /// The registers that `--register` selects, each with the name as it was typed. A short name also stands
     /// for the private register of the peer's trust domain.

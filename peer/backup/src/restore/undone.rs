@@ -1,7 +1,7 @@
 //! Recognises the transactions that an earlier restore with `--until` has undone.
 //!
-//! Only the series from before that *rollback* lose them. Whatever the network has held since is in a later
-//! series, and comes back.
+//! Only the series from before that rollback (see `rollback`) lose them. Whatever the network has held since
+//! is in a later series, and comes back.
 
 use std::collections::BTreeMap;
 

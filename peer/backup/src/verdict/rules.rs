@@ -287,7 +287,8 @@ impl<'a> SeriesRules<'a> {
         }
     }
 
-    /// Older writers have put such transactions into ordinary packs, which are never copied again.
+    /// In older backups, ordinary packs may hold transactions that were signed without a valid certificate.
+    /// Those packs are never copied again.
     fn judge_validity(&mut self) {
         let checked = self
             .loaded

@@ -5,7 +5,7 @@
 //! transactions leave the packs.
 //!
 //! A wrong clock must not shorten the retention. Where the clocks of the writer and the peers differ, the
-//! latest dates an expiry, and the earliest decides its age.
+//! clock that is furthest ahead dates an expiry, and the clock that is furthest behind decides its age.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -41,8 +41,8 @@ pub(super) fn needs_renewal(checkpoint: &BackupCheckpoint, clock: &Clock) -> boo
     clock.now_unix_ms().abs_diff(checkpoint.written_unix_ms) >= checkpoint.lease_ms / RENEWALS_PER_LEASE
 }
 
-/// The recorded lease. A cron job and a writer of 0.2.0 record none, so theirs is estimated from their last
-/// two checkpoints.
+/// The recorded lease. Older checkpoints and those of a cron job have none, so the lease is then estimated
+/// from the last two checkpoints.
 fn estimate_lease_ms(loaded: &LoadedSeries) -> u64 {
     match loaded.series.records(RecordKind::Checkpoint)[..] {
         [.., before, last] if loaded.checkpoint.lease_ms == 0 => {

@@ -21,7 +21,6 @@ pub(super) enum NetworkRelation {
     Foreign,
 }
 
-/// What identifies the network of the backed-up peer.
 #[derive(Debug, Clone)]
 pub(super) struct NetworkIdentity {
     peer: Option<SpiffeId>,
@@ -79,7 +78,7 @@ impl NetworkIdentity {
             let is_shared = checkpoint.network_instances.iter().any(|id| self.instances.contains(id));
             or_foreign(is_shared, NetworkRelation::SameInstance)
         } else if checkpoint.network_roots.is_empty() {
-            // A writer of 0.2.0 records no identity.
+            // Older checkpoints lack the network's identity.
             or_foreign(trusts_own_root, NetworkRelation::SameRoots)
         } else {
             let is_shared = checkpoint.network_roots.iter().any(|root| self.roots.contains(root));

@@ -56,7 +56,6 @@ impl OpenSeries {
         }
     }
 
-    /// The writer's series.
     pub(super) fn own(&self) -> &LoadedSeries {
         &self.evidence.series[self.index]
     }

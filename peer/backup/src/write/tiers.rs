@@ -14,7 +14,6 @@ const CLOSED_PACKS_MIN: usize = 3;
 /// Limits the time that one merge takes from the next run.
 const MERGED_PACKS_MAX: usize = 256;
 
-/// The positions and the size of a pack.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PackSize {
     pub(super) after: u64,

@@ -2,9 +2,7 @@
 //! the same certificate on each link, in its record and with its signatures. Each load of the credentials
 //! creates a new cache.
 //!
-//! Handshakes accept only the current roots. Signatures of transactions may also have retired roots, those of
-//! a replaced certificate authority. The roster is the signed list of members of a network without an
-//! operator.
+//! Handshakes accept only the current roots. Signatures of transactions may also have retired roots.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

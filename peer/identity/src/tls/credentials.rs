@@ -1,8 +1,4 @@
 //! The certificate, key and roots of a peer, checked, with the TLS configurations made of them.
-//!
-//! `TlsState` holds the current `Credentials`, and replaces them at each reload. The file `denied` lists bans
-//! and revocations. The roster is the signed list of members of a network without an operator. Retired roots,
-//! those of a replaced certificate authority, still verify old transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;

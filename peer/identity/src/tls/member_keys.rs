@@ -1,5 +1,5 @@
-//! What the roster, the signed list of members of a network without an operator, says about a certificate.
-//! `ChainCache` refuses one of a removed member, or for another key, even though its root is trusted.
+//! What the roster says about a certificate. `ChainCache` refuses the certificate of a removed member, and a
+//! certificate for another key than the member's, even though its root is trusted.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! Fuzz target: feeds arbitrary bytes to the decoder of a transaction's signature field, which has either a
-//! plain signature or a signature over a batch of headers with a Merkle proof.
+//! Fuzz target: feeds arbitrary bytes to the decoder of a transaction's signature field.
 
 use sorcha_peer_core::types::{BATCH_DOMAIN, Hash};
 

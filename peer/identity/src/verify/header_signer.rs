@@ -1,14 +1,13 @@
 //! Signs the headers of the transactions that this peer publishes, with one signature for all headers that
-//! wait: a batch costs every other peer only one verification. Each private register (a series of
-//! transactions for its members only) gets a signature of its own, because a signature reveals how many
-//! headers it covers.
+//! wait: a batch costs every other peer only one verification. Each private register gets a signature of its
+//! own, because a signature reveals how many headers it covers.
 //!
-//! While the processor has time, a batch is whatever has arrived during the last turn of the driver. Only
-//! while it is short do headers wait for more: a batch then stays together on the wire and in every peer's
-//! store, and saves more time than it has waited.
+//! While the processor has time, a batch is whatever has arrived during the last turn of the driver. Headers
+//! wait for further headers only while the processor is busy: a batch then stays together on the wire and in
+//! every peer's store, and saves more time than it has waited.
 //!
-//! The driver (the loop that runs the protocol's state machine) calls this directly, not through the
-//! `SignaturePool`, because a signature takes less time than waking another thread twice.
+//! The driver calls this directly, not through the `SignaturePool`, because a signature takes less time than
+//! waking another thread twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! Signs and verifies for the core: transactions, peer records (what a peer says about itself) and
-//! declarations (the members of a private register). Verification and the signing of records run in a thread
-//! pool.
+//! Signs and verifies for the core: transactions, records and declarations. Verification and the signing of
+//! records run in a thread pool.
 //!
 //! The pool's queue is bounded, so that a flood of signatures delays only other signatures. This peer's
 //! transaction headers are signed outside the pool ([`HeaderSigner`]), so that verification does not delay

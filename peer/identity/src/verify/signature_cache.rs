@@ -1,5 +1,5 @@
-//! Caches valid batch signatures. A peer signs the headers of many transactions with one signature, which is
-//! thus verified once and not for every header. Signatures of single headers are not cached.
+//! Caches valid batch signatures. Each is thus verified once, and not for every header of its batch.
+//! Signatures of single headers are not cached.
 
 use std::collections::HashSet;
 

@@ -1,5 +1,4 @@
-//! The signature field of a header. A busy peer signs several headers at once, so that it signs, and every
-//! other peer verifies, one signature for many transactions.
+//! The signature field of a header. The header may be signed alone or in a batch (see `HeaderSigner`).
 //!
 //! A header that is signed alone has the DER of its signature. A header of a batch has one signature over the
 //! Merkle tree of all their digests (RFC 9162 § 2.1), after its own inclusion proof: `0x01 || count (2 bytes,
@@ -57,7 +56,6 @@ impl BatchTree {
     }
 }
 
-/// A decoded signature field.
 pub(super) enum SignatureField<'a> {
     /// The signature of the header itself.
     Single(&'a [u8]),

@@ -1,4 +1,4 @@
-//! The format of a beacon, the datagram by which a peer tells its LAN where it listens.
+//! The format of a beacon.
 //!
 //! | bytes | content |
 //! |---|---|

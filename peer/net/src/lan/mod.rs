@@ -1,5 +1,5 @@
-//! Finds the peers on this machine's LANs by beacons: small encrypted datagrams that each peer broadcasts.
-//! The core decides when to send one, and which peers to dial.
+//! Finds the peers on this machine's LANs by beacons: small encrypted datagrams that each peer broadcasts to
+//! say where it listens. The core decides when to send one, and which peers to dial.
 //!
 //! | module | job |
 //! |---|---|

@@ -17,8 +17,7 @@ use super::relay::Forwarder;
 pub(crate) struct TransportContext {
     pub(crate) config: TransportConfig,
     pub(crate) tls: Arc<TlsState>,
-    /// To the driver, the task that runs the protocol's state machine. Sending fails only after the driver
-    /// has ended.
+    /// To the driver. Sending fails only after the driver has ended.
     pub(crate) inputs: mpsc::Sender<Input>,
     pub(crate) links: LinkTable,
     pub(crate) bandwidth: BandwidthLimits,

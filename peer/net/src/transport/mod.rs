@@ -1,8 +1,7 @@
 //! Links to other peers over TLS: listening, dialling, sending and receiving frames.
 //!
-//! It does not interpret frames: it sends them to the driver (the task that runs the protocol's state
-//! machine) as [`Input`]s, between a `LinkUp` and a `LinkDown`. One port serves gRPC (`PeerLink`) and REST; a
-//! peer is identified by its certificate.
+//! It does not interpret frames: it sends them to the driver as [`Input`]s, between a `LinkUp` and a
+//! `LinkDown`. One port serves gRPC (`PeerLink`) and REST; a peer is identified by its certificate.
 //!
 //! [`Transport`] is the handle to all of it. Each module imports only those in the rows below it:
 //!

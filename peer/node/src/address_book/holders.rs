@@ -1,6 +1,6 @@
 //! The file `holders.json` in the state directory, which has the peers that this peer's transactions may have
-//! to wait for. Without it, a till that restarts while its line is down would take the till next door for the
-//! rest of the network.
+//! to wait for. Without it, a shop's peer that restarts while its line is down would mistake another peer in
+//! that shop for the rest of the network.
 
 use std::path::Path;
 use std::time::Duration;

@@ -135,8 +135,8 @@ fn read_all_roots(tls_directory: &Path) -> TrustBundle {
     read_bundle(&[tls_directory.join(TRUST_FILE), tls_directory.join(RETIRED_FILE)])
 }
 
-/// Keeps the roots that a version before 0.4.0 has left in `tls_directory`. An enrolment may replace them
-/// before the peer has loaded them.
+/// Keeps the roots in `tls_directory` if none are recorded yet, as in an older state directory. An enrolment
+/// may replace these roots before the peer has loaded them.
 pub(super) fn keep_before_enrolment(state_directory: &Path, tls_directory: &Path, trust_domain: &str) {
     let mut folder = RootFolder::read(state_directory);
     if !state_directory.is_dir() || !folder.history.current.is_empty() {

@@ -1,6 +1,6 @@
 //! The queue that carries the results of effects (store writes, signatures, reads) and other inputs from
-//! background work to the driver, the peer's main loop. A thread adds all results of a batch and then wakes
-//! the driver once, so that the resulting frames and responses are written together.
+//! background work to the driver. A thread adds all results of a batch and then wakes the driver once, so
+//! that the resulting frames and responses are written together.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,6 +1,5 @@
-//! Carries out the I/O that the core (the protocol's state machines) asks for, and sends the results back to
-//! it as inputs. The driver calls `Effects::start` for each such request, and `Effects::flush` before it
-//! waits again.
+//! Carries out the core's effects, and sends the results back to the core as inputs. The driver calls
+//! `Effects::start` for each effect, and `Effects::flush` before it waits again.
 //!
 //! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in
 //! the signature pool unless they are few. The core bounds how many of each are in progress.
@@ -56,8 +55,7 @@ pub struct Effects {
     pub address_book: AddressBook,
     /// Counts frames, events and refused submissions.
     pub metrics: Metrics,
-    /// Verifies signatures, and signs this peer's record (the description of itself that it sends to other
-    /// peers).
+    /// Verifies signatures, and signs this peer's record.
     pub signatures: SignaturePool,
     pub signer: HeaderSigner,
     /// Whether bodies are compressed for other peers.

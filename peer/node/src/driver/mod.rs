@@ -1,6 +1,5 @@
-//! The main loop of a peer. It waits for an input, hands it to the core (the protocol's state machines, which
-//! do no I/O), and carries out the outputs: replies to API callers, events, and effects such as sending a
-//! frame or writing to the store.
+//! The main loop of a peer. It waits for an input, hands it to the core, and carries out the outputs: replies
+//! to API callers, events, and effects such as sending a frame or writing to the store.
 //!
 //! Nothing here blocks. Effects run on other threads, except the signing of headers and a few verifications,
 //! and their results come back as inputs. The loop works in turns: a turn handles the inputs that wait before
@@ -92,7 +91,6 @@ pub struct Driver {
     pressure: ProcessorPressure,
     /// Reset only when the next deadline changes, because setting a timer may take a system call.
     timer: Pin<Box<Sleep>>,
-    /// Inputs since the last yield to tokio.
     inputs_since_yield: usize,
     last_token: u64,
     /// Callers that wait for a reply of the core, by token. The core bounds their number.

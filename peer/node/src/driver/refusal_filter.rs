@@ -1,6 +1,5 @@
-//! Rate-limits the log lines and events about refused declarations (the signed member lists of private
-//! registers). The driver needs this because other peers offer a refused declaration again at every exchange,
-//! at any rate.
+//! Rate-limits the log lines and events about refused declarations. The driver needs this because other peers
+//! offer a refused declaration again at every exchange, at any rate.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! The queue through which all parts of the handle reach the driver: the main loop, which owns the core.
+//! The queue through which all parts of the handle reach the driver.
 
 use sorcha_peer_core::Input;
 use sorcha_peer_core::view::StatusView;

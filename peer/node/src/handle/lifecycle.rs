@@ -1,7 +1,6 @@
 //! The part of the handle that takes this peer out of service, and back into it.
 //!
-//! In a *drain*, the peer refuses submissions and hands all its transactions to peers that stay. Before that,
-//! it hands its cursors over to the peers that serve the same applications.
+//! Before a drain, the peer hands its cursors over to the peers that serve the same applications.
 
 use std::sync::Arc;
 use std::time::Duration;

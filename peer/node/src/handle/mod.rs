@@ -1,7 +1,7 @@
 //! `NodeHandle`, through which the APIs and background tasks use the running peer.
 //!
 //! The handle consists of parts, each with one responsibility and its own state. The protocol's state belongs
-//! to the driver (the main loop). A part changes that state by sending a `Command`, and reads it through
+//! to the driver. A part changes that state by sending a `Command`, and reads it through
 //! [`NodeHandle::inspect`] or a method that is built on it.
 
 mod backup_reports;

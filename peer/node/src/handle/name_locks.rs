@@ -12,7 +12,6 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 /// time.
 const CALLERS_MAX: usize = 512;
 
-/// The names that are locked.
 #[derive(Debug)]
 pub(crate) struct NameLocks {
     callers: Arc<Semaphore>,

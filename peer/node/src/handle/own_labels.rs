@@ -1,8 +1,8 @@
-//! The labels (names of open registers) that this peer has used, or that its administrator has created. They
-//! stay open when retention has removed their transactions.
+//! The labels that this peer has used, or that its administrator has created. They stay open when retention
+//! has removed their transactions.
 //!
-//! They are saved in `open-labels.json` in the state directory. The first start without that file finds the
-//! labels of earlier versions in the store. Transactions of other peers never count.
+//! They are saved in `open-labels.json` in the state directory. An older state directory lacks that file, so
+//! the peer then searches the store for its labels. Transactions of other peers never count.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;

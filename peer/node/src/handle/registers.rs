@@ -1,7 +1,6 @@
 //! The part of the handle that looks up registers, and passes their changes to the core.
 //!
-//! A *declaration* is the signed member list of a private register. A private register's *full name* has the
-//! form `<trust domain>/<name>`.
+//! Private registers are looked up by their full names (see `sorcha_registers::full_name`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,5 @@
 //! The part of the handle that submits and restores transactions, and follows them until other peers hold
 //! them.
-//!
-//! The *outbox* lists this peer's transactions that no other peer is known to hold. The *quarantine* holds
-//! received transactions whose signer this peer does not trust.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Reads the roster, the signed list of members and their certificates, for a backup, and merges it back
-//! during a restore.
+//! Reads the roster for a backup, and merges it back during a restore.
 
 use std::fs;
 use std::path::PathBuf;

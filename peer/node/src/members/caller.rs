@@ -1,6 +1,5 @@
 //! The client side of the `Members` calls that work without a valid certificate of this peer: joining a
-//! network with an invitation, and exchanging the roster (the signed list of members and their certificates)
-//! with a peer that is not linked.
+//! network with an invitation, and exchanging the roster with a peer that is not linked.
 //!
 //! The remote certificate is not checked. Nothing secret is sent, and every part of the answer is signed. The
 //! handshake proves the remote peer's key, by which the roster shows whether it is a member.

@@ -1,5 +1,4 @@
-//! The gRPC service `Members`, by which the peers of a network without an operator exchange the roster, the
-//! signed list of members and their certificates.
+//! The gRPC service `Members`, by which the peers of a network without an operator exchange the roster.
 //!
 //! `Share` is a stream on each link that is not relayed, for changes of the roster, join requests and the
 //! names of linked members. `Update` serves a member that has no link, perhaps because its certificate has

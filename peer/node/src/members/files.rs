@@ -1,6 +1,5 @@
-//! The files of a member of a network without an operator: its key and the roster, the signed list of members
-//! and their certificates. An issuer, a member that issues certificates, also keeps its CA and the
-//! invitations that it has created.
+//! The files of a member of a network without an operator: its key and the roster. An issuer also keeps its
+//! CA and the invitations that it has created.
 //!
 //! The commands and the running peer both use these files. `write_tls` derives the certificate directory that
 //! `tls` reads from them.

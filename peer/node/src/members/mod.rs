@@ -1,6 +1,5 @@
-//! This peer's membership in a network without an operator. The peer keeps the roster (the signed list of
-//! members, issuers and their certificates), and exchanges it with other peers.
-//! `certificates::sources::roster` takes the peer's own certificate from it.
+//! This peer's membership in a network without an operator. The peer keeps the roster and exchanges it with
+//! other peers. `certificates::sources::roster` takes the peer's own certificate from it.
 //!
 //! The files are the truth: commands such as `sorcha-peer invite` and `remove` change them, and the running
 //! peer notices.

@@ -1,6 +1,5 @@
-//! The background loops of a peer in a network without an operator. They keep its roster, the signed list of
-//! members and their certificates, up to date: reload the file, share it over links, call unlinked peers and
-//! new members, and renew certificates on an issuer.
+//! The background loops of a peer in a network without an operator. They keep its roster up to date: reload
+//! the file, share it over links, call unlinked peers and new members, and renew certificates on an issuer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

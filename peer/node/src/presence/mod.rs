@@ -1,8 +1,9 @@
 //! Which other peers are connected or away, and what they report of themselves.
 //!
-//! `sorcha_peer_core::presence` makes every decision. `reports` applies it to choose the peers that it asks
-//! for their state. In a network with a roster `tracker` applies it at an interval, and `last_seen` keeps the
-//! result across restarts.
+//! `sorcha_peer_core::presence` makes every decision. `reports` applies its rules to choose the peers that it
+//! asks for their state, and `reported_problems` decides which problems those reports carry. In a network
+//! with a roster, `tracker` applies the rules at an interval, and `last_seen` keeps the result across
+//! restarts.
 
 mod last_seen;
 mod reported_problems;

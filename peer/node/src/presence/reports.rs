@@ -1,6 +1,6 @@
 //! Asks linked peers for a report of their state (transactions, outbox, certificate, problems), and answers
-//! their requests, so that any peer can list the members of the whole network. One request to all linked
-//! peers is a round; its result is cached briefly.
+//! their requests, so that any peer can list the members of the whole network. The answers are cached briefly
+//! (see `Round`).
 //!
 //! Any peer of the network may ask, so an answer neither names private registers nor counts their
 //! transactions or members.
@@ -54,7 +54,7 @@ pub struct Reports {
     rounds: [Mutex<Option<Arc<Round>>>; 2],
 }
 
-/// The answers to one round of requests.
+/// The answers to one *round*, in which this peer sends one request to each linked peer.
 #[derive(Debug)]
 pub struct Round {
     /// The report of this peer when the round began.

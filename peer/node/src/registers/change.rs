@@ -1,6 +1,5 @@
-//! A requested change of a private register, a series of transactions that only its members get. `to_edit`
-//! resolves the names and patterns in the request, and computes the members and roles after the change, which
-//! `editor` signs. No I/O.
+//! A requested change of a private register. `to_edit` resolves the names and patterns in the request, and
+//! computes the members and roles after the change, which `editor` signs. No I/O.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! Changes a private register: locks it, signs its next declaration (the history of its members, writers and
-//! owners), and hands that to the core, which stores and spreads it. The local API calls
-//! `RegisterEditor::change`; `upkeep` and `recovery` edit a `LockedRegister`.
+//! Changes a private register: locks it, signs its next declaration, and hands that to the core, which stores
+//! and spreads it. The local API calls `RegisterEditor::change`; `upkeep` and `recovery` edit a
+//! `LockedRegister`.
 //!
 //! A declaration that removes a writer only cuts it off. A second one makes its last valid transaction final,
 //! when the members have reported what they hold. A command signs that one itself if the reports come at once

@@ -1,6 +1,5 @@
-//! What a peer does as an owner of private registers, series of transactions that only their members get. It
-//! signs the changes that people ask for as new declarations (the history of a register's members and roles),
-//! and keeps its declarations valid.
+//! What a peer does as an owner of private registers. It signs the changes that people ask for as new
+//! declarations, and keeps its declarations valid.
 //!
 //! The core verifies, stores and spreads the declarations (docs/internals/registers.md).
 

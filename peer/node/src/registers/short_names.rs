@@ -1,10 +1,12 @@
 //! Resolves the names of partners' peers in a change of a register, and warns of peers that this peer does
 //! not know.
 //!
-//! `sorcha-peer peers` prints names without their trust domain. Such a name means the peer of this peer's own
-//! trust domain, unless nothing here knows of that peer and exactly one partner has a peer of the name. A new
-//! member gets the history at once, so the caller must write the URI if the name could as well be meant for
-//! an own peer.
+//! `sorcha-peer peers` prints names without their trust domain. Such a *short name*, as `paris`, normally
+//! means the peer `paris` of this peer's own trust domain. If that peer is unknown here and exactly one
+//! partner has a peer `paris`, the name means the partner's peer.
+//!
+//! A new member gets the register's history at once, so a wrong guess would disclose it. The caller must
+//! therefore write the URI if the name could also mean a peer of its own trust domain (see `could_be_own`).
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
-//! A background task for the private registers that this peer owns. It signs a new declaration (a register's
-//! members and roles):
+//! A background task for the private registers that this peer owns. It signs a new declaration:
 //!
 //! - to remove members that are revoked, banned by the configuration, or were removed from the network since
 //!   their grant,

@@ -15,7 +15,6 @@ use crate::handle::PeerWithTraffic;
 /// holders of its transactions. Guess: the peers of one firm are removed on one day.
 const FORMER_HOLDER_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The writers that an edit removes.
 pub(super) fn removed_writers<'a>(view: &'a RegisterView, edit: &Edit) -> Vec<&'a str> {
     let stays = |peer: &str| edit.members.get(peer).is_some_and(|roles| roles.is_writer);
     view.declaration.with_role(Role::Writer).filter(|peer| !stays(peer)).collect()

@@ -1,9 +1,7 @@
 //! A TLS connection with the identity of its remote side. It can be closed from outside, and keeps the error
 //! that ended it.
 //!
-//! Dialled and accepted connections both use it, below HTTP/2. It also applies the bandwidth limits, and
-//! fails on a flood of HTTP/2 control frames. A "tunnel" carries a peer's connection in unary calls; a
-//! "relayed" connection passes through a third peer.
+//! It also applies the bandwidth limits, and fails on a flood of HTTP/2 control frames.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

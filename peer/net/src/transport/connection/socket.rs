@@ -16,7 +16,6 @@ use crate::transport::tunnel::TunnelStream;
 
 pub(crate) type Socket = Either<ReadAhead, TunnelStream>;
 
-/// The socket of a TCP connection.
 pub(crate) const fn from_tcp(tcp: TcpStream) -> Socket {
     Either::Left(ReadAhead::new(tcp))
 }

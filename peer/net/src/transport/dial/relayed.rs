@@ -1,8 +1,7 @@
-//! Opens a link to a peer through a relay, a third peer that is linked to both and forwards the bytes, and
-//! reads that link until it ends.
+//! Opens a link to a peer through a relay, and reads that link until it ends.
 //!
-//! The transport never replaces such a link: when it ends, the core (the protocol's state machine) dials
-//! again, directly or through the relay of its choice.
+//! The transport never replaces such a link: when it ends, the core dials again, directly or through the
+//! relay of its choice.
 
 use std::sync::Arc;
 

@@ -1,11 +1,10 @@
 //! Runs the links that this side has dialled, and replaces a link by a new one in two cases: a better
-//! transport works again (promotion, such as from a tunnel of calls to a gRPC stream), or either peer has a
-//! new certificate.
-//!
-//! The new link opens first; the core (the protocol's state machine) closes the old one when the new one has
-//! exchanged hellos. The side that dialled opens the replacement, because the other side may be unable to
-//! dial. It learns of a new certificate of the remote peer from the core: the record of a peer carries its
+//! transport works again (a *promotion*, such as from a tunnel to a gRPC stream), or either peer has a new
 //! certificate.
+//!
+//! The new link opens first; the core closes the old one when the new one has exchanged hellos. The side that
+//! dialled opens the replacement, because the other side may be unable to dial. It learns of a new
+//! certificate of the remote peer from the core: the record of a peer carries its certificate.
 //!
 //! Two tasks wait beside each link, and most never dial. They box the future of a dial, so that it takes
 //! memory only while it runs.

@@ -3,8 +3,7 @@
 //! Each address has a circuit breaker (Nygard, "Release It!"): after a failure dials start with a worse
 //! transport, and the better one is tried again after a wait. The wait grows with the number of such
 //! addresses, so that retries cost the same however many there are, and doubles each time that links of the
-//! better transport break soon after they open. A link is "promoted" when a link on a better transport
-//! replaces it.
+//! better transport break soon after they open. When a retry succeeds, the link is promoted (see `replace`).
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! Passes on what the keepers of cursors send each other (failover.proto). These frames bypass the protocol's
-//! state machine.
+//! Passes on what the keepers of cursors send each other (failover.proto). These frames bypass the core.
 
 use parking_lot::Mutex;
 use sorcha_peer_core::types::PeerId;

@@ -2,7 +2,7 @@
 //!
 //! [`Link`] is the state of one link, and sends frames through its [`send_queue`]. [`LinkTable`] holds all
 //! links and reads their frames, as fast as [`message_cost`] allows. [`reports`] handles the frames that
-//! bypass the protocol's state machine.
+//! bypass the core.
 
 mod byte_counters;
 mod cursor_exchange;

@@ -1,5 +1,5 @@
-//! The answers that a link awaits to requests that bypass the protocol's state machine: the reports that
-//! describe peers (report.proto), and the sequence numbers that retention has removed.
+//! The answers that a link awaits to requests that bypass the core: the reports that describe peers
+//! (report.proto), and the sequence numbers that retention has removed.
 
 use parking_lot::Mutex;
 use sorcha_peer_core::types::LinkId;

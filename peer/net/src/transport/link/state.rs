@@ -44,7 +44,6 @@ pub struct Traffic {
     pub received: u64,
 }
 
-/// What all links of a peer share.
 #[derive(Debug, Default)]
 pub(crate) struct SharedLinkState {
     queued: QueuedBytes,
@@ -184,8 +183,8 @@ impl Link {
         }
     }
 
-    /// Queues a frame that bypasses the protocol's state machine, and returns its length. `None` if the frame
-    /// is dropped, because the handshake is not over or the queue is full.
+    /// Queues a frame that bypasses the core, and returns its length. `None` if the frame is dropped, because
+    /// the handshake is not over or the queue is full.
     fn send_unnumbered(&self, class: SendPriority, body: Body) -> Option<usize> {
         let frame = v1::Frame { body: Some(body), ..v1::Frame::default() };
         let bytes = frame.encoded_len();

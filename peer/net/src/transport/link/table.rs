@@ -1,8 +1,7 @@
 //! The table of all open links, and the task that reads each of them.
 //!
-//! A link is a gRPC stream of frames to one remote peer. Received frames go as `Input`s to the driver, the
-//! task that runs the core (the protocol's state machine). Frames about reports and cursors, and those of
-//! connections that are relayed over the link, are handled within the transport.
+//! Received frames go as `Input`s to the driver. Frames about reports and cursors, and those of connections
+//! that are relayed over the link, are handled within the transport.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,8 +1,5 @@
-//! Accepts connections on the peer port, TCP, tunnelled, relayed or punched, and does their TLS handshakes
-//! within limits.
-//!
-//! A tunnelled connection arrives in unary calls, a relayed one through a third peer, and a punched one by a
-//! simultaneous open through NATs. After the handshake a connection goes to the server.
+//! Accepts connections on the peer port (TCP, tunnelled, relayed or punched), does their TLS handshakes
+//! within limits, and passes them to the server.
 //!
 //! Unless it is relayed, punched or from loopback, a connection is charged to its source address as
 //! "unproven", and refunded once it shows a peer's certificate or carries a call of an open tunnel; a source

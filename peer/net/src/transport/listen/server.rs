@@ -1,7 +1,6 @@
 //! Serves gRPC (`PeerLink`) and REST on the accepted connections of the peer port.
 //!
-//! `PeerLink.Stream` opens a link, the stream of frames between two peers. `PeerLink.Exchange` and
-//! `POST /v1/exchange` are the calls of a tunnel, which carries a whole connection where streams are blocked.
+//! `PeerLink.Stream` opens a link. `PeerLink.Exchange` and `POST /v1/exchange` are the calls of a tunnel.
 //! `PeerLink.DialBack` tests whether the caller can be dialled. `authorize` decides which connection may make
 //! which call.
 

@@ -3,9 +3,8 @@
 //! The link takes frames from here when it has room. Until then a connection keeps its bytes in one buffer of
 //! at most a window, so neither many small frames nor a link that does not read can take more memory.
 //!
-//! A relayed connection is a byte stream between two peers that a third peer forwards over its links to both.
-//! Flow control is by credit: the receiver reports how many bytes it has read, and the sender stays within a
-//! window beyond that. Both peers must have offered the `relay` frame in their Hello, the first frame of a
+//! Flow control is by *credit*: the receiver reports how many bytes it has read, and the sender stays within
+//! a window beyond that. Both peers must have offered the `relay` frame in their Hello, the first frame of a
 //! link.
 
 use std::collections::{BTreeMap, VecDeque};

@@ -1,6 +1,5 @@
-//! This peer's end of a relayed connection, a byte stream that a third peer forwards. A task sends what is
-//! written to the stream over the link to that relay. It also sends credit, the count of bytes read here,
-//! which lets the other end send more.
+//! This peer's end of a relayed connection. A task sends what is written to the stream over the link to the
+//! relay. It also sends credit (see `connections`), which lets the other end send more.
 
 use std::sync::Arc;
 

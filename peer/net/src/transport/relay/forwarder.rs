@@ -1,9 +1,8 @@
 //! Handles received relay frames: forwards connections between two links within limits, and passes those that
 //! end at this peer to the listener. It never waits, so no connection holds up a link.
 //!
-//! A relay is a peer that forwards a byte stream between two peers that it is linked to. The caller sends it
-//! `Connect`, and the relay sends `Incoming` to the target. After that `Data`, `Credit` (flow control) and
-//! `Close` pass through. A `Leg` is the connection on one of the two links.
+//! The caller sends `Connect` to the relay, and the relay sends `Incoming` to the target. After that `Data`,
+//! `Credit` (flow control) and `Close` pass through.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -2,9 +2,9 @@
 //! link.proto).
 //!
 //! Inside runs what runs on a TCP connection: TLS between the two ends, HTTP/2 and the stream of frames. So
-//! the relay cannot read the content, and the protocol's state machine takes no part in forwarding.
-//! [`connections`] holds what each link has to send, [`forwarder`] handles what it receives, and [`endpoint`]
-//! makes a connection that ends at this peer usable as a socket.
+//! the relay cannot read the content, and the core takes no part in forwarding. [`connections`] holds what
+//! each link has to send, [`forwarder`] handles what it receives, and [`endpoint`] makes a connection that
+//! ends at this peer usable as a socket.
 
 mod connections;
 mod endpoint;

@@ -1,7 +1,6 @@
 //! Sends the calls of a tunnel: unary gRPC over HTTP/2, or POST over HTTP/1.1. Both reconnect when a
 //! connection breaks.
 //!
-//! A tunnel carries a byte stream between two peers in single calls, where long-lived streams are blocked.
 //! `client` decides what to send, and retries.
 
 use std::pin::Pin;

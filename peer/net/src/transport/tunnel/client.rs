@@ -1,5 +1,5 @@
-//! The dialling side of a tunnel, which carries a byte stream in single calls where long-lived streams are
-//! blocked. One task sends the written bytes; a second task long-polls for the bytes of the other side.
+//! The dialling side of a tunnel. One task sends the written bytes; a second task long-polls for the bytes of
+//! the other side.
 //!
 //! While much data moves, each task has several calls in progress (pipelining), so that the line is not idle
 //! for a round trip after each. If one of them fails, the task returns to single calls from the first missing

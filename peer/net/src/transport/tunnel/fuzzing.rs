@@ -1,5 +1,4 @@
-//! Fuzz target for one end of a tunnel, a byte stream whose segments travel in requests (calls) that may be
-//! lost, repeated, cut or forged.
+//! Fuzz target for one end of a tunnel, whose calls may be lost, repeated, cut or forged.
 
 use std::pin::Pin;
 use std::task::{Context, Waker};

@@ -1,10 +1,10 @@
 //! Tunnels a byte stream through single calls, for paths on which long-lived HTTP/2 streams are blocked or
 //! cut.
 //!
-//! The segments of a [`stream`] travel in calls of `PeerLink.Exchange` (unary gRPC) or `POST /v1/exchange`
-//! (HTTP/1.1): [`client`] makes the [`calls`], [`server`] answers them. Inside the tunnel runs what runs on a
-//! TCP connection: TLS between the two peers, HTTP/2 and the stream of frames. So a proxy that ends the outer
-//! TLS learns nothing, and the tunnel survives the connections of its calls.
+//! Each segment of a [`stream`] travels in one call of `PeerLink.Exchange` (unary gRPC) or
+//! `POST /v1/exchange` (HTTP/1.1): [`client`] makes the [`calls`], [`server`] answers them. Inside the tunnel
+//! runs what runs on a TCP connection: TLS between the two peers, HTTP/2 and the stream of frames. So a proxy
+//! that ends the outer TLS learns nothing, and the tunnel survives the connections of its calls.
 
 mod calls;
 mod client;

@@ -1,6 +1,4 @@
-//! The path, sizes and times on which the client and the server of a tunnel agree. A tunnel carries a byte
-//! stream in short HTTP or gRPC requests (calls), one segment in each, where proxies block long-lived
-//! streams.
+//! The path, sizes and times on which the client and the server of a tunnel agree.
 
 use std::time::Duration;
 

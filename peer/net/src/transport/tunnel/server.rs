@@ -1,7 +1,6 @@
-//! The listening side of tunnels, which carry a byte stream in single calls where long-lived streams are
-//! blocked. It finds the tunnel of each call by the session id that the client chose, takes the call's bytes,
-//! and answers a long poll with the bytes to send back. A new tunnel goes to the listener as an incoming
-//! connection.
+//! The listening side of tunnels. It finds the tunnel of each call by the session id that the client chose,
+//! takes the call's bytes, and answers a long poll with the bytes to send back. A new tunnel goes to the
+//! listener as an incoming connection.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

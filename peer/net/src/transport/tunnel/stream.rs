@@ -4,8 +4,7 @@
 //! so a segment can be sent any number of times and is received once.
 //!
 //! An end has two handles: TLS reads and writes the `TunnelStream` like a socket, and the code that makes or
-//! answers the calls moves segments through the `SegmentBuffer`. Connections that a third peer relays use the
-//! same types.
+//! answers the calls moves segments through the `SegmentBuffer`. Relayed connections use the same types.
 
 use std::collections::VecDeque;
 use std::io;

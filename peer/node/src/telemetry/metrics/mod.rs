@@ -262,7 +262,6 @@ impl Metrics {
         }
     }
 
-    /// Counts an event of the core.
     pub(crate) fn count_event(&self, event: &Event) {
         let counts = self.inner.event_counters.iter().map(|(counter, count)| (counter, count(event)));
         counts.filter(|(_, count)| *count > 0).for_each(|(counter, count)| counter.inc_by(count));
@@ -287,7 +286,6 @@ impl Metrics {
         self.inner.refused.with_label_values(&["busy"]).get()
     }
 
-    /// Counts a refused submission.
     pub(crate) fn count_refusal(&self, refused: &SubmitRefused) {
         let reason = match refused {
             SubmitRefused::Busy { .. } => "busy",
@@ -314,13 +312,11 @@ impl Metrics {
         self.inner.spans.with_label_values(&[outcome]).inc_by(spans);
     }
 
-    /// Counts sent frames.
     pub(crate) fn count_sent_frame(&self, class: SendPriority, frames: u64, bytes: u64) {
         self.inner.frames_sent[class as usize].inc_by(frames);
         self.inner.frames_sent_bytes[class as usize].inc_by(bytes);
     }
 
-    /// Counts a received frame.
     pub(crate) fn count_received_frame(&self, bytes: u64) {
         self.inner.frames_received.inc();
         self.inner.frames_received_bytes.inc_by(bytes);
