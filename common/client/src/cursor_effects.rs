@@ -31,7 +31,6 @@ pub(crate) async fn find_cursor(client: &Client, name: &str) -> Result<Option<Cu
     Ok(listed.cursors.into_iter().find(|cursor| cursor.name == name))
 }
 
-/// The cursor of this name.
 pub(crate) async fn get_cursor(client: &Client, name: &str) -> Result<Cursor, Failure> {
     let listed = client.answer(client.node().list_cursors(ListCursorsRequest {})).await?;
     select_cursor(&listed.cursors, name, "`cursors list`")

@@ -1,6 +1,5 @@
 //! The command `cursors`: lists, shows, moves and deletes the cursors of a peer, and handles their leases and
-//! their failing and parked transactions. A cursor is a subscriber's place in the peer's transactions, which
-//! the peer stores under a name.
+//! their failing and parked transactions.
 
 use clap::Subcommand;
 use futures::future::try_join_all;

@@ -1,5 +1,4 @@
-//! The commands `drain` and `resume`. A drain prepares a peer for removal: the peer accepts no more
-//! submissions, and hands its transactions over to other peers. `resume` cancels the drain.
+//! The commands `drain` and `resume`. A drain prepares a peer for removal, and `resume` cancels the drain.
 
 use std::time::{Duration, Instant};
 

@@ -140,7 +140,6 @@ impl PeerNames {
     }
 }
 
-/// Prints an event in this format.
 fn print(event: &Event, own_uri: &str, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
     if format != Format::Table {
         return console.stream_value(format, event);

@@ -94,8 +94,8 @@ async fn print_headers(
 enum BodySource {
     /// The peer's store, at this position in the order of arrival.
     Position(u64),
-    /// The outbox (transactions that no other peer is known to hold). The transaction has returned there
-    /// because this peer has lost its right to publish in the transaction's private register.
+    /// The outbox. The transaction has returned there because this peer has lost its right to publish in the
+    /// transaction's private register.
     Returned(Box<Streaming<BodyPart>>),
 }
 

@@ -1,7 +1,7 @@
-//! The commands `peers` and `links`: list the other peers that a peer knows, and those to which it has a link
-//! (a connection). Also resolves names of peers for other commands.
+//! The commands `peers` and `links`: list the other peers that a peer knows, and those to which it has a
+//! link. Also resolves names of peers for other commands.
 //!
-//! The column ROW is a peer's group in the grid, the arrangement by which transactions spread in two hops.
+//! The column ROW is a peer's row in the grid.
 
 use sorcha_cli::text;
 use sorcha_cli::{Cell, Console, Failure, Tone};

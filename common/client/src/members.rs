@@ -1,5 +1,5 @@
 //! The command `members`: lists the peers that belong to the network, which of them are away, how far each is
-//! behind, and which are issuers (peers that issue certificates in a network without an operator).
+//! behind, and which are issuers.
 
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};

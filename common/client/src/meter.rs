@@ -18,7 +18,6 @@ impl Meter {
         Self(ProgressBar::with_draw_target(total, target).with_style(style).with_message(unit))
     }
 
-    /// Shows this count.
     pub(crate) fn set(&self, count: u64) {
         if self.0.elapsed() > AFTER {
             self.0.set_position(count);

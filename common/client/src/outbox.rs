@@ -1,8 +1,5 @@
-//! Three commands that show how far a peer's transactions have spread, and which are stuck.
-//!
-//! `outbox` manages the transactions that the peer has accepted and no other peer is known to hold. `holders`
-//! counts the other peers that have one transaction on disk. `quarantine` lists the transactions that the
-//! peer has set aside because it does not trust their signer.
+//! The commands `outbox`, `holders` and `quarantine`, which show how far a peer's transactions have spread,
+//! and which are stuck.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,5 +1,4 @@
-//! The command `register`: creates, changes, lists and shows private registers (named series of transactions
-//! that only members get).
+//! The command `register`: creates, changes, lists and shows private registers.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

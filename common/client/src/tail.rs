@@ -1,9 +1,8 @@
 //! The command `tail`: subscribes to the transactions of a peer, and prints a line for each, or the raw
 //! bodies.
 //!
-//! A position is the place of a transaction in the order of arrival at that peer. With `--cursor`, the
-//! command acknowledges each printed position, and the peer stores it under the cursor's name. After a broken
-//! connection the command then subscribes again, and skips what it has printed already.
+//! With `--cursor`, the command acknowledges each printed position, and the peer stores it under the cursor's
+//! name. After a broken connection the command then subscribes again, and skips what it has printed already.
 
 use std::io::Write;
 use std::time::Duration;
@@ -155,7 +154,6 @@ fn parse_start(text: &str) -> Result<SubscribeOpen, String> {
     }
 }
 
-/// Starts after this position.
 fn after(position: u64) -> SubscribeOpen {
     SubscribeOpen { start: Start::Position.into(), position, ..SubscribeOpen::default() }
 }

@@ -11,8 +11,8 @@ use crate::client::Client;
 use crate::cursor_effects::find_cursor;
 use crate::tail_subscription::Subscription;
 
-/// Positions begin at the Unix time in microseconds, so they are above this one of the year 2001. Only a
-/// store that release 0.1.0 has created can have lower ones.
+/// Positions begin at the Unix time in microseconds, so they are above this one of the year 2001. Only an
+/// older store can have lower ones.
 const POSITION_MIN: u64 = 1_000_000_000_000_000;
 /// A peer keeps its positions below this, so that JSON readers take them exactly.
 const POSITIONS_END: u64 = 1 << 53;

@@ -62,7 +62,6 @@ impl PrintedTransactions {
     }
 }
 
-/// An open subscription.
 pub(crate) struct Subscription {
     pub(crate) client: Client,
     requests: mpsc::Sender<SubscribeRequest>,

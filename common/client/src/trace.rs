@@ -1,6 +1,5 @@
-//! The command `trace`: shows how a transaction reached a peer from its origin (the peer at which it was
-//! submitted), which other peers have it on disk, and which cursors have passed it. Asks one peer, or with
-//! `--all` every peer.
+//! The command `trace`: shows how a transaction reached a peer from its origin, which other peers have it on
+//! disk, and which cursors have passed it. Asks one peer, or with `--all` every peer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

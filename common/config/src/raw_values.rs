@@ -93,7 +93,6 @@ fn read_section(
     }
 }
 
-/// The names of the settings in a section.
 fn names_in(program: &Program, section: &str) -> Vec<&'static str> {
     let name = |key: &'static str| key.strip_prefix(section)?.strip_prefix('.');
     program.settings.iter().filter_map(|setting| name(setting.key)).collect()

@@ -107,7 +107,6 @@ pub(crate) fn public_key<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a
     p256_point(certificate.public_key()).ok_or_else(|| CheckError::invalid(certificate.subject(), OTHER_KEY))
 }
 
-/// All subject alternative names.
 pub(crate) fn alternative_names<'a>(
     certificate: &'a X509Certificate<'_>,
 ) -> Result<&'a [GeneralName<'a>], CheckError> {

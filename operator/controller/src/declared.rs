@@ -28,7 +28,6 @@ use crate::queue::Next;
 /// slow namespace does not take all workers.
 const WORKERS: usize = 16;
 
-/// Reconciles declared applications.
 pub(crate) struct DeclaredReconciler {
     objects: Objects,
     declared: Arc<DeclaredCache>,

@@ -1,8 +1,7 @@
 //! `sorcha-operator run`: the controller for the networks of a Kubernetes cluster.
 //!
-//! A network is a set of peers that a `SorchaPeerNetwork` object, its manifest, describes. [`run`] runs the
-//! process: leader election and probes. While the replica leads, watches fill a cache and a queue, and
-//! workers reconcile the networks that are due.
+//! [`run`] runs the process: leader election and probes. While the replica leads, watches fill a cache and a
+//! queue, and workers reconcile the networks that are due.
 
 mod applications;
 mod apply;

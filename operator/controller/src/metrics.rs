@@ -197,7 +197,6 @@ impl Metrics {
         }
     }
 
-    /// Records a reconcile.
     pub(crate) fn record_reconcile(&self, key: &NetworkRef, outcome: &Outcome, took: Duration) {
         self.reconcile_seconds.observe(took.as_secs_f64());
         let result = if outcome.error.is_some() { "error" } else { "ok" };

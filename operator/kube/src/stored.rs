@@ -1,4 +1,4 @@
-//! Decodes the `SorchaPeerNetwork` objects (manifests) that the API server stores.
+//! Decodes the manifests that the API server stores.
 //!
 //! Kubernetes does not validate stored objects again when their definition changes, so a manifest can have a
 //! value that this version does not know. Each is decoded separately, so that such a manifest does not affect

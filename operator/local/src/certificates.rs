@@ -1,7 +1,8 @@
-//! The network's certificate authority and its peers' certificates, which stay on disk between runs.
+//! Creates the CA of a local network, and writes each peer's certificate and roots. The files stay on disk
+//! between runs.
 //!
-//! Only a rotation replaces an authority. A certificate is replaced when it no longer fits the peer, or when
-//! a third of its validity is left.
+//! This file never replaces a CA: only a rotation does (`authority.rs`). A peer's certificate is replaced
+//! when less than a third of its validity is left, or when it fails another check of `is_usable`.
 
 use std::path::Path;
 
@@ -17,13 +18,15 @@ use sorcha_pki::{Authority, Denied, IssueRequest, SigningKey, SpiffeId, certific
 use super::replaced_roots::parse_roots;
 use super::state::{file_failure, write_if_changed};
 
+/// Creates a CA only if `directory` has neither its certificate nor its key. Fails if one of them is missing,
+/// or if the CA belongs to another trust domain.
 pub(super) fn load_or_create_authority(
     directory: &Path,
     trust_domain: &str,
     now: Timestamp,
 ) -> Result<Authority, Failure> {
     let failed = |action, message: String| file_failure(action, directory, message);
-    // A crash may have interrupted a step of a rotation.
+    // A step of a rotation replaces the CA's files. If a crash has interrupted that, finish it first.
     link_files(directory).map_err(Failure::failed)?;
     let certificate = directory.join(TRUST_FILE);
     let key = directory.join(AUTHORITY_KEY_FILE);
@@ -48,18 +51,18 @@ pub(super) fn load_or_create_authority(
     }
 }
 
-/// The trust settings from the manifest.
+/// The certificates that a peer rejects, and the further roots that it trusts.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct PeerTrust<'a> {
-    /// The content of the file `denied`.
+    /// The content of the file `denied`, which lists bans and revocations.
     pub(super) denied: &'a str,
     /// Trusted roots besides the signing one, as PEM: the next or previous root of a rotation, then those of
     /// other organisations.
     pub(super) other_roots: &'a str,
 }
 
-/// Issues a certificate into this folder unless it has one that is usable and not revoked. True if it issued
-/// one.
+/// Writes a new key, certificate and `ca.crt` into a peer's folder, unless the existing ones pass
+/// `is_usable`. Returns whether it issued a certificate.
 pub(super) fn ensure_certificate(
     directory: &Path,
     authority: &Authority,
@@ -74,7 +77,7 @@ pub(super) fn ensure_certificate(
     let failed = |message: String| file_failure("issuing the certificate in", directory, message);
     let uri: SpiffeId = uri.parse().map_err(|error| failed(format!("{error}")))?;
     let valid_from = revoked_before(denied, &uri, now).unwrap_or(Timestamp::MIN);
-    // The loopback address is for browsers and curl. Peers check the URI alone.
+    // Browsers and curl check the host name or the IP address. Peers check only the SPIFFE URI.
     let request = IssueRequest {
         dns_names: vec!["localhost".to_owned()],
         ip_addresses: vec![std::net::Ipv4Addr::LOCALHOST.into()],
@@ -99,11 +102,16 @@ pub(super) fn ensure_certificate(
     Ok(true)
 }
 
-/// Writes the retired roots of the manifest and the replaced roots into a peer's folder, or removes them.
+/// Writes a peer's `retired.crt`, whose roots verify old transactions but no new links. `roots` are the
+/// retired roots of this network and of `spec.partners`, and `replaced` are those from `replaced_roots.rs`.
+/// Both are PEM. If both are empty, the file is removed.
+///
+/// A file that belongs to the user is left as it is. The call then fails, unless `roots` is empty.
 pub(super) fn write_retired_roots(directory: &Path, roots: &str, replaced: &str) -> Result<(), Failure> {
     let file = directory.join(RETIRED_FILE);
     let marker = "# Written by `sorcha-operator local` from spec.partners.\n";
-    // A file without the marker is the user's, until the manifest lists all its roots.
+    // `is_own` says whether the operator may change the file, and is `None` if the file cannot be read. A
+    // file without the marker belongs to the user, until `roots` includes every root in that file.
     let is_listed = |content: &[u8]| {
         let found = parse_roots(content);
         let listed = parse_roots(roots.as_bytes());
@@ -127,14 +135,21 @@ pub(super) fn write_retired_roots(directory: &Path, roots: &str, replaced: &str)
     Ok(())
 }
 
-/// The peer's certificates issued before this time are revoked. None if all are revoked: a new one would not
-/// help.
+/// The time in the line `revoke PEER TIME` of `denied`. The peer's certificates from before that time are
+/// revoked, so a new one must not be valid earlier.
+///
+/// Returns `None` if the peer has no such line. Also returns `None` if the line has no time or a future time,
+/// because a new certificate would then be revoked too.
 fn revoked_before(denied: &str, uri: &SpiffeId, now: Timestamp) -> Option<Timestamp> {
     let before = Denied::parse(denied.as_bytes(), uri).ok()?.revoked.get(uri).copied()??;
     (before <= now).then_some(before)
 }
 
-/// A file that cannot be read counts as not usable, and is replaced.
+/// Whether a peer can keep the files in its folder. Its `ca.crt` must equal `wanted`, and include the root of
+/// `authority`. Its certificate must be valid under those roots, name `uri`, match the key, and not be
+/// revoked. At least a third of the certificate's validity must be left.
+///
+/// Returns false if a file cannot be read, so that the caller replaces the file.
 fn is_usable(
     directory: &Path,
     (authority, wanted): (&Authority, &str),

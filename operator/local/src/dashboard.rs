@@ -69,7 +69,6 @@ impl LocalNetwork {
         state.identity(&running)
     }
 
-    /// The peers of the running network.
     pub(crate) fn peers(&self) -> Vec<NetworkMember> {
         self.0.lock().running.as_ref().map_or_default(|running| running.peers.clone())
     }

@@ -1,7 +1,4 @@
-//! The events that local mode (`sorcha-operator local`, a network as processes on this machine) reports to
-//! its user. The module `report` writes them as text, JSON or YAML.
-//!
-//! A peer is "linked" when it has all the connections to other peers that it needs.
+//! The events that local mode reports to its user. The module `report` writes them as text, JSON or YAML.
 
 use std::path::PathBuf;
 

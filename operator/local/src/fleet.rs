@@ -1,9 +1,8 @@
-//! All peers of a network on this machine: compares the plan (the processes that the manifest asks for) with
-//! what runs, and tells each peer's task to start, restart or stop its process.
+//! All peers of a network on this machine: compares the plan with what runs, and tells each peer's task to
+//! start, restart or stop its process.
 //!
-//! The supervisor passes the updates of these tasks in; no method waits. A peer is "linked" when it has all
-//! the connections to other peers that it needs. A peer that is scaled down first "hands over": it copies its
-//! transactions to the remaining peers.
+//! The supervisor passes the updates of these tasks in; no method waits. A peer that is scaled down first
+//! hands its transactions over to the remaining peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

@@ -1,8 +1,7 @@
 //! Finds peers that still run after their supervisor was killed, and stops them before a new start.
 //!
-//! The supervisor is the process `sorcha-operator local`. A peer exits by itself once its standard input
-//! closes, so only a hanging peer is left over. Process ids are reused, so each process is checked again
-//! right before a signal.
+//! A peer exits by itself once its standard input closes, so only a hanging peer is left over. Process ids
+//! are reused, so each process is checked again right before a signal.
 
 use std::fs;
 use std::path::{Path, PathBuf};

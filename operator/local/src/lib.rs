@@ -1,5 +1,8 @@
 //! Runs a network as supervised processes on this machine, from the same manifest and plan as in a cluster.
 //!
+//! The *supervisor* is the process `sorcha-operator local`. A peer is *linked* when it has all the links that
+//! it needs (see `is_linked` in `status.rs`).
+//!
 //! Each step has a file: `load` the manifest, `observe` the machine, plan and check (in
 //! `sorcha-operator-plan`), write `files` and `certificates`, then `supervise` the `fleet`, which has a task
 //! per `peer`. `report` writes each `event`. The plan alone decides names, ports and configuration. `poll`

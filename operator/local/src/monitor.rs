@@ -1,5 +1,5 @@
 //! Evaluates each round of the peers' reports, as a reconcile does in a cluster: judges the partners,
-//! advances a rotation of the certificate authority (CA), and lists the network's problems.
+//! advances a rotation of the CA, and lists the network's problems.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

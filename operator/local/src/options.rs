@@ -74,7 +74,6 @@ Events of --output json, one object per line on stdout; `event` names the kind:
 Signals: SIGINT (Ctrl-C), SIGTERM and SIGHUP (except under nohup) stop all peers, with exit code 0. A second signal kills the \
 peers immediately, with exit code 130.";
 
-/// Longest join deadline.
 const JOIN_DEADLINE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 fn join_deadline(text: &str) -> Result<Duration, String> {

@@ -3,8 +3,7 @@
 //! Each peer has a task, which receives [`PeerCommand`]s and sends [`PeerUpdate`]s. It knows nothing of the
 //! other peers.
 //!
-//! A peer is "linked" when it has all the connections to other peers that it needs. A peer that is told to
-//! leave first "hands over": it copies its transactions to the remaining peers.
+//! A peer that is told to leave first hands its transactions over to the remaining peers.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;

@@ -1,8 +1,8 @@
 //! The background task that makes the private registers of a local network match `spec.registers`, and
 //! reports their state as events.
 //!
-//! A private register is a series of transactions that only its member peers get. The operator sets the
-//! members by signing a declaration and sending it to the peers; `Declarer` does that in each pass.
+//! The operator sets the members by signing a declaration and sending it to the peers; `Declarer` does that
+//! in each pass.
 
 use std::time::{Duration, Instant};
 

@@ -32,9 +32,9 @@ pub(super) struct PeerStatus {
 }
 
 impl PeerStatus {
-    /// Whether the peer has the links (connections) that it needs in a network of this size. Below
-    /// `GRID_PEERS_MIN` it needs one to every other peer; in a larger network it must be online and know all
-    /// the others. False while it drains.
+    /// Whether the peer has the links that it needs in a network of this size. Below `GRID_PEERS_MIN` it
+    /// needs one to every other peer; in a larger network it must be online and know all the others. False
+    /// while it drains.
     pub(super) fn is_linked(&self, peers: usize) -> bool {
         let others = peers.saturating_sub(1);
         let state = PeerState::parse(self.state.trim_start_matches("STATE_"));

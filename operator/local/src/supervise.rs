@@ -3,7 +3,7 @@
 //!
 //! This is the main loop of `sorcha-operator local`. Each valid manifest becomes a plan (names, ports and
 //! configuration of the processes), which `Fleet` carries out. The supervisor also serves the dashboard and
-//! enrolment (certificates for peers with a join token).
+//! enrolment.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

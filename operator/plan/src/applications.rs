@@ -1,5 +1,4 @@
-//! Says which pools serve applications, and under which names. A pool is a group of peers with one
-//! StatefulSet.
+//! Says which pools serve applications, and under which names.
 
 use core::net::IpAddr;
 use std::collections::BTreeSet;

@@ -1,6 +1,5 @@
-//! Lists the manifest fields that local mode (peers as processes of one machine) ignores, each with a notice
-//! for the user. All other fields apply as in a cluster. A test compares the table with the schema, so that a
-//! new field needs a decision here.
+//! Lists the manifest fields that local mode ignores, each with a notice for the user. All other fields apply
+//! as in a cluster. A test compares the table with the schema, so that a new field needs a decision here.
 
 use serde_json::Value as Json;
 use sorcha_crds::{Pool, SorchaPeerNetworkSpec};

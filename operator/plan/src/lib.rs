@@ -1,6 +1,5 @@
-//! Plans a network of peers. The inputs are its manifest (the `SorchaPeerNetwork` object) and its observed
-//! state. The outputs are Kubernetes objects and a status for a cluster, or peer processes for one machine
-//! (local mode).
+//! Plans a network of peers. The inputs are its manifest and its observed state. The outputs are Kubernetes
+//! objects and a status for a cluster, or peer processes for one machine (local mode).
 //!
 //! This crate is pure: it calls no Kubernetes API, starts no process and reads no clock.
 //! `sorcha-operator render`, `local` and `run` make no decisions of their own. [`reconcile`] says in which

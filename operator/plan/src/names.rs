@@ -1,7 +1,6 @@
 //! Names, identities, labels and ports of everything that belongs to a network.
 //!
-//! A pool is a group of peers with the same settings, run by one StatefulSet. A peer's ordinal is its number
-//! within its pool.
+//! Each pool is run by one StatefulSet. A peer's ordinal is its number within its pool.
 
 use std::collections::BTreeMap;
 

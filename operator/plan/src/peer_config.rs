@@ -1,7 +1,5 @@
 //! Builds the parts of a peer's configuration file that follow from the manifest and are the same in a
 //! cluster and in local mode. The callers add name, addresses and directories.
-//!
-//! A pool is a group of peers with the same settings. A register is a named series of transactions.
 
 use serde_json::Value;
 use sorcha_config::ConfigFile;

@@ -1,5 +1,4 @@
-//! Plans a network for local mode, in which the peers are processes of one machine: their ports, folders and
-//! configuration files.
+//! Plans a network for local mode: the peers' ports, folders and configuration files.
 //!
 //! A peer's file does not depend on the number of peers (beyond the first three of a pool), so that scaling
 //! restarts no other peer.

@@ -1,7 +1,6 @@
 //! Decides which declarations of private registers the operator signs, and which peers get them
-//! (docs/internals/operator.md). A private register is a named series of transactions that only its member
-//! peers get. Its declaration is the signed history of its members and writers. The caller reads the peers'
-//! reports, calls `plan_registers`, then signs and sends.
+//! (docs/internals/operator.md). The caller reads the peers' reports, calls `plan_registers`, then signs and
+//! sends.
 //!
 //! The operator stores no history: each declaration continues the merged history that its peers report. If
 //! that history was incomplete, the peers keep both declarations, and the next reconcile merges them and
@@ -29,7 +28,7 @@ use crate::register_handover::Handover;
 use crate::wording::first_and_count;
 use crate::{denied, names};
 
-/// A peer that the operator runs, in one of the network's pools (groups of peers with the same settings).
+/// A peer that the operator runs, in one of the network's pools.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PoolPeer {
     /// Its SPIFFE URI.

@@ -1,5 +1,4 @@
-//! Services of the operator that both of its modes use: the Kubernetes controller, and local mode, which runs
-//! peers as processes of one machine.
+//! Services of the operator that both of its modes use: the Kubernetes controller and local mode.
 //!
 //! [`enrolment`] issues certificates to peers, [`dashboard`] shows networks to people, [`peers`] calls peers,
 //! and [`registers`] declares private registers. The controller and local mode implement

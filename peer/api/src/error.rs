@@ -81,7 +81,6 @@ impl ErrorKind {
     }
 }
 
-/// The result of a gRPC method.
 pub(crate) type GrpcResult<T> = Result<tonic::Response<T>, Status>;
 
 /// The result of a REST handler that responds with JSON.
@@ -336,7 +335,6 @@ impl ApiError {
     }
 }
 
-/// Whether this is a gRPC request.
 pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }

@@ -13,7 +13,6 @@ use crate::redis_address::RedisAddress;
 /// The client secret in Sorcha's development settings, which its repository publishes.
 const PUBLISHED_SECRET: &str = "peer-service-secret";
 
-/// A valid configuration.
 pub(crate) struct LoadedConfig {
     pub(crate) config: Config,
     /// The parsed form of `services.redis`. Its parser needs the Redis client, which `sorcha-settings` must

@@ -1,10 +1,14 @@
 //! Connects an installation of the Sorcha ledger platform to a peer, to replicate Sorcha's registers
 //! (ledgers) between installations.
 //!
-//! Each register has one home: the installation whose validator seals its transactions into dockets (numbered
-//! blocks). The home's bridge publishes each docket as a transaction of the peer-to-peer network. The bridges
-//! of other installations write the dockets into their own copy, a replica. Transactions submitted at a
-//! replica travel to the home's validator. The peer knows nothing of dockets.
+//! Each Sorcha register has one *home*: the installation whose validator *seals* the register's transactions
+//! into numbered dockets. The home's bridge publishes each docket as a transaction of the peer-to-peer
+//! network. The bridges of other installations write the dockets into their own copy, a *replica*.
+//! Transactions submitted at a replica travel to the home's validator. The peer knows nothing of dockets.
+//!
+//! A register's *height* is its number of dockets, and its *record* is its metadata in Sorcha. Bridges
+//! exchange the state of a register in *notes*. `network/notes.rs` defines their kinds: choice, head,
+//! progress and claim.
 //!
 //! For Sorcha's services, the bridge takes the place of their Peer Service.
 

@@ -1,5 +1,5 @@
-//! The Prometheus metrics of a bridge. The gauges are set from the status of each register (a Sorcha ledger,
-//! made of blocks called dockets) whenever the metrics are scraped.
+//! The Prometheus metrics of a bridge. The gauges are set from the status of each Sorcha register whenever
+//! the metrics are scraped.
 
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
@@ -7,7 +7,6 @@ use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
 use crate::registers::status::{RegisterStatus, State};
 use crate::registers::submissions::SubmissionState;
 
-/// All metrics of a bridge.
 pub(crate) struct Metrics {
     registry: MetricRegistry,
     /// Held while the gauges are set and read.

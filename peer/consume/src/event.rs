@@ -42,7 +42,6 @@ pub(crate) struct Transaction {
 }
 
 impl Event {
-    /// The id, if this is a transaction.
     pub(crate) fn transaction_id(&self) -> Option<&str> {
         match self {
             Self::Transaction(transaction) => Some(&transaction.id),

@@ -10,7 +10,6 @@ use tokio::net::TcpStream;
 
 use super::options::GlobalOptions;
 
-/// The default address.
 pub(super) const DEFAULT: &str = "127.0.0.1:7452";
 
 /// The name of the peer and the address of its admin port: `--admin`, or that of `--peer`, or the default.

@@ -1,8 +1,8 @@
 //! `application`: makes the directory of the port for applications, adds applications, and replaces its
 //! certificate and tokens, for peers without an operator.
 //!
-//! All serving peers get the same directory. The root's key and the first token go to a second one, which
-//! stays off the peers.
+//! All serving peers get the same directory. Tokens and the root's key go to a second directory, which the
+//! peers do not get (see `secrets.rs`).
 
 mod add;
 mod list;

@@ -50,7 +50,6 @@ struct Checked {
     warnings: Vec<String>,
     /// `None` if the certificates are on another machine.
     certificate: Option<String>,
-    /// The state directory.
     state: PathBuf,
     /// What systemd's service needs for `backup.to`.
     #[serde(rename = "dropIn", skip_serializing_if = "Option::is_none")]

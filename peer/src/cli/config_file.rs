@@ -16,7 +16,6 @@ use sorcha_text::file::read_input;
 
 use super::referenced_files;
 
-/// The default path of the file.
 pub(super) const FILE_DEFAULT: &str = "/etc/sorcha/peer.yaml";
 /// Environment variables that set options of the command line, not of the peer.
 const OPTION_VARIABLES: [&str; 3] = ["SORCHA_API", "SORCHA_ENDPOINTS", "SORCHA_TOKEN_FILE"];
@@ -153,8 +152,8 @@ fn is_read(variable: &str) -> bool {
         || variable == sorcha_config::POD_VARIABLE
 }
 
-/// Earlier versions took quotes, comments and line ends for a part of the state directory's name. A store in
-/// such a directory is used until it is moved.
+/// An older store may be in a directory whose name includes the quotes, comment or line end of `raw`, the
+/// uncleaned value of `SORCHA_STATE_DIRECTORY`. The peer uses such a store until the user moves it.
 fn find_store(loaded: &mut LoadedConfig, raw: &Path) {
     let wanted = absolute_path(&loaded.config.state.directory);
     let old = absolute_path(raw);

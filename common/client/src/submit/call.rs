@@ -1,5 +1,5 @@
 //! What all calls of the gRPC method `SubmitStream` share: the size of a part, the wait for an answer, and
-//! the check that enough other peers have stored a transaction (its holders).
+//! the check that enough other peers hold a transaction.
 
 use std::time::Duration;
 

@@ -44,7 +44,6 @@ pub(super) struct ExportedTransaction {
     pub(super) is_private: Option<bool>,
 }
 
-/// Reads the records of a file.
 pub(super) struct RecordReader<'a> {
     lines: LineReader<Box<dyn Read + 'a>>,
     name: String,

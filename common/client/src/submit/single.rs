@@ -1,7 +1,7 @@
 //! Streams a file, standard input or a text to a peer as the body of one new transaction, and prints the id.
 //!
-//! With `--ack`, the peer answers only once that many other peers have the transaction on disk (its holders),
-//! or when `--wait` has passed.
+//! With `--ack`, the peer answers only once that many other peers have the transaction on disk, or when
+//! `--wait` has passed.
 
 use std::io::IsTerminal as _;
 use std::path::Path;
@@ -28,7 +28,6 @@ const READ_BYTES: usize = 256 * 1024;
 /// Parts read and not yet sent.
 const PARTS_QUEUED_MAX: usize = 64;
 
-/// The source of a body.
 struct Source {
     reader: BufReader<Box<dyn AsyncRead + Unpin>>,
     /// 0 if unknown.

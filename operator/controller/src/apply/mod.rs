@@ -1,5 +1,5 @@
-//! Compares and writes single objects of a plan at the API server. An object that has a planned name but
-//! another owner is "foreign", and is never changed.
+//! Compares and writes single objects of a plan at the API server. An object of another owner (see
+//! `ForeignObject`) is never changed.
 
 pub(crate) mod compare;
 pub(crate) mod ownership;

@@ -1,6 +1,5 @@
-//! Creates, parses and rotates the Secret that holds a network's root: the certificate of its certificate
-//! authority, with the private key. The functions only build values; the parent module sends them to the API
-//! server.
+//! Creates, parses and rotates the Secret that holds a network's root with its private key. The functions
+//! only build values; the parent module sends them to the API server.
 
 use std::collections::BTreeMap;
 

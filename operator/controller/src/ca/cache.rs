@@ -1,6 +1,6 @@
-//! Caches what was read from the Secrets of certificate authorities (roots) and of pools (the certificates of
-//! a group of peers), by resource version, so that reconciling an unchanged network needs no request. The
-//! cache holds no private keys, except the operator's own in [`Identity`].
+//! Caches what was read from the Secrets of certificate authorities and of pools, by resource version, so
+//! that reconciling an unchanged network needs no request. The cache holds no private keys, except the
+//! operator's own in [`Identity`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,6 @@
 //! The certificate authority of each network. A reconcile calls `Authorities::observe` to read its Secrets,
 //! and `Authorities::ensure` to write them as planned. One Secret holds the root certificate with its key,
-//! and one per pool (a group of peers) holds the peers' certificates, unless those peers request their own
-//! (enrolment).
+//! and one per pool holds the peers' certificates, unless those peers get them by enrolment.
 //!
 //! Secrets are read one at a time, by name. No private key outlives the call that needs it, except the
 //! operator's own short-lived key. This module wipes its buffers; the HTTP client's buffers are not wiped.

@@ -1,6 +1,6 @@
-//! Checks and builds the Secret with the certificates and keys of a pool's peers (a group of peers with one
-//! StatefulSet), and the root certificates that they trust. `read` tells the planner which certificates are
-//! usable, and `update` issues the planned ones.
+//! Checks and builds the Secret with the certificates and keys of a pool's peers, and the root certificates
+//! that they trust. `read` tells the planner which certificates are usable, and `update` issues the planned
+//! ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 

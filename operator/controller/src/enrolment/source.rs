@@ -1,6 +1,5 @@
-//! Supplies the enrolment server, which issues certificates to peers, with data from the API server:
-//! manifests, certificate authorities, pods and join tokens (single-use tokens for peers outside the
-//! cluster).
+//! Supplies the enrolment server with data from the API server: manifests, certificate authorities, pods and
+//! join tokens.
 
 use std::sync::Arc;
 

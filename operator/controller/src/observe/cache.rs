@@ -170,7 +170,6 @@ fn version(metadata: &ObjectMeta) -> u64 {
 pub(crate) struct Network(pub(super) BTreeMap<(Kind, Box<str>), CachedObject>);
 
 impl Network {
-    /// Its manifest.
     pub(crate) fn manifest(&self) -> Option<&Arc<StoredManifest>> {
         self.0.values().find_map(|object| match &object.content {
             Content::Manifest(manifest) => Some(manifest),
@@ -248,7 +247,6 @@ impl Cache {
         self.networks.lock().get(key).cloned()
     }
 
-    /// The manifest of a network.
     pub(crate) fn manifest(&self, key: &NetworkRef) -> Option<Arc<StoredManifest>> {
         self.networks.lock().get(key)?.manifest().cloned()
     }
@@ -258,7 +256,6 @@ impl Cache {
         self.names(Kind::SorchaPeerNetwork, None).into_iter().map(|(key, _)| key).collect()
     }
 
-    /// One object.
     pub(crate) fn object(&self, key: &NetworkRef, kind: Kind, name: &str) -> Option<CachedObject> {
         self.networks.lock().get(key)?.0.get(&(kind, name.into())).cloned()
     }

@@ -22,7 +22,6 @@ use crate::backoff::{Backoff, WATCH_SUCCESS_AFTER};
 use crate::health::status_of;
 use crate::queue::Queue;
 
-/// One watch.
 pub(super) struct DeclaredWatch {
     /// `None` for the whole cluster.
     pub(super) scope: Option<String>,

@@ -70,7 +70,6 @@ fn is_lasting(event: &Event, now_unix_ms: i64) -> bool {
     first.is_none_or(|first| now_unix_ms - first.as_millisecond() >= LASTING.as_millis() as i64)
 }
 
-/// Whether an event has one of these reasons.
 fn has_reason(event: &Event, reasons: &[&str]) -> bool {
     event.reason.as_deref().is_some_and(|reason| reasons.contains(&reason))
 }

@@ -1,6 +1,5 @@
-//! Converts the cached Kubernetes objects of one network to the planner's input: its pools (a StatefulSet
-//! with its pods), volume claims, Secrets and owned objects. A `uid` argument is that of the network's
-//! manifest.
+//! Converts the cached Kubernetes objects of one network to the planner's input: its pools, volume claims,
+//! Secrets and owned objects. A `uid` argument is that of the network's manifest.
 
 use std::collections::BTreeMap;
 

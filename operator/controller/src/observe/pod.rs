@@ -1,5 +1,4 @@
-//! Reduces pods, claims and StatefulSets to the fields that the planner needs, for the cache. A pool is the
-//! peers of one StatefulSet.
+//! Reduces pods, claims and StatefulSets to the fields that the planner needs, for the cache.
 
 use std::collections::BTreeMap;
 
@@ -26,11 +25,8 @@ use sorcha_operator_plan::observed::{
 use super::cache::{CachedClaim, CachedObject, CachedPod, CachedSet, Content};
 use super::exposure::{balancer_host, route_answer};
 
-/// A StatefulSet.
 pub(super) type Set = Object<StatefulSetSpec, StatefulSetStatus>;
-/// A pod.
 pub(super) type Pod = Object<PodSpec, PodStatus>;
-/// A volume claim.
 pub(super) type Claim = Object<PersistentVolumeClaimSpec, PersistentVolumeClaimStatus>;
 
 /// Label with the revision of a pod's template.

@@ -137,7 +137,6 @@ impl Reconciler {
         Self { context, states: Mutex::default() }
     }
 
-    /// Reconciles a network once.
     pub(crate) async fn reconcile(&self, key: &NetworkRef) -> Outcome {
         let network = self.context.cache.network(key);
         let manifest = network.as_ref().and_then(|network| network.manifest().cloned());

@@ -1,5 +1,5 @@
 //! The part of a reconcile that calls the network's peers: it collects their reports for the planner, and
-//! tells peers to drain (to accept no more transactions and pass their own to other peers).
+//! tells peers to drain.
 
 use std::time::Duration;
 

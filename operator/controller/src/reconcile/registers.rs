@@ -1,6 +1,5 @@
-//! The part of a reconcile that declares private registers (series of transactions that only listed peers
-//! get): the operator signs each register's list of members and sends it to the peers. Changes are recorded
-//! as Events.
+//! The part of a reconcile that declares private registers: the operator signs each register's declaration
+//! and sends it to the peers. Changes are recorded as Events.
 
 use jiff::Timestamp;
 use sorcha_operator_plan::Validated;

@@ -31,7 +31,6 @@ pub(super) struct RecoveryPlan {
     pub(super) unconfirmed_roots: Vec<OldRoot>,
 }
 
-/// All inputs of a plan.
 pub(super) struct RecoveryPlanner<'a> {
     pub(super) args: &'a RecoverArgs,
     pub(super) files: &'a RecoveryFiles,

@@ -111,7 +111,6 @@ impl RootInventory {
         self.old.values()
     }
 
-    /// The old roots with these fingerprints.
     pub(super) fn select(&self, fingerprints: &[String]) -> Vec<OldRoot> {
         self.old().filter(|root| fingerprints.contains(&root.details.sha256)).cloned().collect()
     }

@@ -1,5 +1,5 @@
 //! Checks the peers' configuration file (`peer.yaml`) in a planned ConfigMap by parsing it as a peer would.
-//! `check_network` calls this for the ConfigMap of each pool (a group of peers with the same settings).
+//! `check_network` calls this for the ConfigMap of each pool.
 
 use serde_json::Value;
 use sorcha_config::ConfigFile;

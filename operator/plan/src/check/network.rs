@@ -1,8 +1,6 @@
 //! Checks the Kubernetes objects of a plan, as the JSON that is sent to the API server.
 //!
-//! The controller and `sorcha-operator render` call `check_network` to catch bugs of the planner. A pool is a
-//! group of peers with the same settings and one StatefulSet. A foreign object has a planned name but belongs
-//! to another owner.
+//! The controller and `sorcha-operator render` call `check_network` to catch bugs of the planner.
 
 use std::collections::BTreeSet;
 

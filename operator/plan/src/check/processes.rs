@@ -1,6 +1,5 @@
-//! Checks a plan for local mode, in which the peers are processes of one machine: names, identities, folders
-//! and ports must be unique, and each peer's configuration must agree with them. An inconsistency is a bug of
-//! the planner.
+//! Checks a plan for local mode: names, identities, folders and ports must be unique, and each peer's
+//! configuration must agree with them. An inconsistency is a bug of the planner.
 
 use std::collections::BTreeSet;
 

@@ -1,9 +1,7 @@
-//! Decides whether to create the network's certificate authority (CA), which certificates the Secret of each
-//! pool (a group of peers) must hold, and which to issue now. It uses only times and names; the controller
-//! handles keys and signatures.
+//! Decides whether to create the network's CA, which certificates the Secret of each pool must hold, and
+//! which to issue now. It uses only times and names; the controller handles keys and signatures.
 //!
-//! Peers get their certificates in one of two ways (`Delivery`): from their pool's Secret, or by enrolment,
-//! in which each peer generates a key and asks the operator to sign it.
+//! Peers get their certificates from their pool's Secret or by enrolment (see `Delivery`).
 
 use std::time::Duration;
 

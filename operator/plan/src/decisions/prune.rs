@@ -1,5 +1,5 @@
 //! Plans the deletion of objects that the network owns and the manifest no longer asks for. The objects of a
-//! removed pool (a group of peers) are kept until its StatefulSet and its pods are gone.
+//! removed pool are kept until its StatefulSet and its pods are gone.
 
 use std::collections::BTreeSet;
 

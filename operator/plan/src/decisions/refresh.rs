@@ -1,7 +1,7 @@
 //! Decides which running peers are told to reload their files, and which drains to cancel.
 //!
-//! The files are the certificate, the trust bundle and `denied` (bans and revocations). A draining peer
-//! accepts no transactions and passes its own to other peers, before it is restarted or removed.
+//! The files are the certificate, the trust bundle and `denied` (bans and revocations). Peers are drained
+//! before they are restarted or removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

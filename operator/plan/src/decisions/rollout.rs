@@ -2,8 +2,8 @@
 //! are replaced one at a time in the whole network, and only while all other peers report that they are
 //! healthy. Peers that have stopped are replaced at once.
 //!
-//! A peer that holds the only copy of a transaction (its `outbox` is not empty) is drained first: it accepts
-//! no new transactions and passes those it has to other peers. The only peer of a network is not drained.
+//! A peer that holds the only copy of a transaction (its `outbox` is not empty) is drained first. The only
+//! peer of a network is not drained.
 //!
 //! An application in a peer's pod is judged apart from the peer. If it fails with the newest template, the
 //! pods of that pool in which the application still works are kept. Pods in which it fails are always

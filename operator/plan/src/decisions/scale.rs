@@ -1,6 +1,5 @@
-//! Decides how many replicas the StatefulSet of each pool (a group of peers) has, and which peers to drain
-//! before they are removed. A draining peer accepts no transactions and hands over those it holds to the
-//! peers that stay.
+//! Decides how many replicas the StatefulSet of each pool has, and which peers to drain before they are
+//! removed.
 //!
 //! Scaling up happens at once. Scaling down waits until the leaving peers are drained. If a drain does not
 //! end, the status says so, and the user decides whether to give up the data.

@@ -1,4 +1,4 @@
-//! Builds the Deployment of a backup's writer, which copies what one peer, the source, holds to a bucket or a
+//! Builds the Deployment of a backup's writer, which copies what the source peer holds to a bucket or a
 //! volume.
 //!
 //! No NetworkPolicy of the network selects its pod, and the peers' TLS port is open to all, so it reaches

@@ -1,7 +1,7 @@
-//! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file
-//! `peer.yaml`, the file `denied` if anything is banned or revoked, the file `partners` if there are partners
-//! or other pools, the file `vacant` for a lone peer, and for each peer the address that its load balancer
-//! was given. All peers of the pool share it; name and advertised address come from each pod's environment.
+//! Builds the ConfigMap of a pool. It holds the configuration file `peer.yaml`, the file `denied` if anything
+//! is banned or revoked, the file `partners` if there are partners or other pools, the file `vacant` for a
+//! lone peer, and for each peer the address that its load balancer was given. All peers of the pool share it;
+//! name and advertised address come from each pod's environment.
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;

@@ -1,6 +1,5 @@
-//! Builds the Kubernetes objects of a network: some for the whole network, and some for each pool (a group of
-//! peers with the same settings). They are untyped JSON, because the manifest's `podTemplate` may have fields
-//! that no Rust type here knows.
+//! Builds the Kubernetes objects of a network: some for the whole network, and some for each pool. They are
+//! untyped JSON, because the manifest's `podTemplate` may have fields that no Rust type here knows.
 
 mod applications;
 pub(crate) mod backup;

@@ -1,8 +1,7 @@
-//! Builds the pod template for a pool (a group of peers with the same settings). It meets the `restricted`
-//! Pod Security standard.
+//! Builds the pod template for a pool. It meets the `restricted` Pod Security standard.
 //!
-//! A peer's certificate is either mounted from a Secret, or the peer enrols: it generates a key and asks the
-//! operator for a certificate, with its pod's service-account token as proof.
+//! A peer's certificate is either mounted from a Secret, or the peer gets it by enrolment, with its pod's
+//! service-account token as proof.
 
 use serde_json::{Value, json};
 use sorcha_crds::{Delivery, Pool, Quantities, Resources, Size, Spread, SpreadRule};
@@ -103,7 +102,6 @@ pub(super) fn pod_security(observed: &ObservedNetwork) -> Value {
     })
 }
 
-/// The `securityContext` of a container.
 pub(super) fn container_security() -> Value {
     json!({
         "allowPrivilegeEscalation": false,

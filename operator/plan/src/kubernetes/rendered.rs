@@ -1,5 +1,4 @@
-//! Decides whether the pod template and configuration file of a pool (a group of peers) are rendered again or
-//! reused.
+//! Decides whether the pod template and configuration file of a pool are rendered again or reused.
 //!
 //! The last rendered pair is stored in an annotation of the pool's StatefulSet, with a digest of the manifest
 //! fields that it depends on. It is reused while that digest stays the same, so that a new version of the

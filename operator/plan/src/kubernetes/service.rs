@@ -1,5 +1,5 @@
-//! Builds the Services of a network: a headless one for each pool (a group of peers with one StatefulSet),
-//! one for the whole network, and one for each peer that is exposed under its own address.
+//! Builds the Services of a network: a headless one for each pool, one for the whole network, and one for
+//! each peer that is exposed under its own address.
 
 use serde_json::{Value, json};
 use sorcha_crds::{Expose, Pool, ServiceType};

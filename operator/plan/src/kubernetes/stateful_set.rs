@@ -1,5 +1,5 @@
-//! Builds the StatefulSet of a pool (a group of peers with the same settings). Pods start in parallel, and
-//! only the operator replaces them (OnDelete), one at a time in the whole network.
+//! Builds the StatefulSet of a pool. Pods start in parallel, and only the operator replaces them (OnDelete),
+//! one at a time in the whole network.
 
 use serde_json::{Value, json};
 use sorcha_crds::Pool;

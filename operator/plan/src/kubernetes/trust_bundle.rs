@@ -1,6 +1,6 @@
 //! Builds the ConfigMap that publishes the network's root certificates (`ca.crt`), for programs that verify
-//! the certificates of its peers. If peers enrol (request their certificates from the operator), further keys
-//! tell them which roots to trust and where to enrol.
+//! the certificates of its peers. If peers enrol, further keys tell them which roots to trust and where to
+//! enrol.
 
 use serde_json::{Value, json};
 use sorcha_crds::Delivery;

@@ -1,5 +1,6 @@
-//! What the planner knows of a network's backup. A writer pod copies what one peer, the source, holds to a
-//! bucket or a volume. The writer reports its state to that peer, which passes it on to the operator.
+//! What the planner knows of a network's backup. A writer pod copies what the source peer (see
+//! `backup_source.rs`) holds to a bucket or a volume. The writer reports its state to that peer, which passes
+//! it on to the operator.
 
 use sorcha_crds::Backup;
 use sorcha_text::parse_fingerprint;

@@ -2,9 +2,7 @@
 //! decisions and the status.
 //!
 //! A peer is "wanted" if the manifest asks for it, and "leaving" otherwise. A leaving peer that may hold the
-//! only copy of a transaction is drained before it is removed, unless no peer stays: it accepts no more
-//! transactions and hands over those it holds to other peers. A pool is a group of peers with one
-//! StatefulSet.
+//! only copy of a transaction is drained before it is removed, unless no peer stays.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +22,6 @@ pub(crate) const SCHEDULING_MS: i64 = 15 * 1000;
 /// seconds).
 pub(crate) const SILENT_MS: i64 = 30 * 1000;
 
-/// One peer.
 #[derive(Debug, Clone)]
 pub(crate) struct Member<'a> {
     pub(crate) pool: &'a str,
@@ -195,9 +192,8 @@ impl<'a> Members<'a> {
         Some(HealthProblem { description, is_persistent })
     }
 
-    /// Describes a peer's missing links (connections to other peers); `None` if it has enough. Below
-    /// `GRID_PEERS_MIN` peers it needs a link to every other peer. In a larger network it must be online and
-    /// know all of them.
+    /// Describes a peer's missing links; `None` if it has enough. Below `GRID_PEERS_MIN` peers it needs a
+    /// link to every other peer. In a larger network it must be online and know all of them.
     ///
     /// Peers of partners neither count nor are missed. A peer's `state` depends on them, so it is not used if
     /// there are any.

@@ -1,9 +1,8 @@
 //! `Validated`: a `SorchaPeerNetwork` manifest that has passed validation, with its defaults resolved. All
 //! planning starts from it.
 //!
-//! A pool is a group of peers with the same settings; the top-level fields of the spec form the default pool.
-//! An open register is a named series of transactions that any peer may store, and a pool's `hold` limits
-//! which of them its peers store.
+//! The top-level fields of the spec form the default pool. A pool's `hold` limits which open registers its
+//! peers store.
 
 use sorcha_crds::{Partner, Pool, Problem, SorchaPeerNetworkSpec};
 use sorcha_text::RESTRICTED_ROOT_LABEL;
@@ -112,7 +111,6 @@ impl Validated {
         })
     }
 
-    /// A peer's identity.
     pub(crate) fn peer_uri(&self, peer: &str) -> String {
         names::peer_uri(&self.spec.tls.trust_domain, &self.network_id, peer)
     }

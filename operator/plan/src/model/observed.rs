@@ -2,10 +2,6 @@
 //! controller fills these types from Kubernetes objects and from the peers' own reports.
 //!
 //! Times are milliseconds since the Unix epoch, UTC: this crate reads no clock.
-//!
-//! A pool is a group of peers with one StatefulSet. A root is the certificate of the network's certificate
-//! authority. Enrolment is the operator's service that issues certificates to peers. A draining peer accepts
-//! no transactions and hands over its own to other peers.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -124,7 +120,6 @@ impl ObservedNetwork {
         known.chain(removed.map(|name| (name.as_str(), 0)))
     }
 
-    /// Whether the network has a ConfigMap of this name.
     pub(crate) fn has_config_map(&self, name: &str) -> bool {
         self.owned.iter().any(|object| object.kind == "ConfigMap" && object.name == name)
     }
@@ -326,8 +321,7 @@ pub struct ObservedPeer {
     pub reload_fault: Option<String>,
     /// That fault is a failed renewal of its certificate.
     pub is_renewal_failing: bool,
-    /// It is a member of a private register (transactions that only listed peers get) that the operator has
-    /// declared.
+    /// It is a member of a private register that the operator has declared.
     pub has_operator_registers: bool,
     /// Digest of its other private registers, which partners or peers have founded, hex.
     pub foreign_registers_digest: String,

@@ -1,5 +1,4 @@
-//! What one peer reports about partners (the other trust domains of its network), and about the peers of its
-//! own trust domain.
+//! What one peer reports about partners, and about the peers of its own trust domain.
 
 /// The other peers of a peer's own trust domain.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

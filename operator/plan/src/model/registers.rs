@@ -1,9 +1,7 @@
 //! Types for planning private registers: what peers report about them, and the state that the operator shows
 //! in the network's status.
 //!
-//! A private register is a named series of transactions that only its member peers get. Its declaration is
-//! the signed history of its members and writers. The operator signs the declarations of the registers in
-//! `spec.registers`.
+//! The operator signs the declarations of the registers in `spec.registers`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! Parses and validates `spec.registers`, the private registers of a manifest. A private register is a named
-//! series of transactions that only its members get and only its writers publish in. Both are given as
-//! patterns of peer names.
+//! Parses and validates `spec.registers`, the private registers of a manifest. A register's members and
+//! writers are given as patterns of peer names.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,7 @@
 //! Executes a plan: the steps that must precede the objects, then the objects that differ, then the other
 //! steps.
 //!
-//! The other steps are skipped if the API server refuses an object, or if a new foreign object is found: one
-//! that has a planned name but another owner.
+//! The other steps are skipped if the API server refuses an object, or if a new `ForeignObject` is found.
 
 use serde_json::Value;
 

@@ -1,6 +1,5 @@
 //! Computes the `status` of a `SorchaPeerNetwork` object, its peer counts and conditions, from the observed
-//! state and the plan. A finding is a reason and message that the planner or `problems` contributes to a
-//! condition.
+//! state and the plan. The planner and `problems` contribute findings (see `Finding`) to the conditions.
 //!
 //! The status is written only when it changes, so no message contains a value that changes by itself.
 
@@ -405,8 +404,8 @@ impl Report<'_> {
         }
     }
 
-    /// `CertificatesReady` for peers that request their own certificates (enrolment), from their reports. A
-    /// ready peer has a valid certificate; that of a starting peer is unknown.
+    /// `CertificatesReady` for peers that get their certificates by enrolment, from their reports. A ready
+    /// peer has a valid certificate; that of a starting peer is unknown.
     fn enrolled_certificates(&self) -> Verdict {
         let now = self.observed.now_unix_ms;
         let has_expired = |member: &&Member<'_>| {

@@ -1,5 +1,4 @@
-//! Validates `expose` of a pool (a group of peers with the same settings): its address, load balancers and
-//! gateway.
+//! Validates `expose` of a pool: its address, load balancers and gateway.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;

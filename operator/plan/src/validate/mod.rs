@@ -94,8 +94,8 @@ fn peer_problems(network: &Validated) -> Vec<Problem> {
     problems.iter().map(|problem| Problem::new(path(&problem.key), problem.message.clone())).collect()
 }
 
-/// Checks each pool's `hold`, the list of open registers (named series of transactions) that its peers store.
-/// Reports names that peers would refuse, and pools that have no peer with all open registers to connect to.
+/// Checks each pool's `hold`, the list of open registers that its peers store. Reports names that peers would
+/// refuse, and pools that have no peer with all open registers to connect to.
 fn hold_problems(network: &Validated) -> Vec<Problem> {
     let is_complete = network.has_full_peer()
         || !network.spec.bootstrap.addresses.is_empty()

@@ -1,6 +1,5 @@
 //! Validation rules for a manifest that the schema's bounds on single fields cannot express: the CRD's CEL
-//! rules, and further ones. A pool is a group of peers with the same settings; the top-level fields of the
-//! spec form the default pool.
+//! rules, and further ones.
 
 use sorcha_crds::{Problem, Resources, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator};
 

@@ -25,7 +25,7 @@ pub struct NetworkMembers {
 /// A peer of a network.
 #[derive(Debug, Clone)]
 pub struct NetworkMember {
-    /// Name of its pool: the group of peers with the same settings that it belongs to.
+    /// Name of its pool.
     pub pool: String,
     /// Name, URI and address.
     pub peer: PeerAddress,

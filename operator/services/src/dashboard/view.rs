@@ -124,7 +124,6 @@ pub(super) struct Dashboard {
 }
 
 impl Dashboard {
-    /// Shows the networks of this source.
     pub(super) fn new(source: impl NetworkSource) -> Self {
         let connections = Connections::default();
         let calls = Semaphore::new(CALLS_MAX);

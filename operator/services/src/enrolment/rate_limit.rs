@@ -1,5 +1,4 @@
-//! Limits how often one IP address may connect to the enrolment server (which issues certificates to peers)
-//! or send it a request.
+//! Limits how often one IP address may connect to the enrolment server or send it a request.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

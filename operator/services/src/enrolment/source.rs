@@ -1,5 +1,5 @@
-//! The trait through which the enrolment server, which issues certificates to peers, reads its data. The
-//! Kubernetes controller implements it with the API server, and local mode with the network's folder.
+//! The trait through which the enrolment server reads its data. The Kubernetes controller implements it with
+//! the API server, and local mode with the network's folder.
 
 use jiff::Timestamp;
 use sorcha_operator_plan::Validated;

@@ -1,6 +1,5 @@
 //! Signs declarations with the operator's key, and verifies that a declaration which a peer reports was
-//! signed by this network's operator. A declaration lists the members and writers of a private register (a
-//! series of transactions that only its members get).
+//! signed by this network's operator.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
-//! Brings the private registers at the peers in line with `spec.registers` of the manifest. A private
-//! register is a named series of transactions that only its members get; its declaration is the signed
-//! history of its members and writers.
+//! Brings the private registers at the peers in line with `spec.registers` of the manifest.
 //!
 //! One pass (`Declarer::reconcile`) reads the peers' declarations, lets `plan_registers` decide, signs and
 //! sends the new declarations, and reads the peers again to report the result.

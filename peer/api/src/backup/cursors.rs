@@ -1,5 +1,5 @@
 //! Backs up and restores the progress of cursors. Positions belong to one store, so a backup has the
-//! acknowledged sequence numbers, as the peers that keep a cursor for failover do.
+//! acknowledged sequence numbers, as keepers do.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,5 @@
-//! The gRPC service `sorcha.peer.v1.Operate` on the peer port. Through it the operator, the program that
-//! manages the network, reads the peer's state, reloads its certificates, drains it, declares private
-//! registers and submits test transactions.
+//! The gRPC service `sorcha.peer.v1.Operate` on the peer port. Through it the operator reads the peer's
+//! state, reloads its certificates, drains it, declares private registers and submits test transactions.
 //!
 //! Each method first checks that the caller's certificate is that of the operator.
 

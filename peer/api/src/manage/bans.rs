@@ -23,7 +23,6 @@ pub(super) fn parse_target(node: &NodeHandle, who: &str) -> Result<(Subject, Str
     parse_subject(who, &own_identity(node)?).map_err(|wrong| ApiError::invalid("who", wrong))
 }
 
-/// All bans.
 pub(crate) async fn list(node: &NodeHandle) -> Result<v1::Bans, ApiError> {
     Ok(to_response(&node.network().bans(None).await?))
 }

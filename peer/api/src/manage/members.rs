@@ -1,9 +1,8 @@
 //! Builds the list of the network's members for the REST and gRPC handlers: which are connected or away, how
 //! many transactions each lacks, and where its dashboard is.
 //!
-//! The names come from the roster, the signed list of members of a network without an operator, or else from
-//! the known peers. The details come from the reports that other peers send on request
-//! (`sorcha_peer_node::presence::reports`).
+//! The names come from the roster, or else from the known peers. The details come from the reports that other
+//! peers send on request (`sorcha_peer_node::presence::reports`).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

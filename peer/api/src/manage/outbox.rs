@@ -1,6 +1,5 @@
-//! Lists, retries and discards entries of the outbox for the REST and gRPC handlers. The outbox holds the
-//! transactions that this peer has accepted and no other peer is known to hold. An entry is *returned* if it
-//! is back in the outbox because this peer was removed as a writer of its private register. It is
+//! Lists, retries and discards entries of the outbox for the REST and gRPC handlers. An entry is *returned*
+//! if it is back in the outbox because this peer was removed as a writer of its private register. It is
 //! *undeliverable* if the core names a reason why it does not spread; one that only waits for a link is not.
 
 use sorcha_peer_core::types::TxId;

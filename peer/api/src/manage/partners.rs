@@ -1,5 +1,4 @@
-//! The part of the operator's report that tells the peers of this peer's trust domain from those of partners
-//! (other trust domains).
+//! The part of the operator's report that tells the peers of this peer's trust domain from those of partners.
 
 use bytes::Bytes;
 use sorcha_peer_core::types::WallTime;

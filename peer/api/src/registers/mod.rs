@@ -1,6 +1,5 @@
-//! Lists, shows and changes private registers for the REST and gRPC handlers. A private register is a series
-//! of transactions that only its members get; its declaration is the signed history of its members, writers
-//! and owners. `sorcha_peer_node::registers` signs the changes.
+//! Lists, shows and changes private registers for the REST and gRPC handlers. `sorcha_peer_node::registers`
+//! signs the changes.
 
 pub(crate) mod condition;
 pub(crate) mod erasures;
@@ -89,7 +88,6 @@ async fn find(context: &RequestContext, name: &str) -> Result<RegisterView, ApiE
     Ok(view)
 }
 
-/// Creates a register.
 pub(crate) async fn create(
     context: &RequestContext,
     request: v1::CreateRegisterRequest,

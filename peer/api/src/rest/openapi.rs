@@ -13,7 +13,6 @@ const COMMON_ERRORS: [u16; 3] = [401, 403, 503];
 /// Media type of a transaction's body.
 const BINARY: &str = "application/octet-stream";
 
-/// The whole document.
 pub(crate) fn document(routes: &[Route]) -> Value {
     let mut schemas = SchemaSettings::draft2020_12()
         .for_serialize()

@@ -41,7 +41,6 @@ pub(super) const fn text(max: usize, default: Option<&'static str>) -> ValueType
     ValueType::Text { min: 0, max: max as u64, default }
 }
 
-/// A number from `min` to `max`.
 pub(super) const fn number(min: u64, max: u64, default: Option<u64>) -> ValueType {
     ValueType::Number { min, max, default }
 }
@@ -78,17 +77,14 @@ impl Parameter {
         }
     }
 
-    /// In the query.
     pub(super) const fn query(name: &'static str, value_type: ValueType) -> Self {
         Self::new(Location::Query, name, value_type)
     }
 
-    /// In a header.
     pub(super) const fn header(name: &'static str, value_type: ValueType) -> Self {
         Self::new(Location::Header, name, value_type)
     }
 
-    /// In the path.
     pub(super) const fn path(name: &'static str, value_type: ValueType) -> Self {
         Self::new(Location::Path, name, value_type).required()
     }
@@ -98,7 +94,6 @@ impl Parameter {
         Self { description, ..self }
     }
 
-    /// Makes it required.
     pub(super) const fn required(self) -> Self {
         Self { is_required: true, ..self }
     }
@@ -114,7 +109,6 @@ impl Parameter {
         Self { bare_step_ms: step_ms, ..self }
     }
 
-    /// Checks a value.
     pub(super) fn check(&self, value: &str) -> Result<(), ApiError> {
         let name = self.name;
         let wrong = |message: String| Err(ApiError::invalid(name, message));

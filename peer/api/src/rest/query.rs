@@ -58,7 +58,6 @@ impl Query {
         Ok(parsed)
     }
 
-    /// All values of a parameter.
     pub(super) fn values(&self, parameter: &Parameter) -> impl Iterator<Item = &str> {
         self.given.iter().filter(move |(name, _)| *name == parameter.name).map(|(_, value)| value.as_str())
     }

@@ -1,5 +1,4 @@
-//! Lists, moves, deletes and acknowledges cursors for the REST and gRPC handlers. A cursor is a subscriber's
-//! durable place in this peer's log of transactions, stored under a name.
+//! Lists, moves, deletes and acknowledges cursors for the REST and gRPC handlers.
 
 use prost::Message as _;
 use sorcha_peer_cursors::{CursorStatus, LeaseStatus, Reply, Request, WorkerStatus};
@@ -25,7 +24,6 @@ pub(crate) async fn list(context: &RequestContext) -> Result<v1::Cursors, ApiErr
     Ok(v1::Cursors { cursors: read(context, None).await? })
 }
 
-/// The cursor of this name.
 pub(crate) async fn get(context: &RequestContext, name: &str) -> Result<v1::Cursor, ApiError> {
     let found = read(context, Some(context.access.stored_cursor(name))).await?.pop();
     found.ok_or_else(|| cursor_not_found(context, name))

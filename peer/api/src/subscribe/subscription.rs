@@ -1,11 +1,10 @@
 //! Starts, acknowledges and ends the subscriptions of gRPC streams and server-sent events; `deliveries` sends
 //! their events.
 //!
-//! A subscription delivers transactions by position (their order of arrival at this peer), except that those
-//! of one origin (publishing peer) keep its sequence order. It starts where the client asks, or at a cursor:
-//! a named place that the store keeps and acknowledgements advance. Each subscription has a task that waits
-//! for its client between events, so a slow client slows only itself and takes the memory of at most
-//! [`EVENTS_QUEUED_MAX`] events.
+//! A subscription delivers transactions by position, except that those of one origin keep its sequence order.
+//! It starts where the client asks, or at a cursor. Each subscription has a task that waits for its client
+//! between events, so a slow client slows only itself and takes the memory of at most [`EVENTS_QUEUED_MAX`]
+//! events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,7 +98,6 @@ fn spawn(
     (queued, ended)
 }
 
-/// The parameters of a subscription.
 pub(crate) struct SubscriptionRequest {
     pub(crate) open: SubscribeOpen,
     /// The position from `Last-Event-ID`, for a client without a cursor.

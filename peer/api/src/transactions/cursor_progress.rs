@@ -1,5 +1,4 @@
-//! Answers which cursors have passed a transaction. A cursor is a subscriber's named place in this peer's
-//! log.
+//! Answers which cursors have passed a transaction.
 
 use sorcha_peer_cursors::failover::ParkedState;
 use sorcha_peer_store::StoredTransaction;

@@ -1,8 +1,7 @@
 //! Finds a transaction by its id, or by a prefix of it.
 //!
-//! A transaction is returned when it is put back into the outbox (the transactions that no other peer is
-//! known to hold), because this peer was removed as a writer of its private register. Ordinary reads of the
-//! store skip it. A client can still fetch its body here, and submit it at another peer.
+//! Ordinary reads of the store skip a *returned* transaction (see `manage/outbox.rs`). A client can still
+//! fetch its body here, and submit it at another peer.
 
 use std::str::FromStr;
 

@@ -1,4 +1,4 @@
-//! Reads pages of transaction headers by position, which is the order of arrival at this peer.
+//! Reads pages of transaction headers by position.
 //!
 //! The client keeps its position. A page reports missing positions as gaps. A position beyond the end of the
 //! store gets an empty page with a warning: only the client can decide whether to read everything again.

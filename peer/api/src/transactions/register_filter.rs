@@ -1,8 +1,5 @@
-//! Selects transactions by register (a named series of transactions) for subscriptions and reads: the
-//! registers that the request names or matches by a pattern, or else all that the caller may read.
-//!
-//! An open register is a free label that any peer may use. A private register is named
-//! `<trust domain>/<name>`, and only its members get it.
+//! Selects transactions by register for subscriptions and reads: the registers that the request names or
+//! matches by a pattern, or else all that the caller may read.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,8 @@
 //! Searches stored transactions by text, header and time of publication, for REST and gRPC.
 //!
-//! A search is a scan of the log in *steps*. Each request runs one short step, and returns the position (the
-//! place in the order of arrival) at which the next one starts. The peer keeps nothing between steps. A
-//! caller therefore cancels a search by not asking again, and each step checks the caller's rights anew.
+//! A search is a scan of the log in *steps*. Each request runs one short step, and returns the position at
+//! which the next one starts. The peer keeps nothing between steps. A caller therefore cancels a search by
+//! not asking again, and each step checks the caller's rights anew.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

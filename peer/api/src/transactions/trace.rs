@@ -1,5 +1,4 @@
-//! Answers where a transaction came from, which other peers have it on disk (its holders), and which cursors
-//! have passed it.
+//! Answers where a transaction came from, which other peers hold it, and which cursors have passed it.
 
 use std::time::Duration;
 

@@ -36,7 +36,6 @@ pub(crate) fn outbox(transactions: u64, views: &[OutboxView]) -> v1::Outbox {
     v1::Outbox { transactions, entries: views.iter().map(entry).collect() }
 }
 
-/// Transactions in quarantine.
 pub(crate) fn quarantine(views: &[QuarantineView]) -> v1::Quarantine {
     let entry = |view: &QuarantineView| v1::QuarantineEntry {
         id: view.envelope.id().as_bytes().to_vec().into(),
@@ -68,7 +67,6 @@ pub(crate) fn transaction(stored: &StoredTransaction) -> v1::Transaction {
     }
 }
 
-/// The status of this peer.
 pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness) -> v1::Status {
     let identity = node.identity();
     let stats = node.store().stats();

@@ -1,5 +1,5 @@
-//! Caches the SPIFFE URIs of origins, the peers that published transactions. Each delivery names its origin's
-//! URI, and parsing it from the certificate takes several times as long as the rest of the delivery.
+//! Caches the SPIFFE URIs of origins. Each delivery names its origin's URI, and parsing it from the
+//! certificate takes several times as long as the rest of the delivery.
 
 use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex, PoisonError};

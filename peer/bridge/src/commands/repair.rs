@@ -1,9 +1,6 @@
 //! The commands `recover`, `save` and `recopy`, which repair a register after a restore or a fork, and the
 //! deletion of a replica. None of them deletes the last copy of a docket unless the user has exported it with
 //! `save`.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,5 +1,5 @@
-//! The commands `share` and `unshare`, which control which other installations may copy a Sorcha register
-//! (ledger). They run at the register's *home*, the installation that writes it.
+//! The commands `share` and `unshare`, which control which other installations may copy a Sorcha register.
+//! They run at the register's home.
 
 use std::collections::BTreeSet;
 

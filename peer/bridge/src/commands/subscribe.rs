@@ -1,5 +1,4 @@
-//! The commands `subscribe` and `unsubscribe`, which start and stop copying a Sorcha register (ledger) from
-//! its *home*, the installation that writes it.
+//! The commands `subscribe` and `unsubscribe`, which start and stop copying a Sorcha register from its home.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,9 +1,8 @@
-//! Dockets, the numbered blocks of a Sorcha register (ledger): their JSON, and the check of the hashes that
-//! tie a docket to its predecessor, its transactions and their payloads. The hashed texts must match those of
-//! Sorcha's .NET code byte for byte.
+//! The JSON of dockets, and the check of the hashes that tie a docket to its predecessor, its transactions
+//! and their payloads. The hashed texts must match those of Sorcha's .NET code byte for byte.
 //!
 //! The hashes have no key, so they detect damage, not forgery. An installation that copies a register
-//! therefore takes dockets only from the peer of the register's home, the installation that creates them.
+//! therefore takes dockets only from the peer of the register's home.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;

@@ -1,8 +1,7 @@
-//! Signs the owner's attestation that Sorcha requires when the bridge creates a replica: the local copy of
-//! another installation's register (ledger).
+//! Signs the owner's attestation that Sorcha requires when the bridge creates a replica.
 //!
-//! Sorcha accepts any key for this signature. A replica only receives what the other installation has
-//! written, so the key is never needed again: it is generated for one signature and dropped.
+//! Sorcha accepts any key for this signature. A replica only receives what its home has written, so the key
+//! is never needed again: it is generated for one signature and dropped.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

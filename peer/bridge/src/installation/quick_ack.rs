@@ -2,7 +2,7 @@
 //!
 //! A server that writes HTTP headers and body separately, without `TCP_NODELAY`, holds the body back until
 //! the headers are acknowledged (RFC 9293, § 3.7.4). Linux delays that acknowledgement by 40 ms, which would
-//! limit the bridge to copying about ten dockets (ledger blocks) a second.
+//! limit the bridge to copying about ten dockets a second.
 
 use std::io;
 use std::pin::Pin;

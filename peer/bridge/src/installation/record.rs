@@ -1,4 +1,4 @@
-//! The record of a Sorcha register (ledger): its name, its height and other metadata.
+//! The record of a Sorcha register: its name, its height and other metadata.
 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};

@@ -1,5 +1,5 @@
-//! The client for Sorcha's Register Service, which stores registers (ledgers) and their dockets (numbered
-//! blocks), and for its validator, which takes new transactions.
+//! The client for Sorcha's Register Service, which stores Sorcha registers and their dockets, and for its
+//! validator, which takes new transactions.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Maps a Sorcha register (ledger) to the registers of the peer network that carry its messages. The name of
-//! such a register is a *label*, and the labels for one Sorcha register form its *channel*.
+//! Maps a Sorcha register to the registers of the peer network that carry its messages. The name of such a
+//! register is a *label*, and the labels for one Sorcha register form its *channel*.
 //!
 //! A publicly shared Sorcha register uses open registers, which any peer can read. A privately shared one
 //! uses private registers, which only their members receive.

@@ -1,5 +1,5 @@
-//! Controls which peers receive a privately shared Sorcha register (ledger). Its messages travel in private
-//! registers of the peer network. This file creates those registers and updates their members.
+//! Controls which peers receive a privately shared Sorcha register. Its messages travel in private registers
+//! of the peer network. This file creates those registers and updates their members.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,7 @@
 //! The messages between bridges, which travel as JSON in transactions of the peer-to-peer network.
 //!
-//! Each concerns one Sorcha register (ledger). Its home is the installation that seals its dockets (numbered
-//! blocks); replicas are the installations that copy them. Bridges of release aae4963 read the dockets,
-//! requests and outcomes, and ignore the rest.
+//! Each concerns one Sorcha register. Bridges of release aae4963 read the dockets, requests and outcomes, and
+//! ignore the rest.
 
 use std::collections::BTreeMap;
 
@@ -116,7 +115,7 @@ impl Head {
     }
 }
 
-/// Tells other homes of the same register that this installation seals it too. Bridges of 0.2.0 ignore it.
+/// Tells other homes of the same register that this installation seals it too.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Claim {

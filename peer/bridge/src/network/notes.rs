@@ -6,9 +6,6 @@
 //! - A *head* is the home's offer of a register, with the height and hash that it has published.
 //! - A *progress* note reports the height of a replica, and whether it has forked.
 //! - A *claim* tells a home that another installation seals its register too.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,8 +1,5 @@
 //! The bridge's client for the local API of its peer: publishes messages as transactions, and subscribes to
 //! those of other bridges.
-//!
-//! A label names the series of transactions that a message belongs to. A cursor is a name under which the
-//! peer stores how far a subscriber has acknowledged.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -52,7 +49,6 @@ pub(crate) fn to_json(message: &impl Serialize) -> Bytes {
     serde_json::to_vec(message).expect("texts and numbers").into()
 }
 
-/// The peer's local API.
 pub(crate) struct PeerApi {
     address: ApiAddress,
     token_file: Option<PathBuf>,

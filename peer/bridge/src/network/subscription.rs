@@ -30,7 +30,6 @@ impl Message {
     }
 }
 
-/// An open subscription.
 pub(crate) struct Subscription {
     events: Streaming<SubscribeEvent>,
     requests: mpsc::Sender<SubscribeRequest>,

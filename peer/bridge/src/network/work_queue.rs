@@ -1,6 +1,5 @@
 //! Consumes messages from the local peer as a work queue. The peer leases each message to the bridge, and
-//! redelivers it with backoff until the bridge acknowledges it. The peer stores the progress under a name,
-//! the *cursor*.
+//! redelivers it with backoff until the bridge acknowledges it. The peer stores the progress in a cursor.
 
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
-//! Decides whether an installation has the same dockets (ledger blocks) as a home, the installation that
-//! seals the register. A copy, its home and a second home all use [`compare`], so the same facts give the
-//! same answer on each side.
+//! Decides whether an installation has the same dockets as a home. A copy, its home and a second home all use
+//! [`compare`], so the same facts give the same answer on each side.
 
 use std::cmp::Ordering;
 

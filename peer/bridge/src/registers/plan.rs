@@ -1,11 +1,8 @@
-//! Decides whether the bridge shares, copies or ignores each Sorcha register (ledger). The inputs are the
-//! configuration, the user's earlier commands (*choices*), and the registers that other bridges offer.
+//! Decides whether the bridge shares, copies or ignores each Sorcha register. The inputs are the
+//! configuration, the user's earlier commands (choices), and the registers that other bridges offer.
 //!
 //! When in doubt, the plan keeps a register private. A private register becomes public only through an
 //! explicit command.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::{BTreeMap, BTreeSet};
 

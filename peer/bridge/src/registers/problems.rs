@@ -1,5 +1,5 @@
-//! The problems of a shared register (ledger), each with its next step. They have the form of a peer's
-//! problems, with codes of their own. Users write alerts by these codes, so a code is never renamed;
+//! The problems of a shared register, each with its next step. They have the form of a peer's problems, with
+//! codes of their own. Users write alerts by these codes, so a code is never renamed;
 //! docs/operating/bridge-problems.md lists them.
 //!
 //! A repair can take several commands. A problem names only the next one, and advises deleting dockets only

@@ -1,5 +1,5 @@
-//! Finds the *rivals* of a home: other installations that also claim to seal its register (ledger). This
-//! happens when a copy replaces a home that seemed lost, and the old home returns.
+//! Finds the *rivals* of a home: other installations that also claim to seal its register. This happens when
+//! a copy replaces a home that seemed lost, and the old home returns.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

@@ -1,6 +1,6 @@
-//! Remembers in a file which registers (ledgers) are copies, and which are this installation's own. The
-//! bridge needs that while its peer, which stores the user's choices, is down: the local validator must never
-//! seal a docket in a copy.
+//! Remembers in a file which Sorcha registers are copies, and which are this installation's own. The bridge
+//! needs that while its peer, which stores the user's choices, is down: the local validator must never seal a
+//! docket in a copy.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,5 +1,4 @@
-//! The in-memory state of one Sorcha register (ledger), which its tasks update and from which requests are
-//! answered.
+//! The in-memory state of one Sorcha register, which its tasks update and from which requests are answered.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;

@@ -1,8 +1,5 @@
 //! Computes the state and the problems of a register for `status`, the page and the metrics. A register is
 //! reported as `current` only if the bridge knows that it is up to date.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;

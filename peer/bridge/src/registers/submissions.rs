@@ -1,8 +1,8 @@
-//! Tracks transactions that were submitted at this installation for a register (ledger) that another
-//! installation, its home, writes.
+//! Tracks transactions that were submitted at this installation for a Sorcha register whose home is another
+//! installation.
 //!
-//! An entry follows the home's reports, and is removed when the transaction arrives sealed in a docket
-//! (block). Refused ones stay, so that the status shows the reason. The list is in memory only.
+//! An entry follows the home's reports, and is removed when the transaction arrives sealed in a docket.
+//! Refused ones stay, so that the status shows the reason. The list is in memory only.
 
 use std::collections::{BTreeMap, HashMap};
 

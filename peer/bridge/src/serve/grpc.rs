@@ -1,6 +1,6 @@
 //! The gRPC services of Sorcha's Peer Service, which the bridge replaces. Sorcha's validator calls them to
-//! list peers and to announce dockets (ledger blocks). The service for docket synchronisation only reports
-//! that it is unavailable.
+//! list peers and to announce dockets. The service for docket synchronisation only reports that it is
+//! unavailable.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
 //! The route by which Sorcha's services submit transactions to their validator. The bridge serves it in the
 //! validator's place.
 //!
-//! If the transaction's register (ledger) is a replica here, the transaction travels through the peer network
-//! to the register's home, the installation that writes it. Every other request is forwarded to the local
-//! validator, which checks its token itself.
+//! If the transaction's register is a replica here, the transaction travels through the peer network to the
+//! register's home. Every other request is forwarded to the local validator, which checks its token itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,4 @@
-//! The context that is passed to every background task of one Sorcha register (ledger), and the errors of
-//! those tasks.
+//! The context that is passed to every background task of one Sorcha register, and the errors of those tasks.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -75,7 +74,6 @@ impl RegisterContext {
         }
     }
 
-    /// Reads the record of the register.
     pub(super) async fn record(&self) -> Result<Option<Register>, ServiceError> {
         let record = self.bridge.services.register(self.id()).await?;
         self.register.set_record(record.as_ref());

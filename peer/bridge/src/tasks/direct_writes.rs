@@ -1,5 +1,5 @@
 //! Finds transactions that Sorcha has written directly to a shared register, as its `POST /api/actions` does.
-//! No validator seals such a transaction into a docket (block), so it reaches no other installation.
+//! No validator seals such a transaction into a docket, so it reaches no other installation.
 //!
 //! The task follows Sorcha's events, because the Register Service loads a whole register into memory to list
 //! any of its transactions.

@@ -1,8 +1,7 @@
 //! Exchanges notes and heartbeats with other bridges.
 //!
-//! A *note* is a state update about one Sorcha register (ledger), such as its height. Notes are republished
-//! periodically, so that the peer's retention does not remove them. A *heartbeat* says that a bridge is alive
-//! and has published every change to its registers.
+//! Notes are republished periodically, so that the peer's retention does not remove them. A *heartbeat* says
+//! that a bridge is alive and has published every change to its registers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;

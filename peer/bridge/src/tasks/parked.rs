@@ -1,5 +1,4 @@
-//! Dockets, the numbered blocks of a Sorcha register, that have arrived early and wait for those with lower
-//! numbers.
+//! Dockets that have arrived early and wait for those with lower numbers.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +34,6 @@ impl ParkedDockets {
         }
     }
 
-    /// Takes the docket with this number.
     pub(super) fn take(&mut self, number: u64) -> Option<Docket> {
         let (bytes, docket) = self.dockets.remove(&number)?;
         self.bytes -= bytes;

@@ -1,6 +1,6 @@
-//! The bridge's reconcile loop. The *plan* says which Sorcha registers (ledgers) the bridge should share or
-//! copy. To match it, the supervisor starts and stops each register's tasks, updates the members of the
-//! peer's private registers, and updates the offers to other bridges.
+//! The bridge's reconcile loop. The plan (`registers/plan.rs`) says which Sorcha registers the bridge should
+//! share or copy. To match it, the supervisor starts and stops each register's tasks, updates the members of
+//! the peer's private registers, and updates the offers to other bridges.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,9 +1,6 @@
 //! Tracks the transactions that were submitted at a replica and forwarded to the home. Applies the outcomes
 //! that the home reports, and rebuilds the list of pending transactions after a restart. A transaction that
 //! went to an earlier home is listed as refused, also if this installation has become the home itself.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,17 +1,14 @@
 //! Appends dockets from the peer network to a register in the local Sorcha installation.
 //!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*. A replica uses
-//! `DocketWriter` to store the home's dockets. A home uses it after a restore from a backup, to put back the
-//! dockets that it lost.
+//! A replica uses `DocketWriter` to store the home's dockets. A home uses it after a restore from a backup,
+//! to put back the dockets that it lost.
 //!
 //! Dockets can arrive twice or out of order. The writer buffers (*parks*) early ones, and writes each docket
 //! once, in order, to Sorcha's Register Service. It then reads the docket back to check that it was stored
 //! unchanged.
 //!
-//! The writer saves no state of its own. On start it asks the Register Service for the register's *record*
-//! (its metadata, including its *height*, the number of dockets), and continues with the first docket that is
-//! missing.
+//! The writer saves no state of its own. On start it asks the Register Service for the register's height, and
+//! continues with the first docket that is missing.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The commands `init`, which creates a network without an operator, and `join`, which enters one with an
-//! invitation. Both write the peer's key, certificate, roster (the signed list of members) and configuration,
-//! and then start the peer, unless `--no-start` is given.
+//! invitation. Both write the peer's key, certificate, roster and configuration, and then start the peer,
+//! unless `--no-start` is given.
 
 use std::path::{Path, PathBuf};
 

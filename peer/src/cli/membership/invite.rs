@@ -1,7 +1,6 @@
 //! The command `invite`: prints an invitation, one line with which one machine can `join` a network without
-//! an operator. It runs only on a peer that issues certificates, and stores the invitation there, so that the
-//! running peer can admit the new member. It also lists and cancels the invitations that this peer has
-//! created.
+//! an operator. It runs only on an issuer, and stores the invitation there, so that the running peer can
+//! admit the new member. It also lists and cancels the invitations that this peer has created.
 
 use std::time::Duration;
 

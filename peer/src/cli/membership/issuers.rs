@@ -1,5 +1,4 @@
-//! The command `promote`, which makes this peer an issuer of certificates in the roster, the signed list of
-//! members and issuers.
+//! The command `promote`, which makes this peer an issuer in the roster.
 //!
 //! Adding or removing an issuer needs the network's key, which is derived from the recovery code that `init`
 //! printed.

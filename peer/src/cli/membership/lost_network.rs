@@ -22,7 +22,7 @@ pub(super) struct LostNetwork {
     pub(super) written_unix_ms: u64,
     /// All verified rosters, merged.
     pub(super) roster: Roster,
-    /// False for a backup that 0.2.0 wrote, or that has lost its rosters.
+    /// False for an older backup, which has no rosters, and for a backup that has lost its rosters.
     pub(super) has_roster: bool,
     /// Why other rosters in the backup are ignored.
     pub(super) ignored: Vec<RosterError>,

@@ -88,7 +88,7 @@ impl ConfigArgs {
 }
 
 impl Membership {
-    /// This peer's issuer. Fails if the roster, the list of members, does not let it issue certificates.
+    /// This peer's issuer. Fails if the roster does not let it issue certificates.
     fn issuer(&self) -> Result<Issuer, Failure> {
         let roster = self.files.roster()?;
         let issuer = self.files.issuer()?.filter(|issuer| issuer.is_active(&roster));

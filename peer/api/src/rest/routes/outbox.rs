@@ -1,4 +1,4 @@
-//! Routes for the outbox: the transactions that no other peer is known to hold.
+//! Routes for the outbox.
 
 use axum::Json;
 use sorcha_peer_core::types::{NotAnId, TxId};

@@ -1,4 +1,4 @@
-//! Routes for the quarantine: the transactions whose signer this peer does not trust.
+//! Routes for the quarantine.
 
 use axum::Json;
 use sorcha_proto::v1;

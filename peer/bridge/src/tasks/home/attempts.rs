@@ -1,8 +1,5 @@
 //! Tracks the attempts to get a transaction from a replica sealed by the home's validator, and decides when
 //! to retry and when to give up.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::HashMap;
 

@@ -3,9 +3,6 @@
 //!
 //! A failure here is only a warning. It does not hold up dockets, or transactions that need no such
 //! blueprint.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,7 +1,7 @@
-//! Tells the other homes of a register (its *rivals*) that this installation seals it too, and finds the
-//! docket from which they differ.
+//! Tells a home's rivals (see `registers/rivals.rs`) that this installation seals the register too, and finds
+//! the docket from which they differ.
 //!
-//! Each home publishes a *claim* with the hashes of a few dockets. The other compares them with its own, and
+//! Each home publishes a claim with the hashes of a few dockets. The other compares them with its own, and
 //! answers with hashes from the range that is still in doubt. The result is only shown: no claim stops a home
 //! from sealing.
 

@@ -1,9 +1,6 @@
 //! Pauses a home's tasks while its database lacks dockets that it has already published, as after a restore
 //! from a backup. Until those dockets are back, no transaction goes to the validator and no docket goes to
 //! the replicas. Otherwise the register could fork.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use crate::bridge::Bridge;
 use crate::installation::http_client::ServiceError;

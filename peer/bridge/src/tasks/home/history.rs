@@ -1,9 +1,6 @@
 //! Finds out which dockets a home has already published, by reading them from its own peer. The peer has
 //! signed them and stores them separately, so this works even after Sorcha's database was restored from an
 //! older backup.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use sorcha_cli::text::now_unix_ms;
 

@@ -1,6 +1,5 @@
-//! The tasks for a register (ledger) whose home is this Sorcha installation: its validator seals the
-//! register's transactions into dockets (numbered blocks). Sorcha's Register Service and the peer hold all
-//! state, so a bridge that is killed loses nothing.
+//! The tasks for a Sorcha register whose home is this Sorcha installation. Sorcha's Register Service and the
+//! peer hold all state, so a bridge that is killed loses nothing.
 
 mod attempts;
 mod blueprints;

@@ -1,12 +1,9 @@
-//! Publishes each new docket of a home to the peer network. Also publishes the *head note*, which tells
+//! Publishes each new docket of a home to the peer network. Also publishes the head note, which tells
 //! replicas the register's height and latest hash.
 //!
 //! The publisher controls the *gate*, at which the home's other tasks wait. The gate is open only while
 //! Sorcha's database contains every docket that was published. This keeps a home that was restored from a
 //! backup from forking the register.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,8 +1,5 @@
 //! Writes missing dockets back to a home that was restored from a backup. They come from the home's own peer,
 //! or from the replica that the user names with `sorcha-bridge recover --from`.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -1,7 +1,4 @@
 //! Answers a replica's request for missing dockets by publishing them again.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::convert::Infallible;
 

@@ -4,9 +4,6 @@
 //! The transactions arrive as leased jobs from the peer's work queue, and are forwarded in queue order. A job
 //! that waits to be sealed keeps its lease, and does not block later jobs. It is acknowledged only when its
 //! docket is published, so it survives a crash or a restore.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Finds out why a copy has a docket (ledger block) that its home lacks.
+//! Finds out why a copy has a docket that its home lacks.
 //!
 //! A docket does not say which installation has sealed it: all validators may have the same name. However,
 //! every docket that the bridge writes has come through its peer. If the peer has never received the docket,

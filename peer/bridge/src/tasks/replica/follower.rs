@@ -1,8 +1,5 @@
 //! Keeps a replica up to date. Receives the home's dockets and passes them to `DocketWriter`. Also compares
-//! the home's latest height and hash (its *head*) with the replica's, to detect missing dockets and forks.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
+//! the home's latest height and hash with the replica's, to detect missing dockets and forks.
 
 use std::convert::Infallible;
 use std::time::Duration;

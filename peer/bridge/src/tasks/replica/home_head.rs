@@ -1,5 +1,5 @@
-//! What a replica knows about the end of its home's register. Two sources tell it: the home's note, and
-//! each docket (ledger block) that the home publishes.
+//! What a replica knows about the end of its home's register. Two sources tell it: the home's note, and each
+//! docket that the home publishes.
 
 use crate::network::messages::Head;
 

@@ -1,5 +1,4 @@
-//! The tasks of a replica: this installation's copy of a Sorcha register (ledger) that another installation,
-//! the home, writes.
+//! The tasks for a Sorcha register of which this installation has a replica.
 
 mod cause;
 mod follower;

@@ -1,8 +1,5 @@
-//! Reports a replica's progress to the home. A fork is reported immediately. A new height (number of dockets)
-//! is reported at most four times per heartbeat interval.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
+//! Reports a replica's progress to the home. A fork is reported immediately. A new height is reported at most
+//! four times per heartbeat interval.
 
 use std::time::Instant;
 

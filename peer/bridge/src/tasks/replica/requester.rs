@@ -1,8 +1,5 @@
 //! Asks the home to publish dockets that a replica lacks and the peer network does not have. That happens if
 //! retention has removed them from every peer, or if they were sealed before the register was shared.
-//!
-//! A Sorcha register is a ledger of numbered blocks, called *dockets*. One installation, the *home*, creates
-//! (*seals*) the dockets. Other installations keep copies of the register, called *replicas*.
 
 use std::time::{Duration, Instant};
 
