@@ -1,5 +1,5 @@
 //! The configuration and identity that the peer's state machine starts with, and the choice of its
-//! incarnation (the number of a start). The values are checked already: `common/config` reads the file.
+//! incarnation. The values are checked already: `common/config` reads the file.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,15 +34,13 @@ pub struct ProtocolConfig {
     /// The intervals of heartbeats and of the exchange of records, and whether to link on the LAN. A link is
     /// closed after three heartbeat intervals of silence.
     pub discovery: DiscoverySection,
-    /// How often this peer compares its transactions with those of a random linked peer (a round of
-    /// reconciliation).
+    /// The interval between rounds of reconciliation, each with a random linked peer.
     pub sync_interval: Duration,
     /// Limits on links and on local submissions. Bodies from other peers are accepted up to `BODY_BYTES_MAX`
     /// whatever `body_bytes_max` is, or the peers would never converge.
     pub limits: LimitsSection,
-    /// Overrides the row count of the grid (the groups of peers through which transactions spread), which
-    /// otherwise follows from the number of members; a power of two. For tests and simulations of peers whose
-    /// views differ.
+    /// Overrides the row count of the grid, which otherwise follows from the number of members; a power of
+    /// two. For tests and simulations of peers whose views differ.
     pub rows: Option<u32>,
     /// The memory for the plain bytes of bodies that are being fetched or wait for the disk; further ones
     /// wait. With their compressed forms they take up to twice as much memory.
@@ -54,9 +52,9 @@ pub struct ProtocolConfig {
     /// Compressions for bodies, announced to other peers and used with those that announce the same.
     pub codings: Codings,
     /// To save bandwidth, a sent transaction carries only a digest of its origin's certificate. The receiver
-    /// finds the certificate in the origin's record (its signed description of itself). This peer sends
-    /// digests once it has had both the link and that record for this long. `None`: never, and this peer
-    /// announces that it does not read such references.
+    /// finds the certificate in the origin's record. This peer sends digests once it has had both the link
+    /// and that record for this long. `None`: never, and this peer announces that it does not read such
+    /// references.
     pub references_after: Option<Duration>,
     /// If this peer would have to send at least this many chunks of one body (chunks times receivers), the
     /// receivers exchange the chunks among themselves instead. `None`: never, and this peer announces that it
@@ -72,8 +70,8 @@ pub struct ProtocolConfig {
     pub trust_domains: Vec<String>,
     /// The trust domains that share the open registers with this peer.
     pub sharing: OpenSharing,
-    /// Labels (names of open registers) under which an earlier version of this peer published. They stay open
-    /// until a private register of that name is declared.
+    /// Labels under which this peer had published before it began to save a list of its labels. They stay
+    /// open until a private register of that name is declared.
     pub kept_labels: BTreeSet<String>,
     /// How this peer links to others if neither can be dialled. `None`: it announces no support for that.
     pub traversal: Option<TraversalConfig>,

@@ -9,10 +9,6 @@
 //! The administrator can vouch for transactions whose signer was revoked later. That holds only for these
 //! transactions and only at this peer: if peers took each other's word for it, any peer could pass off new
 //! transactions of a stolen key as history.
-//!
-//! A private register has a *declaration*, the signed list of its members and writers. An *erasure* is a
-//! signed order to delete a body. A *floor* is the publication time before which retention keeps no
-//! transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +35,6 @@ struct Batch {
     waiting: usize,
 }
 
-/// The batches that are being restored.
 #[derive(Debug, Default)]
 pub(crate) struct Restores {
     /// The batches by the caller's token, which the reply repeats.
@@ -132,7 +127,6 @@ impl Restores {
         changed
     }
 
-    /// Handles the result of writing a transaction.
     pub(crate) fn persisted(
         &mut self,
         op: OpId,

@@ -221,8 +221,7 @@ impl NodeId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LinkId(pub u64);
 
-/// Identifies an operation that the core has asked the driver (the code that does the I/O) to perform. The
-/// result carries the same id.
+/// Identifies an operation that the core has asked the driver to perform. The result carries the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpId(pub u64);
 
@@ -269,8 +268,8 @@ impl fmt::Display for Address {
 pub mod bounds {
     pub use sorcha_settings::HOLDERS_MAX;
 
-    /// A network of at least this many peers forms a *grid* of rows, in which a peer links to only some of
-    /// the others. In a smaller network, a peer links to all (docs/internals/dissemination.md).
+    /// A network of at least this many peers forms a grid, in which a peer links to only some of the others.
+    /// In a smaller network, a peer links to all (docs/internals/dissemination.md).
     pub const GRID_PEERS_MIN: usize = 24;
     /// Bytes of a body that travel within one push; larger ones are announced and fetched
     /// (docs/internals/dissemination.md).
@@ -289,7 +288,7 @@ pub mod bounds {
     pub const KNOWN_MEMBERS_MAX: usize = 16_384;
     /// Active bans; beyond it evidence bans are evicted, and if there are none, new bans are refused.
     pub const BANS_MAX: usize = 4096;
-    /// Addresses in one *record*, a peer's signed description of itself; further ones are dropped.
+    /// Addresses in one peer's record; further ones are dropped.
     pub const RECORD_ADDRESSES_MAX: usize = 8;
     /// Records in one `Records` frame.
     pub const RECORDS_PER_FRAME_MAX: usize = 32;

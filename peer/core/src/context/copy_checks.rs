@@ -1,14 +1,14 @@
 //! Before this peer leaves a private register, finds the transactions of which it holds the only known copy.
 //!
-//! Each comparison of stores with another member (a round of reconciliation) shows which transactions that
-//! member lacks. A transaction that all of these members lack has no other known copy.
+//! Each round of reconciliation with another member shows which transactions that member lacks. A transaction
+//! that all of these members lack has no other known copy.
 //!
 //! A peer that is about to leave answers no round about the register. If two members leave at the same
 //! moment, the later one to begin therefore finds no copy at the other.
 //!
 //! Submissions continue during a check, and the check may miss those that are stored after its first round
-//! began. The outbox (this peer's undelivered transactions) covers them: without `--force`, leaving is also
-//! refused while the outbox has a transaction of the register, or a submission to it is under way.
+//! began. The outbox covers them: without `--force`, leaving is also refused while the outbox has a
+//! transaction of the register, or a submission to it is under way.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,11 +1,6 @@
-//! The erasures that this peer has verified and accepted. An *erasure* is an owner's signed order to remove
-//! transaction bodies from a private register.
+//! The erasures that this peer has verified and accepted (see `data/erasure.rs`).
 //!
 //! Every subsystem checks this table before it sends or stores the body of a private transaction.
-//!
-//! An erasure's *mark* is a short hash that identifies it. A member's *confirmation* has the count and the
-//! sum of the marks of the erasures that it has carried out on its disk. A *trust domain* is the organisation
-//! that a register belongs to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,7 +45,6 @@ impl ErasureCount {
     }
 }
 
-/// The erasures of one register.
 #[derive(Debug, Default)]
 pub(crate) struct RegisterErasures {
     pub(crate) by_mark: BTreeMap<u64, Arc<SignedErasure>>,
@@ -89,7 +83,6 @@ impl RegisterErasures {
     }
 }
 
-/// The erasures of all registers.
 #[derive(Debug, Default)]
 pub(crate) struct ErasureTable {
     registers: BTreeMap<RegisterId, RegisterErasures>,
@@ -153,7 +146,6 @@ impl ErasureTable {
         self.registers.values().any(|known| known.ids.contains(id))
     }
 
-    /// Whether the transaction in this envelope is erased.
     pub(crate) fn covers(&self, envelope: &Envelope) -> bool {
         self.is_erased(envelope.header().private, &envelope.id())
     }

@@ -1,9 +1,9 @@
 //! The other peers that this peer may have to wait for before it lets go of its transactions. They are
 //! remembered while they are away, and across restarts.
 //!
-//! A *holder* is a peer that may store copies of this peer's transactions. Holders have a *rank*, and only a
-//! copy at a holder of the best rank counts as a delivery (`crate::retention::HolderRank`). If all holders
-//! have the same rank, as on machines with one retention, the table is empty.
+//! These peers count as holders even before they store a copy. Only a copy at a holder of the best rank
+//! counts as a delivery (see `HolderRank`). If all holders have the same rank, as on machines with one
+//! retention, the table is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,13 +1,6 @@
 //! `Context`: the state that `Peer` passes to every subsystem. It holds the configuration, the identity, the
 //! time of the current input, the timers, and the queues of outputs, evidence and signals to other
 //! subsystems.
-//!
-//! An *effect* is an output, such as a store write, that the driver (the code that does the I/O) carries out
-//! and answers with a later input. `Operations` tracks a subsystem's unanswered effects by token.
-//!
-//! *Evidence* is a sign that a remote peer misbehaves. *Reconciliation* is the periodic comparison of two
-//! peers' stores, in *rounds*. A retention *floor* is the publication time before which transactions are no
-//! longer accepted.
 
 pub(crate) mod copy_checks;
 pub(crate) mod erasure_table;
@@ -75,7 +68,6 @@ pub(crate) struct Lifecycle {
 /// still takes most transactions. Guess.
 const USABLE_ROOM_BYTES_MIN: u64 = 1024 * 1024;
 
-/// What is known of the store.
 #[derive(Debug)]
 pub(crate) struct StoreStatus {
     /// Number of stored transactions: the store's count when the last round of reconciliation opened, plus
@@ -116,7 +108,7 @@ impl StoreStatus {
         matches!(self.fault, Some(StoreFault::Failed(_)))
     }
 
-    /// Records that a transaction was written. `private`: the id of its register, if that is private.
+    /// Counts a written transaction. `private`: the id of its register, if that is private.
     pub(crate) fn note_transaction(&mut self, private: Option<RegisterId>) {
         self.open_changes += u64::from(private.is_none());
     }
@@ -165,14 +157,12 @@ pub(crate) enum Signal {
     RegisterChanged { id: RegisterId, removed: Vec<PeerId> },
 }
 
-/// State shared by all subsystems.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) config: ProtocolConfig,
     /// SPIFFE URI of this peer.
     pub(crate) uri: String,
     pub(crate) me: PeerId,
-    /// The number that identifies this start of the peer.
     pub(crate) incarnation: u64,
     /// When this peer started.
     pub(crate) began: Now,
@@ -185,7 +175,7 @@ pub(crate) struct Context {
     pub(crate) registers: RegisterTable,
     pub(crate) erasures: ErasureTable,
     pub(crate) holders: HolderTable,
-    /// The peers that spread this peer's transactions; empty unless it has a thin line (`links/hubs.rs`).
+    /// This peer's hubs; empty unless it has a thin line (`links/hubs.rs`).
     pub(crate) hubs: Hubs,
     /// Kept up to date by the membership subsystem.
     pub(crate) sites: Sites,
@@ -197,7 +187,6 @@ pub(crate) struct Context {
     pub(crate) copy_checks: CopyChecks,
     pub(crate) reputation: Reputation,
     pub(crate) timers: Timers,
-    /// What the driver shall do, in order.
     pub(crate) outputs: VecDeque<Output>,
     /// Evidence to evaluate after the current input.
     pub(crate) evidence: Vec<Evidence>,
@@ -433,7 +422,6 @@ impl<P> Operations<P> {
         op
     }
 
-    /// Ends an effect and returns its purpose.
     pub(crate) fn end(&mut self, op: OpId) -> Option<P> {
         self.0.remove(&op)
     }
@@ -442,7 +430,6 @@ impl<P> Operations<P> {
         self.0.get_mut(&op)
     }
 
-    /// Whether the purpose of any effect matches.
     pub(crate) fn has_any(&self, matches: impl Fn(&P) -> bool) -> bool {
         self.0.values().any(matches)
     }

@@ -1,6 +1,5 @@
-//! Remembers the private registers whose declarations (the signed lists of their members) this peer refuses,
-//! so that its status can name them. Other members offer a refused declaration again and again, so a refusal
-//! that is not repeated is forgotten.
+//! Remembers the private registers whose declarations this peer refuses, so that its status can name them.
+//! Other members offer a refused declaration again and again, so a refusal that is not repeated is forgotten.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,8 +12,8 @@ use crate::event::Event;
 use crate::types::Time;
 use crate::view::RefusedRegister;
 
-/// Most registers that are remembered. A further one replaces the oldest refusal of the trust domain
-/// (organisation) that has the most refusals.
+/// Most registers that are remembered. A further one replaces the oldest refusal of the trust domain that has
+/// the most refusals.
 const REGISTERS_MAX: usize = 32;
 /// A reason is cut to this length, because it may quote the remote peer.
 const REASON_CHARS_MAX: usize = 500;

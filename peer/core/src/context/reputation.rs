@@ -55,7 +55,6 @@ struct Score {
 }
 
 impl Score {
-    /// The points after their decay until `now`.
     fn decayed_points(&self, now: Time) -> f64 {
         let halves = now.since(self.at).as_secs_f64() / HALF_LIFE.as_secs_f64();
         self.points * (-halves).exp2()
@@ -73,12 +72,10 @@ impl Reputation {
         Size { name: "peers with points against them", len: self.scores.len(), max: SCORED_MAX }
     }
 
-    /// Points against a peer now.
     pub(crate) fn of(&self, peer: &PeerId, now: Time) -> f64 {
         self.scores.get(peer).map_or(0.0, |score| score.decayed_points(now))
     }
 
-    /// Whether the peer's score is at least `GRAYLISTED`.
     pub(crate) fn is_graylisted(&self, peer: &PeerId, now: Time) -> bool {
         !self.scores.is_empty() && self.of(peer, now) >= GRAYLISTED
     }

@@ -116,7 +116,6 @@ impl Timers {
         }
     }
 
-    /// Cancels the timer.
     pub(crate) fn clear(&mut self, timer: Timer) {
         self.0.remove(&timer);
     }

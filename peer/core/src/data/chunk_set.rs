@@ -1,5 +1,4 @@
-//! A bitmap of chunks, the 16 KiB pieces in which a large transaction body travels. A peer sends one to say
-//! which chunks of a body it has.
+//! A bitmap of chunks. A peer sends one to say which chunks of a body it has.
 
 /// Chunk `i` is bit `i % 8` of byte `i / 8`, as on the wire. Missing bytes are zero.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

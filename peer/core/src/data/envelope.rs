@@ -1,5 +1,4 @@
-//! The two signed values that peers exchange. An *envelope* is a transaction's header with the signature and
-//! certificate of its origin, the peer that published it. A *record* is a peer's description of itself.
+//! The two signed values that peers exchange: a transaction's envelope and a peer's record.
 //!
 //! `peer/wire` decodes each once. The signed bytes are kept beside the decoded form, and are stored and
 //! relayed verbatim.
@@ -25,7 +24,7 @@ pub struct Header {
     pub network: String,
     /// The peer that published it.
     pub origin: PeerId,
-    /// Number of the origin's start: later starts have higher ones.
+    /// The origin's incarnation: later starts have higher ones.
     pub incarnation: u64,
     /// From 1 in each incarnation, without gaps. All open registers are numbered together, each private one
     /// by itself.
@@ -182,8 +181,8 @@ impl Envelope {
     }
 }
 
-/// An envelope that names its certificate by SHA-256 instead of carrying it. It cannot be verified, stored or
-/// delivered until a peer that knows the certificate turns it into an [`Envelope`].
+/// An envelope that names its certificate by SHA-256 (a *reference*) instead of carrying it. It cannot be
+/// verified, stored or delivered until a peer that knows the certificate turns it into an [`Envelope`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Referring {
     signed: Arc<Signed>,
@@ -303,7 +302,7 @@ pub struct SyncKey {
 pub struct Record {
     /// SPIFFE URI.
     pub uri: String,
-    /// Number of the peer's start: later starts have higher ones.
+    /// The peer's incarnation: later starts have higher ones.
     pub incarnation: u64,
     /// Orders the records of one incarnation: a record with a higher number replaces one with a lower number.
     /// It is about the wall time of the signature, in ms.
@@ -325,7 +324,7 @@ pub struct Record {
     /// The peer has detected its addresses, and none is a public IPv4 address. Some members may be unable to
     /// dial a LAN address or an IPv6 address.
     pub is_partly_reachable: bool,
-    /// How long the peer keeps transactions; `None` before version 0.4.0.
+    /// How long the peer keeps transactions. Older records lack this field.
     pub keeping: Option<Keeping>,
 }
 

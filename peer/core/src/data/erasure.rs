@@ -4,7 +4,7 @@
 //! *mark* is a short hash of it.
 //!
 //! Members find the erasures that they lack by comparing sums of marks, which is cheap while nothing differs.
-//! They also exchange *confirmations*, which say which erasures each member has carried out.
+//! They also tell each other which erasures they have carried out (see `Confirmation`).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;

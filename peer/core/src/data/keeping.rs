@@ -1,5 +1,5 @@
 //! What a peer announces about how long it keeps transactions. The announcement is a part of the peer's
-//! record, its signed description of itself. Other peers decide by it whether they can rely on its copies.
+//! record. Other peers decide by it whether they can rely on its copies.
 
 use std::time::Duration;
 

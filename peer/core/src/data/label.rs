@@ -1,5 +1,5 @@
-//! Recognises register names (*labels*) that have the form of a private register's name,
-//! `<trust domain>/<name>`, and finds the private name that a mistyped label stands for.
+//! Recognises labels that have the form of a private register's name, `<trust domain>/<name>`, and finds the
+//! private name that a mistyped label stands for.
 
 /// Stands for a letter or digit outside ASCII, which no private name has.
 const FOREIGN_LETTER: char = '?';

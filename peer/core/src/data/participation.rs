@@ -6,16 +6,16 @@
 /// How this peer takes part in one private register. Stores save the numeric values, so they must not change.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Participation {
-    /// The usual state: the register's declarations (the owners' signed lists of members) decide.
+    /// The usual state: the register's declarations decide.
     #[default]
     Declared = 0,
     /// The administrator has had the register's transactions discarded.
     Left = 1,
-    /// This peer had no room to record an erasure (an owner's order to remove bodies). It cannot tell which
-    /// bodies it may still serve, so the store has set all transactions of the register aside.
+    /// This peer had no room to record an erasure. It cannot tell which bodies it may still serve, so the
+    /// store has set all transactions of the register aside.
     Suspended = 2,
     /// The administrator has ended a suspension. The register now has its own limit of erasures, instead of
-    /// sharing the limit of its trust domain (organisation).
+    /// sharing the limit of its trust domain.
     Resumed = 3,
 }
 

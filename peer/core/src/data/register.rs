@@ -1,10 +1,7 @@
 //! Types about registers that the core, the store and the wire format share (docs/internals/registers.md).
 //!
-//! A *register* is a named series of transactions. Any peer may hold an *open* register. Only members get a
-//! *private* register, and its signed *declarations* say which peers are members and writers.
-//!
 //! A store *sets aside* a transaction that the declarations do not allow: it keeps the transaction, but
-//! neither serves nor delivers it. *Reconciliation* is the periodic comparison of two peers' stores.
+//! neither serves, compares nor delivers it.
 
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
@@ -23,7 +20,7 @@ pub enum OpenRegisters {
     /// All, also those that it has never heard of.
     #[default]
     All,
-    /// Only these, by id. Such a peer is called partial.
+    /// Only these, by id: the peer is a partial peer.
     Chosen(Arc<[RegisterId]>),
 }
 
@@ -166,7 +163,8 @@ impl StoredAs {
 pub struct StoredRegister {
     /// Its declarations, verified, in the order in which they were saved.
     pub declarations: Vec<Arc<SignedDeclaration>>,
-    /// For each declaration, the reason why this peer keeps it. Empty if release 0.1.0 saved them.
+    /// For each declaration, the reason why this peer keeps it. Older records lack this field, and it is then
+    /// empty.
     pub bases: Vec<Basis>,
     /// See [`RegisterUpdate::reports`].
     pub reports: Bytes,
@@ -194,10 +192,9 @@ pub struct RegisterUpdate {
     pub bases: Vec<Basis>,
     /// The encoded [`PendingRemovals`]: what the members have reported of removed writers.
     pub reports: Bytes,
-    /// The last valid transaction of each origin (publishing peer), sorted by origin. The store sets aside
-    /// later transactions, and all transactions of origins that are not listed: it then neither serves,
-    /// compares nor delivers them, and those of this peer return to the outbox. Transactions that were set
-    /// aside and are valid again are restored, as new arrivals.
+    /// The last valid transaction of each origin, sorted by origin. The store sets aside later transactions,
+    /// and all transactions of origins that are not listed. If this peer published them, they return to the
+    /// outbox. Transactions that were set aside and are valid again are restored, as new arrivals.
     pub last_valid: Vec<(PeerId, TransactionNumber)>,
     /// The value of [`Declaration::expired_before_unix_ms`] when this peer was added, which this peer does
     /// not apply. Every member that knows of this peer knows that time too, and so offers an older

@@ -61,8 +61,7 @@ impl Counter {
 /// The numbers of one [`Counter`] during one start of its origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stream {
-    /// The number that identifies the origin's start. It is the first field, so that the oldest streams sort
-    /// first.
+    /// The first field, so that the oldest streams sort first.
     pub incarnation: u64,
     pub origin: PeerId,
     pub series: Series,
@@ -83,7 +82,7 @@ impl Stream {
 /// A transaction's position at this peer, and its sequence number, which is the same at every peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Numbered {
-    /// The transaction's place in this peer's order of arrival.
+    /// The transaction's position at this peer.
     pub position: u64,
     pub stream: Stream,
     /// The transaction's number within the stream.

@@ -1,10 +1,8 @@
 //! Lets a peer on a thin line upload a transaction once (docs/internals/dissemination.md#thin-lines).
 //! `Sender` and `Announcer` do the sending.
 //!
-//! A *hub* is a peer with a configured address, such as a head office. Its *clients* are the peers that only
-//! dial out, such as tills. A hub *serves* the peers that are linked to it. A client that publishes a
-//! transaction (its *origin*) pushes it to one hub, with the flag `head`, and the hub spreads it. The origin
-//! also pushes to the peers on its LAN, and to those that the hub does not serve.
+//! A client pushes its own transaction to one hub, with the flag `head`, and the hub spreads it. The client
+//! also pushes to the peers on its LAN, and to those that the hub does not serve (see `links/hubs.rs`).
 
 use std::time::Duration;
 

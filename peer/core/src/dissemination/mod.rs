@@ -1,17 +1,17 @@
 //! Spreads transactions between peers. The peer's state machine (`peer.rs`) passes messages, timers and store
 //! results to `Dissemination`, which routes each to the part that handles it.
 //!
-//! Peers are arranged in a grid of rows. The origin (the publishing peer) pushes a transaction to its own row
-//! and to a head in every other row, which relays it to that row. Receivers then announce its id, so that a
-//! peer that missed the push can fetch it. Large bodies travel in chunks.
+//! The origin pushes a transaction to its own row and to a head in every other row, which relays it to that
+//! row. Receivers then announce its id, so that a peer that missed the push can fetch it. Reconciliation
+//! delivers what dissemination misses.
 //!
-//! A push is a frame that carries a transaction, and a holder is a peer that has the transaction. An offer
-//! lists the chunks of a large body that its sender can supply. Reconciliation, the periodic comparison of
-//! two peers' stores, delivers what dissemination misses.
+//! Large bodies travel in chunks. An *offer* lists the chunks of a large body that its sender can supply. In
+//! this folder, *foreign* means of another site, and the `holders` of a transaction are the peers that are
+//! known to have it, even if they are still receiving it.
 //!
 //! | part | does |
 //! |---|---|
-//! | `receiver/` | admits, verifies and persists pushes; fetches missing transactions; downloads large bodies |
+//! | `receiver/` | admits, verifies and persists pushes; fetches missing transactions and large bodies |
 //! | `sender/` | pushes and relays; hands out this peer's large bodies; serves requests |
 //! | `announcer/` | announces stored transactions |
 //! | `holds.rs` | answers which transactions this peer stores |
@@ -102,7 +102,6 @@ impl Dissemination {
         (Tables { seen, intake, bodies, misses, digests, operations }, sender, receiver)
     }
 
-    /// The current size and the limit of each bounded table.
     pub(crate) fn sizes(&self) -> Vec<Size> {
         [
             &self.seen.sizes()[..],
@@ -168,8 +167,7 @@ impl Dissemination {
         ctx.store.open_changes += 1;
     }
 
-    /// Handles an erasure, a signed order to delete bodies. Stops downloading the bodies that it names, and
-    /// stores only their headers.
+    /// Handles an erasure. Stops downloading the bodies that it names, and stores only their headers.
     pub(crate) fn erase(&mut self, signed: &SignedErasure, ctx: &mut Context) {
         let (tables, ..) = &mut self.split();
         for id in erased_ids(signed) {
@@ -213,8 +211,7 @@ impl Dissemination {
         }
     }
 
-    /// Handles the end of the link to a hub, a peer that spreads this peer's transactions. Announces those
-    /// that the hub has not acknowledged.
+    /// Handles the end of the link to a hub. Announces the transactions that the hub has not acknowledged.
     pub(crate) fn hub_link_ended(&mut self, session: &mut Session, net: &mut Network<'_>) {
         for push in session.unacknowledged() {
             if hub_routes::is_left_to_hub(&push, session, net.ctx) {
@@ -250,8 +247,7 @@ impl Dissemination {
         receiver.receive((link, sequence), push, is_wanted, sender, tables, net);
     }
 
-    /// Handles an announcement: the short ids (8-byte hashes, made with `salt`) of transactions that the
-    /// remote peer stores.
+    /// Handles an announcement, whose short ids were made with `salt` (see `salts.rs`).
     pub(crate) fn receive_announcement(
         &mut self,
         link: LinkId,
@@ -330,13 +326,11 @@ impl Dissemination {
         sender.server.serve_fetch(link, FetchRequest { ids, salt, short_ids, whole }, tables, net);
     }
 
-    /// Serves transactions requested by reconciliation.
     pub(crate) fn serve_sync(&mut self, link: LinkId, wanted: Vec<TxId>, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
         sender.server.queue_bulk(link, wanted.into_iter().map(Item::Envelope), Lane::Normal, tables, net);
     }
 
-    /// Serves a request for the chunks with the indexes `asked`.
     pub(crate) fn serve_chunks(
         &mut self,
         link: LinkId,

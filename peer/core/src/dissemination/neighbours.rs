@@ -1,8 +1,7 @@
-//! Selects the links over which a transaction may be spread. A neighbour is the remote peer of such a link.
+//! Selects the links over which a transaction may be spread.
 //!
-//! A site is a group of peers that are close to each other, such as one cluster; *foreign* means of another
-//! site. The peers of one site form a grid of rows, along which transactions of open registers are pushed. A
-//! transaction of a private register goes only to that register's members.
+//! A transaction of an open register is pushed along the grid of each site. A transaction of a private
+//! register goes only to that register's members.
 
 use std::time::Duration;
 
@@ -94,8 +93,7 @@ pub(super) fn foreign_neighbours(header: &Header, links: &Links, ctx: &Context) 
     foreign.map(|session| Neighbour::of(session, ctx)).collect()
 }
 
-/// The shortcuts (links over a LAN or through NATs, between peers that cannot be dialled) to the peers that
-/// may lack a transaction of an open register. `holders`: the peers that are known to have it.
+/// The shortcuts (see `network/path.rs`) to the peers that may lack a transaction of an open register.
 pub(super) fn shortcut_links(
     header: &Header,
     holders: &[PeerId],

@@ -1,8 +1,8 @@
-//! The salts of short ids, the 8-byte hashes by which announcements name transactions.
+//! The salts of *short ids*, the 8-byte hashes by which announcements name transactions.
 //!
-//! The salt changes with the network and with each epoch of ten minutes, so that a peer computes each short
-//! id once, and an attacker cannot prepare an id whose short form equals another's: that takes 2^64 tries
-//! within one epoch.
+//! A salt is a number that is hashed together with the id. It changes with the network and with each epoch of
+//! ten minutes, so that a peer computes each short id once, and an attacker cannot prepare an id whose short
+//! form equals another's: that takes 2^64 tries within one epoch.
 
 use crate::sha256::sha256;
 use crate::types::WallTime;

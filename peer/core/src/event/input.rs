@@ -1,14 +1,4 @@
-//! Inputs of the core, the peer's state machine without I/O. The driver (the code that does the I/O) passes
-//! each to `Peer::handle`.
-//!
-//! An input is an external event, or the result of an *effect*: an output that asked the driver to sign,
-//! verify, store, load or dial. A result carries the token `op` of its effect.
-//!
-//! A *link* is a connection to another peer, and a *frame* is one message on it. A *holder* of a transaction
-//! is a peer that has it on disk. The *outbox* lists this peer's transactions that are not known to be
-//! delivered to a holder that is meant to keep them. A *declaration* is the signed member list of a private
-//! register, and an *erasure* is an owner's signed order to remove transaction bodies. A *record* is a peer's
-//! signed description of itself.
+//! Inputs of the core: external events, and the results of effects. The driver passes each to `Peer::handle`.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,7 +52,7 @@ pub enum Input {
         token: u64,
         /// A transaction that this peer holds.
         id: TxId,
-        /// The kind of failure domain (a group of peers that may fail together): the site or the zone.
+        /// The kind of failure domain: the site or the zone.
         domain: FailureDomain,
         /// Timeout after which the reply is sent anyway.
         wait: Duration,
@@ -115,8 +105,8 @@ pub enum Input {
         token: u64,
         /// Signed by a present or former owner.
         declaration: Arc<SignedDeclaration>,
-        /// Whether the peer that was backed up had *witnessed* the declaration: stored it before learning of
-        /// any removal of its signer.
+        /// Whether the peer that was backed up had witnessed the declaration (see
+        /// `Message::WitnessedDeclarations`).
         is_witnessed: bool,
     },
     /// The local API hands over an erasure. It is verified like one from a peer.
@@ -316,8 +306,8 @@ pub enum Input {
         /// The complete new list.
         configured: Vec<Ban>,
     },
-    /// Stop accepting submissions and hand all stored transactions over to peers that stay. This is called a
-    /// *drain*. Repeating the input continues the drain.
+    /// Begin a drain: stop accepting submissions, and hand all stored transactions over to peers that stay.
+    /// Repeating the input continues the drain.
     Drain {
         /// Other peers that are leaving too, and therefore do not count as holders (at most 10,000).
         leaving: Vec<PeerId>,
@@ -329,8 +319,8 @@ pub enum Input {
     CompareRegister(RegisterId),
     /// Cancel a drain and accept submissions again.
     Resume,
-    /// Replaces the list of peers that keep copies of the same cursors (subscribers' stored progress) as this
-    /// peer. This peer stays linked to those of them that exist.
+    /// Replaces the list of the keepers that replicate the same cursors as this peer. This peer stays linked
+    /// to those of them that exist.
     CursorKeepers(Vec<PeerId>),
     /// Stop accepting submissions, and send a goodbye on every link.
     Shutdown {
@@ -361,7 +351,8 @@ impl Input {
     }
 }
 
-/// What is in the outbox.
+/// What is in the outbox. A transaction stays there until it is known to be delivered to a holder that is
+/// meant to keep it (see `HolderRank`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OutboxList {
     /// The oldest entries.
@@ -454,8 +445,8 @@ pub enum StoreFault {
 /// One step of retention.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RetentionStep {
-    /// Transactions published before this time are removed and not accepted again. The floor only rises,
-    /// except that a floor above `RetentionLimits::floor_max` is lowered to it.
+    /// The floor after this step. It only rises, except that a floor above `RetentionLimits::floor_max` is
+    /// lowered to it.
     pub floor: WallTime,
     /// Transactions removed by this step.
     pub removed: u64,
@@ -499,8 +490,7 @@ pub enum Loaded {
     },
 }
 
-/// Asks the store to summarise one range of its transactions, for reconciliation (the comparison of two
-/// peers' transactions).
+/// Asks the store to summarise one range of its transactions, for reconciliation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeQuery {
     /// Inclusive.
@@ -519,7 +509,7 @@ pub struct RangeQuery {
 /// What the store holds in a range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeView {
-    /// The fingerprint (a checksum of the ids) of the whole range.
+    /// The fingerprint of the whole range.
     pub fingerprint: Fingerprint,
     /// The range's ids or parts.
     pub detail: RangeDetail,

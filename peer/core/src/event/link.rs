@@ -1,5 +1,4 @@
-//! What the driver (the code that does the I/O) reports about a *link*, a connection to another peer: that it
-//! has opened, or why dialling has failed. A *transport* is the protocol of a link, such as gRPC or REST.
+//! What the driver reports about a link: that it has opened, or why dialling has failed.
 
 use crate::message::LinkPeer;
 use crate::network::path::{LinkEnds, LinkPath};

@@ -1,7 +1,7 @@
-//! The interface of the core, the peer's state machine: it receives [`Input`]s and returns [`Output`]s.
+//! The interface of the core: it receives [`Input`]s and returns [`Output`]s.
 //!
-//! Some outputs, called *effects*, ask the caller to do I/O. The caller reports the result as a later input.
-//! The documentation of each effect names that input.
+//! An output with a token `op` is an effect. The driver reports its result as a later input with the same
+//! token. The documentation of each effect names that input.
 
 mod input;
 mod link;

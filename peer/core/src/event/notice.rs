@@ -1,9 +1,4 @@
-//! Events that the core, the peer's state machine, reports for logs and metrics. The core works the same
-//! whether or not they are read.
-//!
-//! A *link* is a connection to another peer. A transaction's *origin* is the peer that published it. A
-//! *declaration* is the signed member list of a private register, and an *erasure* is an owner's signed order
-//! to remove transaction bodies. *Evidence* is a recorded fault of another peer, which can lead to a ban.
+//! Events that the core reports for logs and metrics. The core works the same whether or not they are read.
 
 use super::{DialError, StoreFault};
 use crate::data::participation::Participation;
@@ -71,8 +66,7 @@ pub enum Event {
         /// Human-readable message: the URI, the addresses of both processes, and what to do.
         detail: String,
     },
-    /// The number of rows has changed in the grid, the arrangement of peers through which transactions
-    /// spread.
+    /// The number of rows in the grid has changed.
     RowsChanged {
         /// Before.
         from: u32,
@@ -122,8 +116,7 @@ pub enum Event {
         /// Now.
         to: State,
     },
-    /// A drain (the hand-over before this peer leaves) is complete: every transaction of this peer is also
-    /// held by a peer that stays.
+    /// A drain is complete: every transaction of this peer is also held by a peer that stays.
     Drained,
     /// A transaction was quarantined because its signer is not trusted.
     Quarantined {
@@ -142,7 +135,7 @@ pub enum Event {
     Equivocation {
         /// The origin of both transactions.
         origin: PeerId,
-        /// The origin's incarnation, the number that identifies one start of that peer.
+        /// The origin's incarnation.
         incarnation: u64,
         /// The sequence number used twice.
         sequence: u64,
@@ -151,7 +144,7 @@ pub enum Event {
         /// The transaction that just arrived.
         second: TxId,
     },
-    /// A round of reconciliation, in which two peers compare their stores, has ended.
+    /// A round of reconciliation has ended.
     SyncEnded {
         /// The remote peer.
         peer: PeerId,

@@ -1,18 +1,5 @@
-//! Outputs of the core, the peer's state machine without I/O. They say what the driver (the code that does
-//! the I/O) must do, and why the core wants to be woken.
-//!
-//! The driver takes them from `Peer::poll_output`. An output with a token `op` is an *effect*: the driver
-//! answers it with an input that carries the same token.
-//!
-//! A *link* is a connection to another peer, and a *frame* is one message on it. An *envelope* is a
-//! transaction's signed header with its certificate, and a *record* is a peer's signed description of itself.
-//! A *declaration* is the signed member list of a private register, and an *erasure* is an owner's signed
-//! order to remove transaction bodies. The *floor* is the publication time before which retention removes
-//! transactions.
-//!
-//! A *register* is a named series of transactions, either open to all peers or private to its members. A
-//! *label* is the name of a register as a submission gives it. A *holder* is a peer that has a transaction on
-//! disk.
+//! Outputs of the core: what the driver must do, and why the core wants to be woken. The driver takes them
+//! from `Peer::poll_output`.
 
 use core::net::SocketAddr;
 use std::collections::BTreeSet;
@@ -86,8 +73,7 @@ pub enum Output {
     SavePunchedPaths(Vec<PunchedPath>),
     /// Broadcast a beacon, which announces this peer to its neighbours, on this machine's LANs; not answered.
     SendBeacon,
-    /// Replace the stored neighbours (the peers on this machine's LANs), for
-    /// [`Start::neighbours`](crate::Start::neighbours); not answered.
+    /// Replace the stored neighbours, for [`Start::neighbours`](crate::Start::neighbours); not answered.
     SaveNeighbours(Vec<(PeerId, SocketAddr)>),
     /// Replace the stored facts about the peers that this peer's transactions may have to wait for, for
     /// [`Start::holders`](crate::Start::holders); not answered.
@@ -145,9 +131,8 @@ pub enum Output {
         /// What to check.
         item: Verifiable,
     },
-    /// Store a transaction durably. A local submission is also added to the outbox, the store's list of
-    /// transactions that are not known to be delivered, which retention skips. If the transaction is already
-    /// stored, the later publication replaces the earlier one.
+    /// Store a transaction durably. A local submission is also added to the outbox, which retention skips. If
+    /// the transaction is already stored, the later publication replaces the earlier one.
     Persist {
         /// Answered by `Persisted`.
         op: OpId,
@@ -196,8 +181,7 @@ pub enum Output {
         /// At most `IDS_PER_FRAME_MAX`.
         ids: Vec<TxId>,
     },
-    /// Summarise ranges of the store's transactions, so that two peers can compare their stores
-    /// (reconciliation).
+    /// Summarise ranges of the store's transactions, for reconciliation.
     SummarizeRanges {
         /// Answered by `RangesSummarized`.
         op: OpId,
@@ -225,8 +209,8 @@ pub enum Output {
         /// At most `IDS_PER_FRAME_MAX`.
         ids: BTreeSet<TxId>,
     },
-    /// Store the declarations of a private register, after all earlier writes. Set aside (hide) the
-    /// transactions that they no longer allow, and restore those that they allow again.
+    /// Store the declarations of a private register, after all earlier writes. Set aside the transactions
+    /// that they no longer allow, and restore those that they allow again.
     SaveRegister {
         /// Answered by `Persisted`.
         op: OpId,
@@ -252,8 +236,7 @@ pub enum Output {
         /// Answered by `Persisted`.
         op: OpId,
     },
-    /// Replace the stored confirmations, by which the members of a register state which erasures they have
-    /// carried out; not answered.
+    /// Replace the stored confirmations of erasures in a register; not answered.
     SaveConfirmations(Confirmations),
     /// Lower the floor to the Unix epoch, so that expired transactions are accepted again, and store when
     /// this was done.

@@ -33,7 +33,7 @@ pub enum RestoreOutcome {
 /// Why a restored transaction is refused.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum RestoreRefusal {
-    /// The transaction was published before the age limit that retention has set for this register.
+    /// The transaction was published before the floor of this register.
     #[error(
         "older than the retention of register '{register}': increase the retention, then restore with --include-expired"
     )]
@@ -64,8 +64,7 @@ pub enum RestoreRefusal {
     /// This peer holds only some of the open registers, and not the named one.
     #[error("this peer does not hold register '{0}': restore at another peer, or add it to registers.hold")]
     NotHeld(String),
-    /// The transaction has no body, and this peer knows no erasure (an owner's order to remove bodies) that
-    /// explains this.
+    /// The transaction has no body, and this peer knows no erasure that explains this.
     #[error("erased in register {0} by an erasure that this peer has not accepted")]
     UnknownErasure(String),
     /// Its signature or its body is wrong.

@@ -1,5 +1,4 @@
-//! Sends delayed acknowledgements when they are due, for all links (connections to other peers). Owns
-//! `Timer::Acks`.
+//! Sends delayed acknowledgements when they are due, for all links. Owns `Timer::Acks`.
 //!
 //! An acknowledgement is delayed so that it can travel with the next outgoing frame instead of needing its
 //! own.
@@ -33,7 +32,6 @@ impl AckSchedule {
         self.send(frames.into_iter().map(|frame| (link, frame)), ctx);
     }
 
-    /// Sends the acknowledgements that are due at `by`.
     pub(super) fn send_due(&mut self, by: Time, sessions: &mut Sessions, ctx: &mut Context) {
         let frames = self.take_due(by, sessions);
         self.send(frames, ctx);

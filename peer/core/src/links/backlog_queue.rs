@@ -1,9 +1,9 @@
 //! The queue of stored transactions that wait to be sent on one link (the *backlog*). `Bulk` in `budget.rs`
-//! takes them from here whenever the link's window (its limit on unacknowledged bytes) has room.
+//! takes them from here whenever the link's window has room.
 //!
 //! The queue has two kinds of entries. A *page* is a batch of transactions with which this peer answers one
 //! request of the remote peer. A *deferred push* is a new transaction that this peer would have sent at once,
-//! but the network path (the *line*) was full. Pages are sent first.
+//! but the line was full. Pages are sent first.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,7 +18,7 @@ const PAGES_MAX: usize = 2;
 /// reserve.
 pub(crate) const PAGE_IDS_MAX: usize = 8192;
 /// Maximum number of deferred pushes on one link. When one more arrives, the earlier ones are dropped, and
-/// the remote peer gets them when the two peers next compare their stores (reconciliation).
+/// the remote peer gets them by reconciliation.
 const DEFERRED_MAX: usize = 4096;
 /// Extra bytes that other registers may push on a full line, for each register whose pushes are deferred.
 /// Guess: the largest push, and a few small transactions such as sales.

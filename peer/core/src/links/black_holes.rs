@@ -27,7 +27,6 @@ const PEERS_MAX: usize = 1024;
 pub(crate) struct BlackHoles(BTreeMap<PeerId, u32>);
 
 impl BlackHoles {
-    /// Number of tracked peers and its limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: "peers whose path drops large data", len: self.0.len(), max: PEERS_MAX }
     }

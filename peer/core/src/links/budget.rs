@@ -1,18 +1,14 @@
-//! Flow control for bulk data: chunks of large bodies, and stored transactions that a remote peer has
-//! requested. Each link has a `Bulk` queue. An item is loaded from the store and sent only while the
-//! unacknowledged bytes fit the link's window. `bulk_scheduler.rs` applies a second window to all links
-//! together. Pings sent beside the data (*probes*) measure the queueing delay and resize both windows.
+//! Flow control for bulk data. Each link has a `Bulk` queue. An item is loaded from the store and sent only
+//! while the unacknowledged bytes fit the link's window. `bulk_scheduler.rs` applies a second window to all
+//! links together. Pings sent beside the data (*probes*) measure the queueing delay and resize both windows.
 //!
-//! The *line* is the network path under a link. A link's window never falls below what `LineEstimate` needs
-//! to keep the line busy. On a slow line, that is the limit that applies.
+//! A link's window never falls below what `LineEstimate` needs to keep the line busy. On a slow line, that is
+//! the limit that applies.
 //!
 //! *Live* items go first on their link and are exempt from the total limit. They are chunks that follow their
-//! header, and transactions fetched after an announcement. Other requested items go next, and the *backlog*
+//! header, and transactions fetched after an announcement. Other requested items go next, and the backlog
 //! (see `backlog_queue.rs`) goes last. Transactions that are loaded at the same time form a *group*, which is
 //! sent together so that it compresses well.
-//!
-//! A *swarm* is a set of receivers of a large body that offer each other its chunks. A *page* is a requested
-//! part of the backlog.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -27,8 +23,7 @@ use crate::message::BacklogPage;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{Time, TxId};
 
-/// The initial window of a link, and the bounds within which probes resize it. The window limits the
-/// unacknowledged bulk bytes.
+/// The initial window of a link, and the bounds within which probes resize it.
 const WINDOW: BulkWindow = BulkWindow::new(WINDOW_BYTES_MIN, WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
 /// The minimum window for chunks and live items until the line is measured: as many chunks as may follow a
 /// header without a request.
@@ -51,8 +46,7 @@ const ENVELOPE_BYTES: u32 = 2 * 1024;
 /// Maximum number of items queued for one link. Further ones are dropped, and the remote peer requests them
 /// again.
 pub(super) const QUEUE_ITEMS_MAX: usize = 4096;
-/// Minimum interval between probes: pings that measure the delay added by bulk data. Guess: a few bytes per
-/// many kilobytes.
+/// Minimum interval between probes. Guess: a few bytes per many kilobytes.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// A probe that is this late counts as a sample before its pong arrives. Guess: twice the target delay.
 const PROBE_LATE_AFTER: Duration = Duration::from_millis(100);
@@ -71,8 +65,7 @@ impl Default for BulkWindow {
 /// The queue of a link in which an item waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// The remote peer waits for the item, which is a chunk that follows its header or a transaction fetched
-    /// after an announcement. It goes first.
+    /// For live items, which go first because the remote peer waits for them.
     Live,
     Normal,
 }
@@ -80,15 +73,14 @@ pub(crate) enum Lane {
 /// One thing to be sent in bulk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
-    /// An envelope (a transaction's signed header with its certificate), with its body if that is small.
+    /// An envelope, with its body if that is small.
     Envelope(TxId),
     /// An envelope that the remote peer has requested after an announcement. It is urgent.
     Fetched(TxId),
     /// As `Fetched`, but requested by short id. If the transaction is missing, no answer names it, because
     /// that could reveal the whole id of a private transaction.
     Announced(TxId),
-    /// An envelope with its full certificate, because the remote peer could not resolve the short reference
-    /// that was sent in place of the certificate.
+    /// An envelope with its full certificate, because the remote peer could not resolve the reference to it.
     Whole(TxId),
     /// An envelope from a page of the backlog. The remote peer has requested the page, and does not know the
     /// transaction's id.
@@ -181,17 +173,14 @@ pub(crate) struct Bulk {
 }
 
 impl Bulk {
-    /// Number of queued items.
     pub(crate) fn len(&self) -> usize {
         self.live.len() + self.queue.len()
     }
 
-    /// Whether any item or any backlog waits to be sent.
     pub(crate) fn has_more(&self) -> bool {
         self.len() > 0 || !self.backlog.is_empty()
     }
 
-    /// The number of unacknowledged bulk frames.
     pub(crate) fn count_in_flight(&self) -> usize {
         self.frames.into()
     }
@@ -383,13 +372,11 @@ impl Bulk {
         self.promised_bytes += chunked_bytes;
     }
 
-    /// Records that a bulk frame of this size was sent.
     pub(crate) fn sent(&mut self, bytes: u32) {
         self.in_flight_bytes = self.in_flight_bytes.saturating_add(bytes);
         self.frames = self.frames.saturating_add(1);
     }
 
-    /// Records that a bulk frame of this size was acknowledged.
     pub(crate) fn acknowledged(&mut self, bytes: u32) {
         if bytes > LARGE_BYTES {
             self.has_passed_large = true;
@@ -405,8 +392,8 @@ impl Bulk {
         self.deferred_under_way = self.deferred_under_way.saturating_sub(1);
     }
 
-    /// Whether to send a probe now, to measure the queueing delay. If the pending probe is late, also adjusts
-    /// both windows. `total_bytes` are under way on all links together, and `total_window` is their limit.
+    /// Whether to send a probe now. If the pending probe is late, also adjusts both windows. `total_bytes`
+    /// are under way on all links together, and `total_window` is their limit.
     pub(super) fn is_probe_due(
         &mut self,
         total_bytes: u32,
@@ -415,8 +402,8 @@ impl Bulk {
         now: Time,
     ) -> bool {
         let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_INTERVAL_MIN);
-        // Until the window has settled (ended its fast initial growth), a probe waits for the pending loads.
-        // It then follows a full window of data, which lets the window grow the most.
+        // Until the window has `settled`, a probe waits for the pending loads. It then follows a full window
+        // of data, which lets the window grow the most.
         let is_early = !self.window.settled && self.loading > 0 && total_bytes < total_window.bytes / 2;
         let is_lightly_loaded = self.under_way() < PROBE_BYTES_MIN.min(self.window.bytes / 2)
             && total_bytes < total_window.bytes / 2;

@@ -1,6 +1,5 @@
-//! Shares one limit (the *total window*) on unacknowledged bulk data among all links, round-robin. Bulk data
-//! means chunks of large bodies, and stored transactions that a remote peer has requested. Each link also has
-//! its own queue and limit, in `budget.rs`.
+//! Shares one limit (the *total window*) on unacknowledged bulk data among all links, round-robin. Each link
+//! also has its own queue and limit, in `budget.rs`.
 
 use std::collections::VecDeque;
 
@@ -67,15 +66,13 @@ impl BulkScheduler {
         session.bulk.counted = under_way;
     }
 
-    /// The next urgent ("live") item to load from the store for this link. Such items are exempt from the
-    /// total window.
+    /// The next live item to load from the store for this link. Such items are exempt from the total window.
     pub(super) fn next_live_bulk(&mut self, session: &mut Session, now: Time) -> Option<Item> {
         let item = session.bulk.next(Lane::Live, &session.line, now)?;
         self.recount(session);
         Some(item)
     }
 
-    /// Adds the link to the round-robin queue.
     pub(super) fn enqueue(&mut self, session: &mut Session) {
         if !std::mem::replace(&mut session.bulk.is_enqueued, true) {
             self.turns.push_back(session.link);
@@ -103,8 +100,7 @@ impl BulkScheduler {
         None
     }
 
-    /// Starts a probe on this link if one is due: a ping that measures the delay that bulk data adds. Returns
-    /// whether to send that ping.
+    /// Starts a probe on this link if one is due. Returns whether to send its ping.
     pub(super) fn begin_probe(&mut self, link: LinkId, sessions: &mut Sessions, now: Time) -> bool {
         let under_way = u32::try_from(self.under_way).unwrap_or(u32::MAX);
         let is_due = |session: &mut Box<Session>| {

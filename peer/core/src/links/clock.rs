@@ -36,7 +36,6 @@ pub(crate) fn peer_fault(offset_ms: i64) -> Option<String> {
     is_apart.then(|| format!("its clock is {} {side} this peer's", format_offset(offset_ms.unsigned_abs())))
 }
 
-/// Summary of the current clock offsets.
 struct Comparison {
     /// The median of how far the local clock is ahead; `None` if no linked peer has sent its time.
     offset_ms: Option<i64>,

@@ -1,5 +1,4 @@
-//! The rules for opening and closing links (connections to other peers), and the check of each received frame
-//! before a subsystem sees it.
+//! The rules for opening and closing links, and the check of each received frame before a subsystem sees it.
 //!
 //! The side that dialled sends a hello, and the other side answers with its own. No other message but a
 //! goodbye or an acknowledgement may come before the hello, and a second hello is a protocol violation.
@@ -23,8 +22,7 @@ use crate::types::{Address, LinkId, PeerId};
 /// Protocol version spoken, and the lowest accepted.
 const VERSION: u32 = 1;
 
-/// Builds this peer's hello, with the session id still zero. `rows` is the number of groups into which this
-/// peer divides the network to spread transactions, and `record` its signed description of itself.
+/// Builds this peer's hello, with the session id still zero.
 pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context) -> Hello {
     Hello {
         version: VERSION,
@@ -144,8 +142,8 @@ pub(crate) fn receive_hello(
     if session.is_restricted {
         session.capabilities.holds = OpenRegisters::chosen([]);
     }
-    // If the remote peer supports it, transactions carry a short reference in place of their certificate,
-    // once the configured delay has passed.
+    // If the remote peer supports it, transactions carry a reference in place of their certificate, once the
+    // configured delay has passed.
     let references = ctx.config.references_after.filter(|_| theirs.references);
     session.transactions.refers_from = references.map(|after| ctx.now.time + after);
     if !session.dialled {
@@ -181,8 +179,7 @@ pub(crate) fn check_frame(
         // Not acknowledged: that would mean that the frame was understood.
         Message::Unknown => return None,
         Message::Announce { .. } => {
-            // An announcement (a list of new transaction ids) without a sequence number went to only a few
-            // peers.
+            // An announcement without a sequence number went to only a few peers.
             links.get_mut(link)?.transactions.announces_sparsely = frame.sequence == 0;
             AckTiming::Lazily
         }

@@ -1,9 +1,7 @@
 //! `Heartbeats`: pings silent links, closes dead ones, and handles the pings and pongs of other peers. It
 //! runs on `Timer::Liveness`.
 //!
-//! Most idle links are *quiet*: they are pinged seldom. Each peer asks one linked peer, its *watcher*, to
-//! keep the usual heartbeat. A missing pong raises an *alarm*, which spreads in pings and makes every peer
-//! check all its links (see `quiet.rs`).
+//! `quiet.rs` explains quiet links, watchers and alarms.
 
 use std::time::Duration;
 
@@ -20,7 +18,6 @@ use crate::types::bounds::CLOCK_OFFSET_MS_MAX;
 use crate::types::{LinkId, Now, PeerId, Time, WallTime};
 use crate::view::Size;
 
-/// The heartbeats of all links.
 #[derive(Debug, Default)]
 pub(crate) struct Heartbeats {
     quiet_limits: QuietLimits,
@@ -31,7 +28,6 @@ impl Heartbeats {
         self.quiet_limits.size()
     }
 
-    /// Creates the heartbeat state of a new link.
     pub(super) fn start_link(&self, peer: &PeerId, theirs: &Hello, ctx: &Context) -> QuietLink {
         let mut link = self.quiet_limits.start_link(peer, theirs.incarnation, ctx.now.time);
         // The two sides take turns at pinging. With double turns, each side sends two pings before the other

@@ -1,8 +1,7 @@
 //! Tracks which hubs this peer and its linked peers can reach (docs/internals/dissemination.md#thin-lines).
 //!
-//! A *hub* is a peer with a configured address, such as a head office. A peer that reaches the network only
-//! by dialling out, such as a till in a shop, is assumed to have a *thin line*. It is a *client* of the hubs
-//! that it is linked to, and lets them spread its transactions.
+//! A peer that reaches the network only by dialling out, such as a till in a shop, is assumed to have a *thin
+//! line*. It is a client of the hubs that it is linked to, and lets them spread its transactions.
 //!
 //! A client lists its hubs in a ping on each link, whenever the list changes. A peer that gets such a list
 //! answers with its own. The client thus knows which linked peers a hub *serves*, and sends them nothing that

@@ -1,10 +1,10 @@
-//! `LineEstimate`: how fast the network path under one link (the *line*) carries this peer's frames, and how
-//! much of them is queued.
+//! `LineEstimate`: how fast the line under one link carries this peer's frames, and how much of them is
+//! queued.
 //!
-//! Three sizes follow from the estimate (docs/internals/flow-control.md): the *window* of unacknowledged
-//! bytes, the *group* of stored transactions that are sent together, and the number of ids in one message.
-//! The estimate also decides whether the transport *packs* (compresses) frames. A line is *near* or *distant*
-//! by its round trip, and *loaded* while enough bytes are in flight for a ping to measure it.
+//! Three sizes follow from the estimate (docs/internals/flow-control.md): the window, the *group* of stored
+//! transactions that are sent together, and the number of ids in one message. The estimate also decides
+//! whether the transport *packs* (compresses) frames. A line is *near* or *distant* by its round trip, and
+//! *loaded* while enough bytes are in flight for a ping to measure it.
 //!
 //! Bytes are counted before the transport packs them, so the rate is higher for data that compresses well.
 
@@ -39,8 +39,8 @@ const QUEUED_BACK_MAX: Duration = Duration::from_secs(1);
 /// With fewer bytes in flight, a late ping says nothing about the rate. This many bytes take
 /// `QUEUE_DELAY_TARGET` at 650 kbit/s.
 const LOAD_BYTES_MIN: u32 = 4 * 1024;
-/// New transactions (pushes) wait at this peer if they would queue in the network for longer than this, and
-/// more than `PUSH_BYTES_MIN` are in flight. Both values are guesses.
+/// Pushes wait at this peer if they would queue in the network for longer than this, and more than
+/// `PUSH_BYTES_MIN` are in flight. Both values are guesses.
 const PUSH_QUEUE_MAX: Duration = Duration::from_millis(500);
 const PUSH_BYTES_MIN: u32 = 48 * 1024;
 /// A message may list this many ids even on the slowest line. They take half a second at 32 kbit/s.

@@ -10,15 +10,13 @@
 //! | `PendingPings` | callers that wait for a pong | |
 //!
 //! `handshake.rs` has the rules for opening and closing a link, and no state. `line.rs` estimates the rate of
-//! the network path under a link, from which follows how many ids one message lists (at least
-//! `LIST_IDS_MIN`). `budget.rs`, `backlog_queue.rs` and `window.rs` queue and pace the bulk data of one link.
-//! `quiet.rs` decides which idle links are pinged seldom. `black_holes.rs` handles paths that silently drop
-//! large packets, and `rtt.rs` estimates round trips. `hubs.rs` finds the peers that spread transactions for
-//! a peer on a thin line.
+//! a link's line, from which follows how many ids one message lists (at least `LIST_IDS_MIN`). `budget.rs`,
+//! `backlog_queue.rs` and `window.rs` queue and pace the bulk data of one link. `quiet.rs` decides which idle
+//! links are pinged seldom, and explains watchers and alarms. `black_holes.rs` handles paths that silently
+//! drop large packets, and `rtt.rs` estimates round trips. `hubs.rs` finds this peer's hubs.
 //!
-//! A `Session` is the state of one link. *Bulk data* means chunks of large bodies, and stored transactions
-//! that a remote peer has requested. An *alarm* makes every peer check all its links after one peer has
-//! missed a pong.
+//! *Bulk data* means chunks of large bodies, and stored transactions that a remote peer has requested. A
+//! *window* is a limit on the bytes that are sent and not acknowledged.
 
 mod ack_schedule;
 pub(crate) mod backlog_queue;

@@ -43,8 +43,7 @@ pub(crate) struct QuietLink {
     notified_is_watcher: bool,
     /// The remote peer has chosen this peer as its watcher.
     is_watched: bool,
-    /// Both peers are linked to the same hub, a peer that spreads transactions for them. The link is then
-    /// only a spare, and is pinged every `QUIET_MAX`.
+    /// Both peers are linked to the same hub. The link is then only a spare, and is pinged every `QUIET_MAX`.
     pub(super) shares_hub: bool,
     /// An earlier link to the remote peer was cut in the long silence of a spare link.
     was_cut_as_spare: bool,
@@ -73,7 +72,6 @@ enum Urgency {
     WithNextPing,
 }
 
-/// Which side pings next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Turn {
     Local,
@@ -195,7 +193,7 @@ impl QuietLink {
 /// A link that has ended during a long silence.
 #[derive(Debug, Clone, Copy)]
 struct Cut {
-    /// The number of the remote peer's start.
+    /// The remote peer's incarnation.
     incarnation: u64,
     /// Until when links to that peer are pinged more often.
     until: Time,
@@ -252,7 +250,6 @@ impl QuietLimits {
         }
     }
 
-    /// Whether an alarm is in force.
     pub(super) fn is_alarmed(&self, now: Time) -> bool {
         now < self.alarm_until
     }

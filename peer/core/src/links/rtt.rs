@@ -14,7 +14,6 @@ pub(crate) struct Rtt {
 }
 
 impl Rtt {
-    /// Adds a measurement.
     pub(crate) fn sample(&mut self, rtt: Duration) {
         let us = rtt.as_micros() as u64;
         if self.smoothed_us == 0 {

@@ -1,12 +1,8 @@
-//! `Session`: the state of one link (a connection to another peer): what the remote peer's hello has
-//! announced, sequence numbers, and the parts in `session/`, which track acknowledgements in both directions,
-//! liveness, transactions and private registers. `Links` holds all sessions and sends their frames.
+//! `Session`: the state of one link: what the remote peer's hello has announced, sequence numbers, and the
+//! parts in `session/`, which track acknowledgements in both directions, liveness, transactions and private
+//! registers. `Links` holds all sessions and sends their frames.
 //!
 //! Most frames are acknowledged on arrival, a transaction only when it is durable here.
-//!
-//! A *push* is a frame that carries a transaction. The *line* is the network path under the link. A *watched*
-//! frame is a sent frame whose acknowledgement this peer waits for. The *grid* is the arrangement of peers in
-//! rows, which decides the links that a peer needs.
 
 mod acks;
 mod capabilities;
@@ -103,7 +99,6 @@ impl Closure {
     }
 }
 
-/// The state of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     pub(crate) link: LinkId,
@@ -120,7 +115,7 @@ pub(crate) struct Session {
     pub(crate) phase: LinkPhase,
     /// The number of rows into which the remote peer divides the grid, as it last sent it.
     pub(crate) rows: u32,
-    /// The number of the remote peer's current start, from its hello.
+    /// The remote peer's incarnation, from its hello.
     pub(crate) incarnation: u64,
     pub(crate) rtt: Rtt,
     pub(crate) line: LineEstimate,
@@ -139,12 +134,11 @@ pub(crate) struct Session {
     /// The remote peer's wall clock in its last pong, with the local monotonic time at which that pong
     /// arrived.
     pub(super) remote_clock: Option<Now>,
-    /// Whether the remote peer requested anything in its last round of reconciliation (the comparison of both
-    /// stores).
+    /// Whether the remote peer requested anything in its last round of reconciliation.
     fetches: bool,
     pub(crate) bulk: Bulk,
     pub(crate) downloads: LinkDownloads,
-    /// Whether the remote peer can be dialled, according to its record (its signed description of itself).
+    /// Whether the remote peer can be dialled, according to its record.
     pub(crate) reachable: bool,
     /// The remote peer's location, according to its record.
     pub(crate) location: Location,
@@ -155,8 +149,8 @@ pub(crate) struct Session {
     pub(crate) holder: KnownHolder,
     /// This link is or was the active link to its peer.
     pub(crate) was_active: bool,
-    /// The link was opened to a bootstrap address, as a shortcut, or to check that its peer is alive or near.
-    /// The grid does not count it.
+    /// The link is a *visit*: it was opened to a bootstrap address, as a shortcut, or to check that its peer
+    /// is alive or near. The grid does not count it.
     pub(crate) visit: bool,
     /// The remote peer shares only private registers ([`OpenSharing`](crate::sharing::OpenSharing)).
     pub(crate) is_restricted: bool,
@@ -168,8 +162,8 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Creates the state of a link that the transport has opened. A shortcut (see `is_shortcut`) counts as a
-    /// [`Session::visit`] even if `visit` is false.
+    /// Creates the state of a link that the transport has opened. A shortcut counts as a [`Session::visit`]
+    /// even if `visit` is false.
     pub(crate) fn new(up: LinkUp, visit: bool, now: Now) -> Self {
         // The path is only the dialler's claim. A relayed link cannot be local, so the claim is ignored
         // there.
@@ -191,7 +185,7 @@ impl Session {
         }
     }
 
-    /// Whether the link goes over a LAN or through NATs to a peer that could not be dialled.
+    /// Whether the link is a shortcut (see `network/path.rs`).
     pub(crate) fn is_shortcut(&self) -> bool {
         self.path != LinkPath::Direct
     }
@@ -211,12 +205,11 @@ impl Session {
         self.ends.filter(|_| self.path != LinkPath::Local).map(|ends| ends.remote)
     }
 
-    /// Whether one of the two peers has asked the other to keep the heartbeat on this link.
+    /// Whether this is a watch link (see `quiet.rs`).
     pub(crate) fn is_watch_link(&self) -> bool {
         self.liveness.quiet.as_ref().is_some_and(QuietLink::is_watch_link)
     }
 
-    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 3] {
         [
             Size { name: "backlog of one link", len: self.bulk.backlog.len(), max: backlog_queue::ITEMS_MAX },
@@ -229,8 +222,8 @@ impl Session {
         ]
     }
 
-    /// How long the remote peer has not been heard, without the time for which a quiet link (an idle link
-    /// that is pinged seldom) has put off its ping.
+    /// How long the remote peer has not been heard, without the time for which a quiet link has put off its
+    /// ping.
     pub(crate) fn silence(&self, now: Time, interval: Duration) -> Duration {
         now.since(self.liveness.last_received.time)
             .saturating_sub(self.liveness.idle(now).saturating_sub(interval))
@@ -330,8 +323,8 @@ impl Session {
         frames
     }
 
-    /// Watches the frame that was numbered last, and returns when to check it; `None` if too many frames are
-    /// watched.
+    /// Watches the frame that was numbered last (see `session/in_flight.rs`), and returns when to check it;
+    /// `None` if too many frames are watched.
     pub(crate) fn watch(&mut self, frame: SentFrame, now: Time) -> Option<Time> {
         self.in_flight.watch(self.sent, frame, &mut self.bulk, &mut self.line, self.rtt, now)
     }
@@ -446,7 +439,7 @@ impl Session {
         self.rtt = Rtt::default();
     }
 
-    /// When a missing pong raises an alarm, which makes all peers check their links.
+    /// When a missing pong raises an alarm.
     pub(super) fn alarm_at(&self, interval: Duration) -> Option<Time> {
         let quiet = self.liveness.quiet.as_ref().filter(|_| self.phase == LinkPhase::Ready)?;
         quiet.alarm_at(self.liveness.last_received.time, self.rtt.timeout(), interval)

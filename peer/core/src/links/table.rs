@@ -1,15 +1,9 @@
-//! `Links`: the state (`Session`) of every connection to another peer, and the one *active* link to each
-//! peer, which carries the traffic. Subsystems look links up here, send on them and close them.
+//! `Links`: the state (`Session`) of every link, and the one *active* link to each peer, which carries the
+//! traffic. Subsystems look links up here, send on them and close them.
 //!
 //! If there are two links to a peer, the link to its later process wins. Otherwise both peers keep the link
 //! on the better path or transport. If those are equal, they keep the link dialled by the lower peer id, or
 //! the newer link if the same side dialled both. So both decide alike without negotiating.
-//!
-//! A *shortcut* is a link over a LAN or through NATs to a peer that cannot be dialled. *Bulk data* means
-//! chunks of large bodies, and stored transactions that a remote peer has requested.
-//!
-//! Each side opens a link with a *hello* frame, and may end it with a *goodbye* frame. A *relay* is a third
-//! peer that forwards a link. A session's `line` estimates the speed of the network path under the link.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -52,8 +46,7 @@ pub(crate) struct Links {
     active: LiteMap<PeerId, LinkId>,
     /// A superset of the links that still wait for a hello.
     awaiting_hello: Vec<LinkId>,
-    /// The *visits*, in any phase: shortcuts, and links opened only to bootstrap, or to check that a peer is
-    /// alive or near. This list and the next two are short.
+    /// The links that are visits (see `Session::visit`), in any phase. This list and the next two are short.
     visits: Vec<(PeerId, LinkId)>,
     /// The links through a relay, in any phase.
     relayed: Vec<(PeerId, LinkId)>,
@@ -107,8 +100,7 @@ impl Links {
             self.active.insert(peer, link);
             return Some(LinkChoice::First);
         };
-        // The higher incarnation (the later start of the remote peer) wins, and then the lower rank (the
-        // better path or transport).
+        // The higher incarnation wins, and then the lower rank (the better path or transport).
         let by_rank = old.rank().cmp(&new.rank());
         let wins = match new.incarnation.cmp(&old.incarnation).then(by_rank) {
             Ordering::Equal => old.dialled == new.dialled || new.dialled == (*me < peer),
@@ -138,12 +130,10 @@ impl Links {
         self.sessions.get_mut(&link).map(Box::as_mut)
     }
 
-    /// The active link to a peer.
     pub(crate) fn active_link_to(&self, peer: &PeerId) -> Option<&Session> {
         self.get(*self.active.get(peer)?)
     }
 
-    /// The active link to a peer.
     pub(crate) fn active_link_to_mut(&mut self, peer: &PeerId) -> Option<&mut Session> {
         self.get_mut(*self.active.get(peer)?)
     }
@@ -217,7 +207,7 @@ impl Links {
         self.active_among(&self.relayed)
     }
 
-    /// The active links over a LAN or through NATs, in no particular order.
+    /// The active shortcuts, in no particular order.
     pub(crate) fn shortcuts(&self) -> impl Iterator<Item = &Session> {
         self.active_among(&self.shortcuts).filter_map(|peer| self.active_link_to(peer))
     }
@@ -246,7 +236,6 @@ impl Links {
         self.awaiting_hello().filter(|session| session.dialled).count()
     }
 
-    /// Links that still wait for a hello.
     fn awaiting_hello(&self) -> impl Iterator<Item = &Session> {
         let handshaking = self.awaiting_hello.iter().filter_map(|link| self.get(*link));
         handshaking.filter(|session| session.phase == LinkPhase::AwaitingHello)
@@ -263,8 +252,8 @@ impl Links {
         LinkedClocks::new(self.active().map(|session| session.remote_clock), now)
     }
 
-    /// The median, over the responsive linked peers, of the number of sent or deferred transactions (pushes)
-    /// that a peer has yet to acknowledge. Flow control delays new submissions by this number.
+    /// The median, over the responsive linked peers, of the number of sent or deferred pushes that a peer has
+    /// yet to acknowledge. Flow control delays new submissions by this number.
     pub(crate) fn count_backlog(&self, ctx: &Context) -> usize {
         let answering = self
             .active()
@@ -285,7 +274,6 @@ impl Links {
         self.mean_rtt.one_way_delay()
     }
 
-    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
         let links = Size { name: "links", len: self.len(), max: ctx.config.limits.links_max };
         self.iter().flat_map(Session::sizes).chain([self.bulk.black_holes.size(), self.too_old.size(), links])
@@ -381,8 +369,8 @@ impl Links {
         session.update_packing(ctx);
     }
 
-    /// If this link is near (has a short round trip) and under load, records how many other such links
-    /// compete with it for this peer's processors.
+    /// If this link is near and under load, records how many other such links compete with it for this peer's
+    /// processors.
     fn count_loaded_links(&mut self, link: LinkId) {
         if self.get(link).is_some_and(|session| session.line.is_near_and_loaded()) {
             let loaded = self.sessions.values().filter(|session| session.line.is_near_and_loaded()).count();
@@ -456,7 +444,7 @@ impl Links {
         }
     }
 
-    /// The next urgent item to load for this link: see [`BulkScheduler::next_live_bulk`].
+    /// The next live item to load for this link: see [`BulkScheduler::next_live_bulk`].
     pub(crate) fn next_live_bulk(&mut self, link: LinkId, now: Time) -> Option<Item> {
         self.bulk.next_live_bulk(self.sessions.get_mut(&link)?, now)
     }
@@ -466,8 +454,7 @@ impl Links {
         self.bulk.next_bulk(&mut self.sessions, now)
     }
 
-    /// Returns whether to send a ping now that measures the delay of bulk data: see
-    /// [`BulkScheduler::begin_probe`].
+    /// Returns whether to send a probe now: see [`BulkScheduler::begin_probe`].
     pub(crate) fn probe(&mut self, link: LinkId, now: Time) -> bool {
         self.bulk.begin_probe(link, &mut self.sessions, now)
     }

@@ -36,7 +36,6 @@ pub(crate) struct RecentMinimum {
 }
 
 impl RecentMinimum {
-    /// The minimum, if there is a measurement.
     pub(crate) fn get(&self) -> Option<Duration> {
         self.current.into_iter().chain(self.before).min()
     }
@@ -84,7 +83,7 @@ impl WindowSample {
     }
 }
 
-/// A *window*: the number of bytes allowed in flight, which stays between `least` and `most`.
+/// A window for bulk data. Its size stays between `least` and `most`.
 #[derive(Debug)]
 pub(crate) struct BulkWindow {
     pub(super) bytes: u32,

@@ -1,5 +1,5 @@
 //! Helpers with which two peers find the differences between their sets of entries without sending the whole
-//! sets. They are used for the member lists (declarations) and the erasures of private registers.
+//! sets. They are used for the declarations and the erasures of private registers.
 //!
 //! The key space is divided into equal parts by the first byte of the key. The number of parts is a power of
 //! two, up to 256. The peers compare one checksum per part, and send only the entries of the parts that
@@ -9,8 +9,7 @@ use std::ops::RangeInclusive;
 
 use crate::types::bounds::FRAME_BYTES_MAX;
 
-/// The bytes to allow for the encoding of a frame (one message between peers) or of an entry, in addition to
-/// its content.
+/// The bytes to allow for the encoding of a frame or of an entry, in addition to its content.
 pub(crate) const OVERHEAD_BYTES: usize = 64;
 
 /// The number of parts that gives each part at most about `per_part` entries: a power of two, limited to

@@ -1,6 +1,4 @@
-//! `Hubs`: the list of hubs that a peer is linked to. A *hub* is a peer with a configured address, such as a
-//! head office. It spreads transactions for the peers that only dial out, which would otherwise upload a copy
-//! for every receiver (docs/internals/dissemination.md#thin-lines).
+//! `Hubs`: the list of hubs that a peer is linked to (docs/internals/dissemination.md#thin-lines).
 
 use crate::types::PeerId;
 

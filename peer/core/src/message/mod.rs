@@ -1,13 +1,4 @@
 //! The messages between peers, in decoded form: one variant per frame of `sorcha.peer.v1` (proto/link.proto).
-//! A *frame* is one message on a *link*, the connection between two peers.
-//!
-//! Peers are arranged in a *grid* of *rows*. A transaction's *origin*, the peer that published it, *pushes*
-//! it to one peer of each row, the *head*, which relays it to the rest of the row. A large body travels
-//! separately, in *chunks*. In *reconciliation*, two peers compare their transactions and exchange the
-//! missing ones.
-//!
-//! A *record* is a peer's signed description of itself, and its *incarnation* is a number that grows with
-//! each start. A *declaration* is the signed member list of a private register.
 //!
 //! In the messages about peers, a *member* is any known peer of the network. In those about registers, it is
 //! a peer that the register's declaration lists.
@@ -230,7 +221,7 @@ pub enum Message {
     /// Reports of which transactions the members hold of removed writers: for each register, its encoded
     /// `sorcha_registers::PendingRemovals`.
     RemovalReports(Vec<(RegisterId, Bytes)>),
-    /// A step of the exchange of erasures, the owners' orders to remove transaction bodies.
+    /// A step of the exchange of erasures.
     Erasures(ErasureMessage),
     /// A step towards a link between two peers that cannot be dialled.
     Traversal(TraversalMessage),
@@ -369,7 +360,7 @@ pub struct Push<E = Arc<Envelope>> {
     /// The number of rows in the grid, as the sender sees it.
     pub rows: u32,
     /// Whether the receiver is a head, and relays the transaction to its row. If the push comes from another
-    /// site (a group of nearby peers), the receiver spreads it in its whole site.
+    /// site, the receiver spreads it in its whole site.
     pub head: bool,
     /// Hop count, 1 from the origin; 0 if it was requested after an announcement or by reconciliation.
     pub hops: u32,

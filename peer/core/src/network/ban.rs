@@ -1,6 +1,6 @@
 //! The types that describe a ban: the banned peer or IP network, who imposed the ban, and when it ends. They
-//! are shared by the core, the code that does its I/O, and the user interfaces. `trust/bans.rs` holds the
-//! bans, and `peer/bans.rs` enforces them and lifts the expired ones.
+//! are shared by the core, the driver, and the user interfaces. `trust/bans.rs` holds the bans, and
+//! `peer/bans.rs` enforces them and lifts the expired ones.
 
 pub use sorcha_text::IpNetwork as Network;
 

@@ -1,9 +1,8 @@
 //! The grid: how many rows there are, which peer is in which, and which peers to dial
 //! (docs/internals/dissemination.md).
 //!
-//! A *row* is a group of peers. A peer links to all peers of its own row and to a few of every other row. A
-//! transaction thus spreads in two hops: its origin pushes it to a *head* in each row, and the head relays it
-//! to the rest of that row.
+//! A peer links to all peers of its own row and to a few of every other row. So an origin can push to a head
+//! in each row, and each head can reach the rest of its row.
 //!
 //! Row = H(peer id) mod R, R a power of two near the square root of the number of peers, as in Kelips'
 //! affinity groups. Pure arithmetic over ids.
@@ -148,8 +147,8 @@ fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// The rows that a peer needs links into: those of its grid, and after them one for each site. A site is a
-/// group of nearby peers, such as one cluster, and each other site counts as a single row.
+/// The rows that a peer needs links into: those of its grid, and after them one for each site. Each other
+/// site counts as a single row.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LinkRows<'a> {
     pub(crate) grid: &'a Grid,

@@ -1,12 +1,10 @@
-//! Assigns peers to sites (docs/internals/sites.md). A *site* is a group of peers that are close to each
-//! other, such as one cluster.
+//! Assigns peers to sites (docs/internals/sites.md).
 //!
-//! A transaction is sent to each other site only once. The peer that receives it, the *head*, spreads it
-//! within the site as if it had published the transaction itself. For that, each site has its own *grid*: the
-//! arrangement of peers in rows along which transactions are relayed.
+//! A transaction is sent to each other site only once. The site's head spreads it within the site as if it
+//! had published the transaction itself. For that, each site has its own grid.
 //!
-//! Every peer derives the sites from the signed self-descriptions (records) of the peers that it knows. Two
-//! peers with the same records therefore agree on the sites.
+//! Every peer derives the sites from the records of the peers that it knows. Two peers with the same records
+//! therefore agree on the sites.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +37,8 @@ pub struct Location {
     /// A hash of the peer's `site` setting (its label). In a cluster the trust domain is included, because
     /// two clusters may have the same label, or none.
     pub site: SiteId,
-    /// The peer has an address that is not a cluster name, so peers of other sites can dial it.
+    /// The peer is *exposed*: it has an address that is not a cluster name, so peers of other sites can dial
+    /// it.
     pub is_exposed: bool,
 }
 
@@ -62,8 +61,9 @@ impl Location {
 pub(crate) struct Site {
     pub(crate) id: SiteId,
     pub(crate) members: usize,
-    /// Members with any address, and those of them that other sites can dial.
+    /// Members with any address.
     pub(crate) dialable: usize,
+    /// Members that other sites can dial.
     pub(crate) exposed: usize,
 }
 

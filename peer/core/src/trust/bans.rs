@@ -13,7 +13,6 @@ use crate::view::Size;
 #[derive(Debug, Default)]
 pub(crate) struct Bans {
     bans: BTreeMap<(Subject, BannedBy), Ban>,
-    /// Number of network bans.
     networks: usize,
 }
 
@@ -30,7 +29,6 @@ impl Bans {
         self.bans.values().cloned().collect()
     }
 
-    /// The banned peers.
     pub(crate) fn peers(&self) -> BTreeSet<PeerId> {
         let peer = |(subject, _): &(Subject, BannedBy)| match subject {
             Subject::Peer(peer) => Some(*peer),
@@ -106,7 +104,6 @@ impl Bans {
         ended.iter().filter_map(|key| self.remove(key)).collect()
     }
 
-    /// When the next ban expires.
     pub(crate) fn next_end(&self) -> Option<WallTime> {
         self.bans.values().filter_map(|ban| ban.until).min()
     }

@@ -1,5 +1,5 @@
-//! Tracks misbehaving peers and untrusted signers. It records protocol violations (*evidence*), keeps the
-//! list of bans, and quarantines transactions whose signer is not trusted.
+//! Tracks misbehaving peers and untrusted signers. It records evidence, keeps the list of bans, and
+//! quarantines transactions whose signer is not trusted.
 //!
 //! This module does not manage links. The caller closes the links to banned peers.
 
@@ -23,7 +23,6 @@ const EXPIRY_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// suspicion can end at any time.
 const DOUBTED_CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The trust subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     pub(crate) bans: Bans,
@@ -51,19 +50,16 @@ impl Trust {
     /// Lifts all bans of a subject except a configured one. Returns the lifted bans.
     pub(crate) fn unban(&mut self, subject: Subject, ctx: &mut Context) -> Vec<Ban> {
         if let Subject::Peer(peer) = &subject {
-            // Also forget the peer's score of protocol violations.
             ctx.reputation.forgive(peer);
         }
         self.bans.lift(subject)
     }
 
-    /// Asks the driver to persist the bans.
     pub(crate) fn save_bans(&self, ctx: &mut Context) {
         ctx.output(Output::SaveBans(self.bans.all()));
         self.plan_end_of_bans(ctx);
     }
 
-    /// Schedules the next check for expired bans.
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
             let now = ctx.clock.presumed_time();
@@ -113,7 +109,6 @@ pub(crate) fn score_evidence(evidence: Evidence, ctx: &mut Context) -> Option<Ba
     if peer == ctx.me {
         return None;
     }
-    // `charge` returns the length of the ban, or `None` if the score does not call for one.
     let length = ctx.reputation.charge(peer, kind, ctx.now.time)?;
     let until = ctx.now.wall.as_unix_ms().saturating_add(length.as_millis() as u64);
     Some(Ban {

@@ -5,8 +5,7 @@
 //! its origin helps. The origin may have lost the transaction, so the entry is dropped unless a peer keeps
 //! sending it.
 //!
-//! The caller decides what is trusted. A transaction's *origin* is the peer that signed it, and a *push* is
-//! the frame that carried it.
+//! The caller decides what is trusted.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -29,7 +28,6 @@ const QUARANTINED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// refused transaction again within 20 minutes, if a linked peer has it.
 const ABANDONED_AFTER: Duration = Duration::from_secs(25 * 60);
 
-/// One quarantined transaction.
 #[derive(Debug)]
 struct QuarantinedTransaction {
     push: Push,
@@ -55,7 +53,6 @@ impl QuarantinedTransaction {
     }
 }
 
-/// All quarantined transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Quarantine {
     kept: BTreeMap<TxId, QuarantinedTransaction>,
@@ -142,12 +139,10 @@ impl Quarantine {
         self.kept.values().any(QuarantinedTransaction::is_misdated)
     }
 
-    /// The origins of all transactions.
     pub(crate) fn origins(&self) -> BTreeSet<PeerId> {
         self.kept.values().map(|kept| kept.push.envelope.header().origin).collect()
     }
 
-    /// The ids of one origin's transactions.
     pub(crate) fn published_by(&self, origin: PeerId) -> impl Iterator<Item = TxId> {
         self.kept
             .iter()

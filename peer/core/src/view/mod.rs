@@ -1,11 +1,5 @@
-//! Snapshots of the state of the core (the peer's state machine), for status queries. They are copies, so no
-//! caller holds a reference into the core.
-//!
-//! A *link* is a connection to another peer, and a *site* is a group of nearby peers. The *outbox* lists this
-//! peer's transactions that no other peer is known to hold. A *backlog* is the set of transactions that
-//! another peer has missed and is being sent. A *declaration* is the signed member list of a private
-//! register. A *drain* hands all transactions over to other peers before this peer leaves. The *grid* divides
-//! the peers into rows, through which transactions spread.
+//! Snapshots of the state of the core, for status queries. They are copies, so no caller holds a reference
+//! into the core.
 
 pub mod isolation;
 pub mod presence;
@@ -26,8 +20,7 @@ use crate::types::{Address, LinkId, PeerId, TransportKind, TxId, WallTime};
 /// How well the peer is linked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum State {
-    /// All links that the grid (the rows of peers through which transactions spread) needs and that can be
-    /// dialled are up, or the peer is alone by configuration.
+    /// All links that the grid needs and that can be dialled are up, or the peer is alone by configuration.
     Online,
     /// Fewer links than the grid wants.
     Degraded,
@@ -150,7 +143,7 @@ pub struct DeliveryWait {
     pub is_linked: bool,
 }
 
-/// The transactions that wait to be sent to one peer.
+/// The transactions that one peer has missed, and that wait to be sent to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BacklogView {
     pub link: LinkId,
@@ -162,7 +155,7 @@ pub struct BacklogView {
     pub time_left: Duration,
     /// Whether the receiver has recently confirmed a part of the backlog.
     pub is_moving: bool,
-    /// The transfer rate on the wire. The core does not know it, so the code that does the I/O fills it in.
+    /// The transfer rate on the wire. The core does not know it, so the driver fills it in.
     pub bytes_per_second: u64,
 }
 
@@ -373,7 +366,7 @@ pub struct PeerView {
     pub uri: String,
     /// Its row in the grid, given the number of rows that this peer uses. Each other site is one further row.
     pub row: u32,
-    /// Number of its current start: later starts have higher ones.
+    /// Its current incarnation: later starts have higher ones.
     pub incarnation: u64,
     /// Its advertised addresses.
     pub addresses: Vec<Address>,
@@ -383,7 +376,7 @@ pub struct PeerView {
     pub zone: String,
     /// Program and version.
     pub software: String,
-    /// Whether it holds only some of the open registers.
+    /// Whether it is a partial peer.
     pub is_partial: bool,
     /// The link to it, if there is one.
     pub link: Option<LinkView>,
@@ -412,7 +405,7 @@ impl PeerView {
 pub struct LinkedPeer {
     pub link: LinkId,
     pub id: PeerId,
-    /// Whether it holds only some of the open registers.
+    /// Whether it is a partial peer.
     pub is_partial: bool,
 }
 

@@ -21,8 +21,7 @@ pub type LinksOfOthers = BTreeMap<String, BTreeSet<String>>;
 pub struct MemberStates {
     /// Since when each connected member has been connected, as Unix time in milliseconds.
     pub connected: BTreeMap<String, u64>,
-    /// For each member that is away, its incarnation (the number of its last start), by which a restart is
-    /// recognised.
+    /// For each member that is away, its incarnation, by which a restart is recognised.
     pub away: BTreeMap<String, u64>,
 }
 
@@ -76,8 +75,8 @@ impl PresenceRules {
     }
 
     /// The URIs of the peers whose state this peer cannot know. There are such peers only while all its
-    /// unrelayed links are *shortcuts*: links within a LAN or through NATs. An unlinked peer without an
-    /// address may then be several hops away, where no linked member reports it.
+    /// unrelayed links are shortcuts (see `network/path.rs`). An unlinked peer without an address may then be
+    /// several hops away, where no linked member reports it.
     pub fn list_unobservable<'a>(&self, peers: &'a [PeerView]) -> BTreeSet<&'a str> {
         let links =
             peers.iter().filter(|peer| self.is_responsive(peer)).filter_map(|peer| peer.link.as_ref());

@@ -1,6 +1,5 @@
-//! The private registers that this peer is or was a member of. A private register is a named series of
-//! transactions that only its members get; signed *declarations* list its members, writers and owners. Every
-//! subsystem asks this table before it sends or accepts anything of a private register.
+//! The private registers that this peer is or was a member of. Every subsystem asks this table before it
+//! sends or accepts anything of a private register.
 //!
 //! To *admit* a declaration is to merge it into the table. Two kinds of declaration wait for the
 //! administrator's consent instead: a *claim*, by which a peer makes itself the new owner of a register, and
@@ -79,7 +78,6 @@ pub(crate) enum AdmitError {
     Refused(String),
 }
 
-/// All private registers of this peer.
 #[derive(Debug, Default)]
 pub(crate) struct RegisterTable {
     by_id: BTreeMap<RegisterId, Register>,

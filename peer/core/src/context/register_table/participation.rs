@@ -1,6 +1,5 @@
 //! Tracks the private registers that this peer declines to hold even though it is listed as a member. It
-//! declines a register that it has left or suspended, and any register beyond its limit for one trust domain
-//! (organisation).
+//! declines a register that it has left or suspended, and any register beyond its limit for one trust domain.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -70,7 +69,6 @@ impl RegisterTable {
         self.participations.get(name).and_then(|state| state.describe_withdrawal(name)).map_or(Ok(()), Err)
     }
 
-    /// The names of the suspended registers.
     pub(crate) fn suspended(&self) -> impl Iterator<Item = &str> {
         self.participations
             .iter()

@@ -1,5 +1,4 @@
-//! What this peer knows of one private register: its *declarations* (the signed lists of its members, writers
-//! and owners), and the facts that follow from them.
+//! What this peer knows of one private register: its declarations, and the facts that follow from them.
 //!
 //! The declarations are kept encoded, and decoded on demand. The facts that every transaction needs, such as
 //! the members and the retention, are fields.
@@ -43,8 +42,7 @@ pub(crate) struct NameConflict {
     pub(super) ends: Option<Time>,
 }
 
-/// One private register: its encoded declarations, and the facts from them that are needed for each
-/// transaction.
+/// One private register.
 #[derive(Debug)]
 pub(crate) struct Register {
     pub(super) encoded: Box<[EncodedDeclaration]>,
@@ -67,7 +65,7 @@ pub(crate) struct Register {
     /// missed.
     pub(crate) quiet_intervals: u32,
     pub(crate) members: HolderSet,
-    /// The last valid transaction of each publishing peer, sorted by peer (`RegisterUpdate::last_valid`).
+    /// The last valid transaction of each origin, sorted by origin (`RegisterUpdate::last_valid`).
     pub(super) last_valid: Arc<[(PeerId, TransactionNumber)]>,
     /// The members' encoded reports of the last transaction that they hold of each removed writer
     /// (`RegisterUpdate::reports`). Empty if no removal is pending.
@@ -92,7 +90,6 @@ pub(crate) struct Register {
 }
 
 impl Register {
-    /// Decodes the declarations.
     pub(crate) fn declarations(&self) -> Declarations {
         let decode = |EncodedDeclaration { signed, signature, certificate, .. }: &EncodedDeclaration| {
             let declaration =
@@ -110,7 +107,6 @@ impl Register {
         self.declarations().merged().clone()
     }
 
-    /// Decodes the pending removals of writers.
     pub(crate) fn removals(&self) -> PendingRemovals {
         if self.reports.is_empty() {
             return PendingRemovals::default();

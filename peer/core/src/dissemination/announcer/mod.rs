@@ -1,14 +1,10 @@
 //! Announces stored transactions, so that a peer that missed the push can fetch them
 //! (docs/internals/dissemination.md). Owns `Timer::Announce`.
 //!
-//! Pushes travel along the grid: peers are arranged in rows, and in each row one peer, the head, relays to
-//! the rest. A whole row can miss a push, so most announcements go to other rows, in waves of a few links
-//! each. While the peer is calm (it has seen no loss for a while), it uses the cheaper announcements of
-//! `sparse.rs`. The transactions of a private register are announced only to its members.
-//!
-//! A push is a frame that carries a transaction unrequested. An announcement carries only short ids, which
-//! are 8-byte salted hashes. The origin is the peer that published a transaction, and its holders are the
-//! peers known to have it. A site is a group of nearby peers with a grid of its own.
+//! A whole row can miss a push, so most announcements go to other rows, in waves of a few links each (see
+//! `queue.rs`). While the peer is calm (see `LossEstimate::is_calm`), it uses the cheaper announcements of
+//! `sparse.rs`. `sites.rs` adds the announcements between sites. The transactions of a private register are
+//! announced only to its members.
 
 mod queue;
 mod sites;
@@ -69,7 +65,7 @@ impl Announcer {
         if now.wall.as_unix_ms().saturating_sub(published.as_unix_ms()) > AGE_MS_MAX {
             return;
         }
-        // For a peer on a thin line, this peer has pushed the transaction on all its links, with retries.
+        // This peer is the origin's hub, and has pushed the transaction on all its links, with retries.
         if is_from_client(&incoming.push, net.links)
             && (envelope.header().private.is_some() || net.directory.routing_grid.len() <= 1)
         {
@@ -95,8 +91,7 @@ impl Announcer {
         } else {
             self.announce_in_waves(incoming, short, misses, net);
         }
-        // Always announce over shortcuts (links between peers that cannot be dialled), because the peers that
-        // can be dialled may have failed unnoticed.
+        // Always announce over shortcuts, because the peers that can be dialled may have failed unnoticed.
         for link in shortcut_links(envelope.header(), &incoming.holders, net.links, net.ctx) {
             self.queue.add_once(link, salt, short.1, now.time + BATCH_DELAY_DIRECT);
         }
@@ -290,8 +285,8 @@ impl Announcer {
     ) {
         let declaration = ctx.registers.get(&id).map(Register::declaration);
         let is_removed = |session: &Session| {
-            // `removed` is needed too, because the declaration (the register's signed history of members)
-            // does not list a peer whose grant has become void.
+            // `removed` is needed too, because the declaration does not list a peer whose grant has become
+            // void.
             let was_member = removed.contains(&session.peer.id)
                 || declaration
                     .as_ref()

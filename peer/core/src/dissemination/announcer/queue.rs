@@ -1,10 +1,15 @@
-//! The queue of outgoing announcements, and how many links get each (docs/internals/dissemination.md).
-//! `Announcer` chooses the links.
+//! Holds announcements until they are due, and computes how many links get each
+//! (docs/internals/dissemination.md). `Announcer` chooses the links and sends the frames.
 //!
-//! An announcement lists the short ids (8-byte salted hashes) of stored transactions, so that a peer that
-//! missed a push can fetch the transaction. It is sent in waves: to some links at once, and to further links
-//! later. A sparse announcement is the cheaper form for times without loss. The grid is the arrangement of
-//! peers in rows along which pushes travel; small networks have none.
+//! An announcement waits in one of three places:
+//!
+//! - The *usual* batch. Ids wait there briefly, so that one frame can carry several. The receiver
+//!   acknowledges the frame.
+//! - The *sparse* batch, whose frames are not acknowledged and so cost less. `sparse.rs` and `sites.rs` use
+//!   it, only for open registers.
+//! - The list of later *waves*. A wave is a group of links on which a transaction is announced at the same
+//!   time. For example, a peer in a grid of 1,000 announces on 9 links at once, and on 3 further links a
+//!   little later. When a later wave is due, its ids go into the usual batch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,46 +18,48 @@ use crate::types::bounds::SHORT_IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, PeerId, Time, TxId};
 use crate::view::Size;
 
-/// How long an announcement waits to be batched with others into one frame. Guess, well below a WAN's delay.
+/// How long an id normally waits for further ids that can share its frame. Guess, well below a WAN's delay.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(5);
-/// The batching delay in a network too small for a grid, while few pushes are missed. There the origin pushes
-/// to every peer and retries until acknowledged, so announcements only cover for an origin that died or lacks
-/// a link. Guess.
+/// The batching delay in a network too small for a grid, while few pushes are missed. Announcements are less
+/// urgent there: the origin pushes to every peer and retries until acknowledged, so they are needed only if
+/// the origin has died or lacks a link. Also used on shortcuts, and in private registers with few members.
+/// Guess.
 pub(super) const BATCH_DELAY_DIRECT: Duration = Duration::from_millis(25);
-/// A frame with this many ids is worth sending early, together with a push. That saves a socket write and a
-/// wake-up of its receiver. Guess: the ids then outweigh the frame's header.
+/// If this many ids wait for one link, the usual batch is sent early, together with a push. That saves a
+/// socket write and a wake-up of the receiver. Guess: the ids then outweigh the frame's header.
 const EARLY_SEND_IDS_MIN: usize = 4;
-/// The batching delay of announcements to the successors (the peers of this row with the next ids), which
-/// only cover for a single lost push. With this delay a fetch still ends within the 3 s of
+/// The batching delay of the sparse announcements to the next peers in this peer's row. It can be long,
+/// because these announcements only repair a single lost push. A fetch still ends within the 3 s of
 /// docs/internals/benchmarks.md.
 pub(super) const BATCH_DELAY_SUCCESSORS: Duration = Duration::from_secs(1);
-/// How many links get an announcement without a grid, while few pushes are missed. They lead to the peers
-/// with the next ids, so each peer gets two announcements.
+/// How many links `successor_links` picks. Each peer announces to the two peers with the next ids, so each
+/// peer also gets two announcements.
 const DIRECT_LINKS: usize = 2;
 /// Transactions older than this are not announced: other peers may no longer have them among their recent
-/// ids. Such transactions arrive by reconciliation, the periodic comparison of two peers' stores.
+/// ids. Such transactions arrive by reconciliation.
 pub(super) const AGE_MS_MAX: u64 = 60 * 1000;
 
-/// Links of one later wave, see [`wave_links`] (docs/internals/dissemination.md).
+/// The number of links in each later wave while few pushes are missed, see [`wave_links`]
+/// (docs/internals/dissemination.md).
 const WAVE_LINKS: usize = 3;
-/// Links of one later wave for a peer that cannot be dialled, while many pushes are missed.
+/// The number of links in each later wave while many pushes are missed, if this peer is not dialable.
 const WAVE_LINKS_BEHIND_NAT: usize = 2;
 /// The number of later waves while few pushes are missed (docs/internals/dissemination.md).
 pub(super) const WAVES: usize = 1;
 /// The number of later waves while many pushes are missed.
 pub(super) const WAVES_LOSSY: usize = 4;
-/// Most transactions with later waves pending; further ones get only the first wave. Enough for 4 s at 2,000
-/// transactions/s.
+/// Most transactions that wait for a later wave. Further transactions get only the first wave. Enough for 4 s
+/// at 2,000 transactions/s.
 const WAVES_MAX: usize = 8192;
-/// A well-linked peer announces to at most this many times the usual number of links. If four of five peers
-/// are behind NAT, they depend on the fifth (simulated, 1,000 such peers with a fifth of all frames lost:
-/// 99.8 instead of 99.6 % within 3 s, 3 % more frames).
+/// A peer with many links enlarges its first wave by at most this factor. The larger wave helps where peers
+/// behind NAT depend on a few dialable peers. Simulated with 1,000 peers, four of five behind NAT, and a
+/// fifth of all frames lost: 99.8 instead of 99.6 % of deliveries take at most 3 s, for 3 % more frames.
 const FAN_OUT_FACTOR_MAX: usize = 4;
 
-/// Short ids by link and salt: one frame each.
+/// The short ids that wait, by link and salt. Each entry becomes one frame.
 type Frames = BTreeMap<(LinkId, u64), Vec<[u8; 8]>>;
 
-/// Announcements that are sent together, when the first of them is due.
+/// Announcements for any number of links. All are sent together, as soon as the earliest is due.
 #[derive(Debug, Default)]
 struct Batch {
     waiting: Frames,
@@ -75,21 +82,19 @@ impl Batch {
 /// Announcements waiting to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Announcements {
-    /// The announcements that are not sparse. Their receivers acknowledge them.
     usual: Batch,
-    /// Sparse announcements, which go to few peers and are not acknowledged.
     sparse: Batch,
-    /// Wave size and remaining links of each transaction, by the time of its next wave.
+    /// The later waves, by the time of a transaction's next wave and its id. The value has the number of
+    /// links in one wave, and the links of all remaining waves.
     later: BTreeMap<(Time, TxId), (usize, Vec<LinkId>)>,
 }
 
 impl Announcements {
-    /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: "announcements for a later wave", len: self.later.len(), max: WAVES_MAX }
     }
 
-    /// Queues a short id to be sent on a link by `due`.
+    /// Adds a short id to the usual batch, which is then sent by `due` at the latest.
     pub(crate) fn add(&mut self, link: LinkId, salt: u64, short: [u8; 8], due: Time) {
         self.usual.add(link, salt, short, due);
     }
@@ -101,21 +106,24 @@ impl Announcements {
         }
     }
 
-    /// Queues a sparse announcement to be sent within `delay`, or at once when a frame is half full.
+    /// Adds a short id to the sparse batch, which is then sent within `delay`. If the link's frame is half
+    /// full, the batch is due at once.
     pub(crate) fn add_sparse(&mut self, link: LinkId, salt: u64, short: [u8; 8], now: Time, delay: Duration) {
         if self.sparse.add(link, salt, short, now + delay) >= SHORT_IDS_PER_FRAME_MAX / 2 {
             self.sparse.due = Some(now);
         }
     }
 
-    /// Schedules announcements to these links in waves of `wave` links, starting at `at`.
+    /// Schedules the later waves of a transaction. Each wave takes the next `wave` of the `links`, and the
+    /// first of them is due at `at`.
     pub(crate) fn add_later(&mut self, id: TxId, wave: usize, links: Vec<LinkId>, at: Time) {
         if !links.is_empty() && self.later.len() < WAVES_MAX {
             self.later.insert((at, id), (wave, links));
         }
     }
 
-    /// Takes the waves that are due, and schedules the following ones an `interval` later.
+    /// Takes the waves that are due, each as a transaction and the links to announce it on. If a transaction
+    /// has links left, its next wave is due after `interval`.
     pub(crate) fn due_waves(&mut self, now: Time, interval: Duration) -> Vec<(TxId, Vec<LinkId>)> {
         let mut waves = Vec::new();
         while let Some(entry) = self.later.first_entry()
@@ -129,24 +137,24 @@ impl Announcements {
         waves
     }
 
-    /// Drops the short ids that wait in the usual batch for some links. Sparse announcements and later waves
-    /// are kept: they are all of open registers, which any peer may know of.
+    /// Drops the short ids that wait in the usual batch for the links that `is_dropped` selects. The sparse
+    /// batch and the later waves stay, because they contain nothing of private registers.
     pub(crate) fn drop_where(&mut self, is_dropped: impl Fn(LinkId) -> bool) {
         self.usual.waiting.retain(|(link, _), _| !is_dropped(*link));
     }
 
-    /// Takes all queued short ids, except the sparse ones.
+    /// Takes the usual batch, even if it is not due yet.
     pub(crate) fn take(&mut self) -> Frames {
         std::mem::take(&mut self.usual).waiting
     }
 
-    /// Takes the sparse announcements if they are due at or before `by`.
+    /// Takes the sparse batch if it is due at or before `by`.
     pub(crate) fn take_sparse(&mut self, by: Time) -> Frames {
         let is_due = self.sparse.due.is_some_and(|due| due <= by);
         if is_due { std::mem::take(&mut self.sparse).waiting } else { Frames::new() }
     }
 
-    /// Ends the batching delay if enough ids wait for one link. Returns whether it did.
+    /// Makes the usual batch due now if `EARLY_SEND_IDS_MIN` ids wait for one link. Returns whether it did.
     pub(crate) fn make_due_if_many(&mut self, now: Time) -> bool {
         let are_many = self.usual.waiting.values().any(|ids| ids.len() >= EARLY_SEND_IDS_MIN);
         if are_many {
@@ -155,15 +163,15 @@ impl Announcements {
         are_many
     }
 
-    /// When the next announcement is due.
+    /// When the next batch or wave is due.
     pub(crate) fn next(&self) -> Option<Time> {
         let wave = self.later.first_key_value().map(|((at, _), _)| *at);
         [self.usual.due, self.sparse.due, wave].into_iter().flatten().min()
     }
 }
 
-/// Without a grid: picks from `pool` the links to announce to, those of the peers whose ids follow this
-/// peer's.
+/// Picks from `pool` the links to the peers whose ids follow this peer's id. After the highest id comes the
+/// lowest. Used instead of waves without a grid, and in private registers with few members.
 pub(crate) fn successor_links<'a>(
     me: &PeerId,
     pool: impl Iterator<Item = (&'a PeerId, LinkId)>,
@@ -174,10 +182,13 @@ pub(crate) fn successor_links<'a>(
     pool.into_iter().take(DIRECT_LINKS).map(|(_, link)| link).collect()
 }
 
-/// Links per later wave. While many pushes are missed (`lossy`), the number scales with `first`, the size of
-/// the first wave. A peer that cannot be dialled then uses fewer, because its neighbours get announcements
-/// from many peers. (Simulated, four of five behind NAT, a fifth of all frames lost, 100 peers at 20 ms: p95
-/// to the last 433 instead of 683 ms.)
+/// The number of links in each later wave. `first` is the number in the first wave, and `lossy` means that
+/// many pushes are missed.
+///
+/// With many missed pushes, a dialable peer enlarges its later waves by the same factor as its first wave. A
+/// peer that is not dialable makes them smaller, because its neighbours get announcements from many peers.
+/// Simulated with 100 peers at 20 ms, four of five behind NAT, and a fifth of all frames lost: the time to
+/// reach the last peer is 433 instead of 683 ms (p95).
 pub(crate) fn wave_links(peers: usize, first: usize, lossy: bool, is_dialable: bool) -> usize {
     match (lossy, is_dialable) {
         (false, _) => WAVE_LINKS,
@@ -186,9 +197,11 @@ pub(crate) fn wave_links(peers: usize, first: usize, lossy: bool, is_dialable: b
     }
 }
 
-/// Links in the first wave: ceil(ln N) + 2 for N `peers`, and proportionally more if this peer has more links
-/// than the grid needs (docs/internals/dissemination.md). Such a peer is linked to many peers that have few
-/// links.
+/// The number of links in the first wave: usually ceil(ln N) + 2 in a grid of N `peers`
+/// (docs/internals/dissemination.md).
+///
+/// A peer that has twice the expected `links` announces on twice as many, and so on up to
+/// `FAN_OUT_FACTOR_MAX`. Many neighbours of such a peer have few links, and depend on its announcements.
 pub(crate) fn first_links(peers: usize, links: usize, links_expected: usize) -> usize {
     let base = base_fan_out(peers);
     (base * links / links_expected.max(1)).clamp(base, base * FAN_OUT_FACTOR_MAX)

@@ -1,16 +1,20 @@
-//! Announces the ids of new transactions to peers in other sites. `Announcer` calls this for received
-//! transactions of open registers, and for all transactions that this peer publishes.
+//! Announces a transaction to other sites, so that a site that has missed the push can fetch it
+//! (docs/internals/sites.md). Few such announcements are sent, because each costs a packet between sites.
 //!
-//! A *site* is a group of peers that are close to each other, such as one cluster. A transaction normally
-//! enters a site through one peer, the *head*. If the head fails, these announcements let the site fetch the
-//! transaction. Few are sent, because each costs a packet between sites (docs/internals/sites.md).
+//! A transaction normally enters a site by one push, to that site's head. Two kinds of announcement cover for
+//! a head that fails. For example, take an origin in the site `us`, and the further sites `uk` and `asia`:
 //!
-//! The *origin* is the peer that published the transaction. A peer is *exposed* if other sites can dial it. A
-//! head's *substitute* is the peer that ranks second as head of its site. A *spare* announcement is needed
-//! only if both of them fail.
+//! 1. The origin pushes to a head in `uk`, and announces to a second peer there, the *substitute*. If the
+//!    head fails, the substitute fetches the transaction and announces it within `uk`. The same goes for
+//!    `asia`.
+//! 2. The head in `uk` sends a *spare* announcement to a peer in the next site, `asia`. It is needed only if
+//!    both the head and the substitute in `asia` fail. Sites follow each other in the order of their ids.
 //!
-//! The head of a site changes with each transaction: `grid::rank` orders the peers by the transaction's id.
-//! The *sparse* queue holds announcements that are not acknowledged.
+//! The head and the substitute change with each transaction: they are the two peers of a site that
+//! `grid::rank` puts first for the transaction's id.
+//!
+//! `Announcer` calls `announce_to_substitutes` for every transaction that this peer publishes, and `announce`
+//! for the received transactions of open registers.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -28,20 +32,19 @@ use crate::network::grid;
 use crate::network::site::SiteId;
 use crate::types::TxId;
 
-/// The batching delay of announcements that are needed only if both the head of a site and its substitute
-/// fail. Guess.
+/// The batching delay of spare announcements, which are seldom needed. Guess.
 const SPARE_DELAY: Duration = Duration::from_millis(200);
 /// How many peers of a site, on average, announce to a random peer of another site while many pushes are
 /// lost. Guess.
 const LOSSY_ANNOUNCERS: usize = 4;
-/// How many peers, on average, get a spare announcement in a site that has no exposed peer.
+/// How many peers, on average, get a spare announcement in a *closed* site: one that has no peer which other
+/// sites can dial.
 const CLOSED_SITE_RECEIVERS: usize = 2;
-/// How many random links to other sites get an announcement if there are partial peers, which hold only some
-/// registers.
+/// How many random links to other sites get an announcement if the network has partial peers.
 const PARTIAL_LINKS: usize = 2;
 
-/// Announces a transaction to the substitute in each site that this peer has pushed it to. `is_served`
-/// selects those sites.
+/// Announces a transaction to the substitute in each site that this peer has pushed it to. `is_served` tells
+/// whether this peer has pushed to a site.
 pub(super) fn announce_to_substitutes(
     envelope: &Envelope,
     is_served: impl Fn(SiteId) -> bool,
@@ -52,10 +55,11 @@ pub(super) fn announce_to_substitutes(
     let mut foreign = foreign_neighbours(envelope.header(), net.links, net.ctx);
     foreign.retain(|to| to.live && is_served(to.site));
     foreign.sort_by_cached_key(|to| (to.site, !to.reachable, grid::rank(&envelope.id(), &to.peer)));
+    // Within each site, the first peer is the head and the second is the substitute.
     for site in foreign.chunk_by(|one, other| one.site == other.site) {
         if let Some(substitute) = site.get(1) {
-            // A private transaction is not queued as sparse: when a member is removed, only the usual queue
-            // is cleared of its announcements.
+            // A private transaction must not wait in the sparse batch: when a member is removed from the
+            // register, only the usual batch is cleared of the announcements to that member.
             match envelope.header().private {
                 Some(_) => queue.add(substitute.link, salt, short, net.ctx.now.time + BATCH_DELAY),
                 None => queue.add_sparse(substitute.link, salt, short, net.ctx.now.time, BATCH_DELAY),
@@ -75,7 +79,8 @@ pub(super) fn announce(
 ) {
     let envelope = &incoming.push.envelope;
     let now = net.ctx.now.time;
-    // `onward` lists the sites that the sender asked this peer to push to.
+    // If the origin had no link to some sites, it has asked this peer to push to them (`onward`). So this
+    // peer also announces to their substitutes.
     if !incoming.push.onward.is_empty() {
         announce_to_substitutes(
             envelope,
@@ -87,28 +92,31 @@ pub(super) fn announce(
     }
     let is_from_other_site = net.directory.is_foreign(&incoming.from, net.ctx);
     if is_from_other_site && !incoming.push.head {
-        // The transaction entered this site without a head to spread it, so all neighbours in this site are
-        // told.
+        // The transaction came from another site, but this peer is not the head: it may have fetched the
+        // transaction as the substitute. This site's head may have failed, so this peer announces the
+        // transaction to all its neighbours in this site.
         for to in neighbours(envelope.header(), net.links, net.ctx) {
             queue.add(to.link, salt, short, now + BATCH_DELAY);
         }
     }
+    // All further announcements go to `foreign`: the live peers of other sites that may lack the transaction.
+    // The origin's site is left out. `origin_site` is `None` if that is this peer's own site.
     let mut foreign = foreign_neighbours(envelope.header(), net.links, net.ctx);
     let origin_site = net.directory.foreign_site(&envelope.header().origin, net.ctx);
     foreign.retain(|to| to.live && !incoming.holders.contains(&to.peer) && Some(to.site) != origin_site);
     let id = envelope.id();
     let me = net.ctx.me;
     let sites = &net.ctx.sites;
-    // Whether `peer` is one of about `chosen` out of `members` peers. The choice depends on the transaction,
-    // and needs no coordination.
+    // Draws lots: true for about `chosen` of the `members` peers of a site. The result depends only on the
+    // ids of the transaction and of the peer, so the peers need no coordination.
     let is_among =
         |chosen: usize, members: usize, peer| grid::rank(&id, peer) % (members.max(1) as u64) < chosen as u64;
     let members = sites.own().map_or(1, |site| site.members);
-    // The peer through which the transaction entered this site announces it to the next site. The origin's
-    // site has no such peer, so one of its peers, on average, takes that part.
+    // One peer of each site sends the spare announcement: the peer that got the transaction from another
+    // site. The origin's site has no such peer, so one of its peers, on average, is drawn by lot.
     let announces_for_site = is_from_other_site || origin_site.is_none() && is_among(1, members, &me);
-    // If the transaction came from another site but not as a push to a head, the next two sites are told
-    // without the spare delay.
+    // If the transaction has entered this site without a push to a head, other sites may have missed their
+    // push too. This peer then announces to the next two sites instead of one, and with the short delay.
     let has_missed_head = is_from_other_site && !(incoming.pushed && incoming.push.head);
     let next_sites = if has_missed_head { 2 } else { usize::from(announces_for_site) };
     let delay = if has_missed_head { BATCH_DELAY } else { SPARE_DELAY };
@@ -117,9 +125,10 @@ pub(super) fn announce(
     for to in spares.take(next_sites) {
         queue.add_sparse(to.link, salt, short, now, delay);
     }
-    // A site without an exposed peer cannot be dialled. The origin, and the peer that it asked to reach that
-    // site, may both lack a link to it. Some peers of each exposed site have one, so one exposed site, chosen
-    // by the transaction's id, announces there.
+    // Spare announcements for closed sites. A closed site has only the links that its own peers have dialled,
+    // so the origin and the peer that it asked to push there may both lack a link to it. But every site that
+    // can be dialled has some peers with such a link. The transaction's id picks one of those sites, whose
+    // peers announce on their links to closed sites.
     if sites.exposed_site(id.prefix()) == sites.own() {
         for to in &foreign {
             let closed = sites.foreign(to.site).filter(|site| site.exposed == 0);
@@ -133,7 +142,9 @@ pub(super) fn announce(
             }
         }
     }
-    // Partial peers leave gaps in the grids of sites, which only announcements bridge.
+    // Finally, announce on random links to other sites, in two cases. Partial peers leave gaps in the grids
+    // of sites, which only announcements bridge, so every peer announces if there are any. Otherwise a few
+    // peers of this site announce on one link each, but only while many pushes are lost.
     let count = if net.directory.has_partial_peers(net.ctx) {
         PARTIAL_LINKS
     } else {

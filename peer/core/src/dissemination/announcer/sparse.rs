@@ -1,12 +1,8 @@
-//! Sparse announcements: the cheaper way to announce a small transaction while this peer is calm, that is,
-//! has seen no lost push for a while. Called by `Announcer` (docs/internals/dissemination.md).
+//! Sparse announcements: the cheaper way to announce a small transaction while this peer is calm (see
+//! `LossEstimate::is_calm`). Called by `Announcer` (docs/internals/dissemination.md).
 //!
-//! Peers are arranged in a grid of rows. The origin pushes a transaction to one peer of each row, the head,
-//! which relays it to its row. With sparse announcements only the heads announce to other rows, and each peer
-//! announces to its successor: the next id in its row.
-//!
-//! An announcement names a stored transaction, so that a peer that missed the push can fetch it. The origin
-//! is the peer that published the transaction.
+//! Only the heads announce to other rows. Each peer also announces to its *successor*, the peer with the next
+//! id in its row.
 
 use std::cmp::Reverse;
 
@@ -25,8 +21,8 @@ use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 const NEXT_ROWS: usize = 2;
 
 /// Whether a transaction may be announced sparsely. A large transaction may not, because its announcers are
-/// spare sources of its chunks. Nor may any while there are partial peers (which hold only some registers):
-/// they leave gaps in the grid that only announcements bridge.
+/// spare sources of its chunks. Nor may any while there are partial peers: they leave gaps in the grid that
+/// only announcements bridge.
 fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
     net.directory.routing_grid.len() > 1
         && header.private.is_none()

@@ -1,9 +1,5 @@
-//! Validates a transaction that another peer has sent (a *push*): its network, register, size and body. The
-//! signature is verified separately.
-//!
-//! Each check returns whether the push passes. The *origin* is the peer that published the transaction, and a
-//! *holder* is a peer that stores it. A *declaration* is the signed list of a private register's members and
-//! their roles.
+//! Validates a received push: its network, register, size and body. Each check returns whether the push
+//! passes. The signature is verified separately.
 
 use crate::context::Signal;
 use crate::data::envelope::Carried;

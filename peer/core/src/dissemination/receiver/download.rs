@@ -1,5 +1,5 @@
 //! Downloads large bodies, which do not fit into a push. Owns `Timer::Bodies`. The chunks are requested from
-//! the body's holders (the peers known to have it), and each is relayed as soon as it arrives.
+//! the body's holders, and each is relayed as soon as it arrives.
 //!
 //! This file handles the messages and the timer; the `Bodies` table keeps the state of the transfers.
 
@@ -173,9 +173,8 @@ pub(super) fn complete(
     net: &mut Network<'_>,
 ) {
     let Some(incoming) = tables.intake.get_mut(&id) else { return tables.release_body(&id, net.ctx) };
-    // A new declaration (a private register's list of members and writers) may have removed the origin as a
-    // writer while the body arrived. The check is needed here, because the store sets aside only the
-    // transactions that it was given before that declaration.
+    // A new declaration may have removed the origin as a writer while the body arrived. The check is needed
+    // here, because the store sets aside only the transactions that it was given before that declaration.
     if !net.ctx.registers.is_valid(incoming.push.envelope.header()) {
         return tables.give_up(id, net.ctx);
     }

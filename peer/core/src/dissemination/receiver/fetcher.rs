@@ -1,13 +1,12 @@
 //! Requests missing transactions from other peers (docs/internals/dissemination.md). Owns `Timer::Fetch`.
 //!
-//! A transaction normally arrives unrequested, in a *push*. Peers also announce the ids of the transactions
-//! that they have stored. If an announced id is unknown, this peer waits briefly for the push, and then
-//! requests the transaction from a peer that announced it.
+//! If an announced id is unknown, this peer waits briefly for the push, and then requests the transaction
+//! from a peer that announced it.
 //!
 //! A push may carry only a digest of the signer's certificate. If this peer does not know that certificate,
 //! it immediately requests the transaction with the full certificate.
 //!
-//! What cannot be fetched is left to *reconciliation*, the periodic comparison of two peers' stores.
+//! What cannot be fetched is left to reconciliation.
 
 use std::time::Duration;
 
@@ -36,8 +35,8 @@ const WAIT_DELAYS: f64 = 1.3;
 const WAIT_DELAYS_LOSSY: f64 = 0.9;
 /// Shortest wait for an announced transaction whose push may be in flight; covers a scheduling delay. Guess.
 const FETCH_WAIT_MIN: Duration = Duration::from_millis(10);
-/// Shortest wait if the announcer is in another site (group of nearby peers), from where a needless fetch
-/// costs money. The wait is also at least half the one-way delay to that announcer. Guess.
+/// Shortest wait if the announcer is in another site, from where a needless fetch costs money. The wait is
+/// also at least half the one-way delay to that announcer. Guess.
 const FOREIGN_WAIT_MIN: Duration = Duration::from_millis(50);
 /// An announcement of more ids than this shows that the network is busy. Pushes may then be queued, and
 /// fetching them would double the load just when there is too much of it. The wait grows with each further

@@ -5,9 +5,8 @@
 //! The caller says when a fetch begins. The fetch of an announced transaction first waits for the push. The
 //! fetch for an unknown certificate begins at once, and the peer that sent the push counts as an announcer.
 //!
-//! A fetch asks the nearest announcer, then two at a time. Asking every announcer once is a round; after
-//! `ROUNDS_MAX` rounds the transaction is left to reconciliation, the periodic comparison of two peers'
-//! stores.
+//! A fetch asks the nearest announcer, then two at a time. Asking every announcer once is a *round*; after
+//! `ROUNDS_MAX` rounds the transaction is left to reconciliation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,7 +51,6 @@ pub(crate) struct Fetches<K> {
     bounds: Bounds,
 }
 
-/// Limits of a set of fetches.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
     /// Name under which the size is reported.
@@ -63,26 +61,22 @@ pub(crate) struct Bounds {
     pub(crate) per_frame_max: usize,
 }
 
-/// The fetches that are due.
 #[derive(Debug)]
 pub(crate) struct DueFetches<K> {
     /// Missing transactions, in order, by the link to request them on.
     pub(crate) requests: BTreeMap<LinkId, Vec<K>>,
     /// Announcers that were asked for an abandoned transaction and did not send it.
     pub(crate) unanswered: Vec<LinkId>,
-    /// Transactions whose fetch is abandoned.
     pub(crate) abandoned: Vec<K>,
     /// When to check again.
     pub(crate) next: Option<Time>,
 }
 
 impl<K: Ord + Copy> Fetches<K> {
-    /// Creates an empty set.
     pub(crate) fn new(bounds: Bounds) -> Self {
         Self { missing: BTreeMap::new(), bounds }
     }
 
-    /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: self.bounds.name, len: self.missing.len(), max: self.bounds.missing_max }
     }

@@ -2,13 +2,9 @@
 //! durable. Owns `Timer::HeldBack`.
 //!
 //! Between admission and the disk a transaction is in the `Intake` table, and passes through
-//! `verification.rs` and, if its body is large, `download.rs`. Peers are arranged in rows; a push marked
-//! `head` asks this peer to relay it to its row. A holder is a peer known to have the transaction. A
-//! declaration is the signed list of a private register's members and writers.
+//! `verification.rs` and, if its body is large, `download.rs`.
 //!
-//! A push is a frame that carries a transaction, and the origin is the peer that published it.
-//! Reconciliation, the periodic comparison of two peers' stores, delivers the transactions that are dropped
-//! here.
+//! Reconciliation delivers the transactions that are dropped here.
 
 mod checks;
 pub(super) mod download;
@@ -75,9 +71,9 @@ impl Receiver {
             return;
         }
         if push.envelope.header().private.is_some() {
-            // In a private register this peer relays only for a member in another site (group of nearby
-            // peers) or on a thin line, and only within its own site. So it ignores `onward`, the further
-            // sites that the sender asks it to push to.
+            // In a private register this peer relays only for a member in another site or on a thin line, and
+            // only within its own site. So it ignores `onward`, the further sites that the sender asks it to
+            // push to.
             push.head = push.head && (is_from_client || net.directory.is_foreign(&from, net.ctx));
             push.onward = Box::default();
         }
@@ -87,9 +83,8 @@ impl Receiver {
         let SyncKey { published, id } = push.envelope.key();
         let now = net.ctx.now.time;
         if !net.ctx.accepts(push.envelope.header(), published) {
-            // The transaction was published before the floor, the earliest time that retention accepts, so it
-            // is dropped. The sender is not at fault. A frame with a body gets no acknowledgement, which
-            // would claim that the transaction is stored.
+            // The transaction was published before the floor, so it is dropped. The sender is not at fault. A
+            // frame with a body gets no acknowledgement, which would claim that the transaction is stored.
             if ack.is_none() {
                 net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);
             }
@@ -172,8 +167,7 @@ impl Receiver {
                 let maybe_held = known == TransactionStatus::MaybeHeld && !is_wanted(&id);
                 self.admit(incoming, maybe_held, tables, net.links, net.ctx);
             }
-            // The push names its certificate by a digest that this peer does not know. The sender is not at
-            // fault, and can supply the full envelope.
+            // The sender is not at fault for the unknown digest, and can supply the full envelope.
             Err(push) => {
                 self.fetcher.add_unresolved(link, &push, id, ack, tables.seen, net.ctx);
                 net.ctx.signal(Signal::Progressed { id });

@@ -1,12 +1,10 @@
-//! Exchanges the chunks of a large body with its other receivers, which form a swarm
+//! Exchanges the chunks of a large body with its other receivers, the swarm
 //! (docs/internals/dissemination.md).
 //!
-//! In periodic rounds each receiver sends offers, which list the chunks that it has or expects, and requests
-//! the others. This file handles the messages; each body's `Swarm` decides. The origin is the peer that
-//! published the body.
+//! In periodic rounds each receiver sends offers of the chunks that it has or expects, and requests the
+//! others. This file handles the messages; each body's `Swarm` decides.
 //!
-//! A neighbour is a peer that this peer has a link to. Chunks are preferably requested from *near*
-//! neighbours, those with a short round trip.
+//! Chunks are preferably requested from *near* neighbours, those with a short round trip.
 
 use rand::RngExt;
 

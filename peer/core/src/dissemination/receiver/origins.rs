@@ -1,6 +1,5 @@
-//! Detects equivocation: an origin (the peer that signs a transaction) has given two transactions the same
-//! sequence number within one incarnation (one start of that peer). Called for each transaction that is
-//! stored.
+//! Detects equivocation: an origin has given two transactions the same sequence number within one
+//! incarnation. Called for each transaction that is stored.
 //!
 //! Relaying peers are not tracked: the origin is at fault, not a peer that passes both transactions on. The
 //! caller only reports an equivocation as an event; both transactions stay stored.

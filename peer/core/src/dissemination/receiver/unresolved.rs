@@ -3,8 +3,7 @@
 //!
 //! Stores only which links to ask and how the push was to be relayed (`Route`), not the transaction.
 //!
-//! A push is a frame that carries a transaction. It is *unresolved* until a copy with a known certificate
-//! arrives.
+//! Such a push is *unresolved* until a copy with a known certificate arrives.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,7 +33,6 @@ pub(crate) struct Route {
     ack: Option<(LinkId, u64)>,
 }
 
-/// All pushes with an unresolved certificate reference.
 #[derive(Debug)]
 pub(crate) struct UnresolvedPushes {
     fetches: Fetches<TxId>,
@@ -48,7 +46,6 @@ impl Default for UnresolvedPushes {
 }
 
 impl UnresolvedPushes {
-    /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         self.fetches.size()
     }
@@ -70,8 +67,8 @@ impl UnresolvedPushes {
         due?;
         let route = Route { routing: Routing::of(push), ack };
         let known = self.routes.entry(id).or_insert_with(|| route.clone());
-        // Of several copies, keep the route that makes this peer a head, which must relay the transaction to
-        // a group of peers. Any route replaces that of a requested copy (`hops` 0).
+        // Of several copies, keep the route that makes this peer a head. Any route replaces that of a
+        // requested copy (`hops` 0).
         if route.routing.is_head && !known.routing.is_head || known.routing.hops == 0 {
             *known = Route { ack: known.ack.or(ack), ..route };
         }

@@ -2,9 +2,7 @@
 //! and their results return through `looked_up` and `finish`. The state of each transaction is in the
 //! `Intake` table.
 //!
-//! The driver is the peer's main loop, which does all I/O. The origin is the peer that published the
-//! transaction. A transaction whose signer is not trusted goes into the quarantine, and is checked again
-//! later.
+//! A transaction whose signer is not trusted goes into the quarantine, and is checked again later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,8 +98,7 @@ pub(crate) fn finish(
             None if net.ctx.check_room(incoming.push.envelope.header().body_bytes) => {
                 accept_header(id, sender, tables, net);
             }
-            // The store has no room for the body. Reconciliation, the periodic comparison of two peers'
-            // stores, brings the header again.
+            // The store has no room for the body. Reconciliation brings the header again.
             None => tables.give_up(id, net.ctx),
         },
         Verdict::Forged(detail) => {

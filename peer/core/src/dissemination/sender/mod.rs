@@ -1,23 +1,13 @@
-//! Sends pushes, the messages that carry a transaction to a peer unrequested. A push that is not acknowledged
-//! is sent again on `Timer::Resend`, up to `SENDS_MAX` times, in four cases: without a grid, between sites,
-//! between a hub and its client, and for a private register (one that only its members hold).
+//! Sends pushes. A push that is not acknowledged is sent again on `Timer::Resend`, up to `SENDS_MAX` times,
+//! in four cases: without a grid, between sites, between a hub and its client, and for a private register.
 //!
-//! `targets.rs` chooses the links along the grid: peers are arranged in rows, and a head in each row relays
-//! to the rest. A transaction of a private register goes from its origin to each linked member in its own
-//! site instead, and to one member in each other site, which relays it there. This file chooses the form of
-//! each push: with the body or followed by chunks, and with the certificate in full or by its digest (a
-//! reference).
+//! `targets.rs` chooses the links along the grid. A transaction of a private register goes from its origin to
+//! each linked member in its own site instead, and to one member in each other site, which relays it there. A
+//! peer on a thin line pushes to its hub (`hub_routes.rs`). This file chooses the form of each push: with the
+//! body or followed by chunks, and with the certificate in full or by its digest (a reference).
 //!
-//! A peer on a thin line (a slow uplink) is the *client* of a *hub*, a peer with a better line. It pushes its
-//! transactions to the hub, which spreads them (`hub_routes.rs`).
-//!
-//! The origin is the peer that published a transaction, and its holders are the peers known to have it. A
-//! site is a group of nearby peers with a grid of its own; *foreign* means of another site. A shortcut is a
-//! link between two peers that cannot be dialled.
-//!
-//! Peers that cannot be dialled depend on the dialable peers of their row, so rows with too few dialable
-//! peers are merged. A grid's `rows` is the row count before merging, and its `len()` is the count after
-//! merging. "Without a grid" means that `rows` is 1.
+//! Rows with too few dialable peers are merged (see `Grid`). A grid's `rows` is the row count before merging,
+//! and its `len()` is the count after merging. "Without a grid" means that `rows` is 1.
 //!
 //! The functions here borrow two groups of state for one input:
 //!
@@ -66,8 +56,8 @@ use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
-/// A retry from the outbox (own transactions that no other peer is known to hold) goes to this many links at
-/// most: one peer that stores the transaction is enough. Guess.
+/// A retry from the outbox goes to this many links at most: one peer that stores the transaction is enough.
+/// Guess.
 const RETRY_LINKS_MAX: usize = 8;
 
 /// Pushes transactions. Each link's session keeps its unacknowledged pushes.
@@ -330,7 +320,6 @@ fn leave_to_hub(hub: &Session, targets: &mut Vec<Target>, net: &Network<'_>) {
     targets.push(Target::head(hub.link, 1));
 }
 
-/// Whether a link leads to another site.
 fn leads_to_other_site(link: LinkId, net: &Network<'_>) -> bool {
     net.ctx.sites.is_split()
         && net.links.get(link).is_some_and(|session| net.ctx.sites.is_foreign(session.location))
@@ -489,8 +478,8 @@ fn relay_unnumbered(link: LinkId, push: Push, reference: Option<&Referring>, net
     net.links.send_unnumbered(link, SendPriority::Push, Message::Push(push.with(envelope)), net.ctx);
 }
 
-/// Retries a transaction of the outbox (own transactions that no other peer is known to hold). It goes
-/// directly to a few linked peers, which are not asked to relay it.
+/// Retries a transaction of the outbox. It goes directly to a few linked peers, which are not asked to relay
+/// it.
 pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
     // No receiver relays this push, so `rows` routes nothing. It only reports this peer's row count.
     let rows = net.directory.wanted_grid.rows;

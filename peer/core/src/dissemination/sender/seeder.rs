@@ -1,9 +1,8 @@
 //! Hands out the large bodies that this peer publishes, without overloading its uplink
 //! (docs/internals/dissemination.md).
 //!
-//! Each chunk goes to one neighbour, a seed, and the receivers exchange the chunks among themselves. Their
-//! offers, which list the chunks that they have, show how far a body has spread. This file handles the
-//! messages; `seeding.rs` decides for one body.
+//! Each chunk goes to one neighbour, a *seed*, and the receivers exchange the chunks among themselves. Their
+//! offers show how far a body has spread. This file handles the messages; `seeding.rs` decides for one body.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

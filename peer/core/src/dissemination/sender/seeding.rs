@@ -1,9 +1,9 @@
-//! Decides how the origin (the publishing peer) hands out the chunks of one large body. `Seeder` calls it and
-//! sends the chunks (docs/internals/dissemination.md).
+//! Decides how the origin hands out the chunks of one large body. `Seeder` calls it and sends the chunks
+//! (docs/internals/dissemination.md).
 //!
-//! In the first pass each chunk goes to one neighbour, a seed, which should pass it on. Receivers send the
-//! origin offers, which list the chunks that they have. Chunks that no offer shows to have spread are handed
-//! out again in a further pass.
+//! In the first pass each chunk goes to one seed (see `seeder.rs`), which should pass it on. Receivers send
+//! their offers to the origin too. Chunks that no offer shows to have spread are handed out again in a
+//! further pass.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -4,9 +4,7 @@
 //! allows, and `loaded` sends each result. Transactions of a private register are revealed only to its
 //! members.
 //!
-//! An *item* is one transaction or one chunk. A *short id* is the 8-byte salted hash by which an announcement
-//! names a transaction. A link's *backlog* holds transactions that are not urgent, such as pushes that were
-//! deferred because the connection was full.
+//! `links/budget.rs` has the queues and their items, and `links/backlog_queue.rs` the backlog of a link.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -80,7 +78,6 @@ impl Server {
         self.queue_bulk(link, items.into_iter(), Lane::Live, tables, net);
     }
 
-    /// Sends chunks over a link.
     pub(crate) fn serve_chunks(
         &mut self,
         link: LinkId,
@@ -91,9 +88,8 @@ impl Server {
         net: &mut Network<'_>,
     ) {
         if net.ctx.erasures.names(&id) && !net.ctx.erasures.undeliverable.contains_key(&id) {
-            // The body may be erased. The remote peer would ask again for as long as reconciliation (the
-            // comparison of stores) lists the transaction. To hide it there, this peer must look up its
-            // register.
+            // The body may be erased. The remote peer would ask again for as long as reconciliation lists the
+            // transaction. To hide it there, this peer must look up its register.
             let op = tables.operations.begin(DisseminationOperation::LookUpErased(id), net.ctx);
             net.ctx.output(Output::Lookup { op, ids: vec![id] });
         }
@@ -105,7 +101,6 @@ impl Server {
         self.queue_bulk(link, to_load.into_iter().map(|index| Item::Chunk(id, index)), lane, tables, net);
     }
 
-    /// Queues items for a link.
     pub(crate) fn queue_bulk(
         &mut self,
         link: LinkId,
@@ -162,8 +157,8 @@ impl Server {
     /// Continues after the remote peer has acknowledged bulk data.
     pub(crate) fn bulk_acknowledged(&mut self, link: LinkId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
         self.send_bulk(link, tables, net);
-        // A probe (a ping that measures the delay) that travels with a chunk waits for TCP's slow start if
-        // the connection was idle. A probe that is sent now usually travels alone.
+        // A probe that travels with a chunk waits for TCP's slow start if the connection was idle. A probe
+        // that is sent now usually travels alone.
         send_probe_if_due(link, net);
     }
 
@@ -247,10 +242,8 @@ fn send_item(
     session.bulk.loaded(item);
     let codings = session.capabilities.codings;
     let (id, chunk) = item.content();
-    // `Whole`: the remote peer could not resolve the short reference that usually replaces a certificate.
     let is_whole = matches!(item, Item::Whole(_));
-    // Where the receivers of a large body exchange its chunks (a swarm), this peer will offer the chunks that
-    // it has.
+    // If the body has a swarm, this peer will offer the chunks that it has.
     let offers_follow = session.capabilities.reads_offers
         && !net.ctx.sites.is_foreign(session.location)
         && tables.bodies.has_swarm(&id);
@@ -328,8 +321,7 @@ fn send_transaction(link: LinkId, item: Item, push: Push, tables: &mut Tables<'_
     track_sent_frame(link, item, bytes, is_own && has_body, net);
     if is_own && !has_body && item.is_backlog() {
         // The acknowledgement of a header does not show that the remote peer stores this peer's transaction,
-        // so ask. The answer comes when the body is stored, and takes the transaction out of the outbox (own
-        // transactions that no other peer is known to hold).
+        // so ask. The answer comes when the body is stored, and takes the transaction out of the outbox.
         net.links.send(link, class, Message::HoldsRequest { ids: vec![item.content().0] }, net.ctx);
     }
 }
@@ -344,7 +336,7 @@ fn track_sent_frame(link: LinkId, item: Item, bytes: u32, is_own: bool, net: &mu
     }
 }
 
-/// Sends a ping that measures the delay which bulk data adds, if one is due.
+/// Sends a probe (see `links/budget.rs`) if one is due.
 fn send_probe_if_due(link: LinkId, net: &mut Network<'_>) {
     let now = net.ctx.now.time;
     if net.links.probe(link, now) {

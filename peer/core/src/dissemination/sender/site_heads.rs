@@ -1,9 +1,5 @@
 //! Chooses the links over which a transaction is sent to other sites (docs/internals/sites.md). The caller
 //! does the sending.
-//!
-//! A *site* is a group of peers that are close to each other, such as one cluster. The peer that receives the
-//! transaction for its site is the *head*, and spreads it within that site. A peer is *exposed* if peers of
-//! other sites can dial it.
 
 use super::targets::Target;
 use crate::dissemination::neighbours::Neighbour;
@@ -26,8 +22,9 @@ pub(super) fn to_sites(tx: &TxId, heads: f64, foreign: &[Neighbour]) -> Vec<Targ
     best.map(|to| Target::head(to.link, 1)).collect()
 }
 
-/// If the origin (the publishing peer) has no live link to some sites, asks one exposed peer to push to them,
-/// by setting `onward` in its target. Only exposed peers have links to a site that cannot be dialled.
+/// If the origin has no live link to some sites, asks one exposed peer (see `Location::is_exposed`) to push
+/// to them, by setting `onward` in its target. Only exposed peers have links to a site that cannot be
+/// dialled.
 ///
 /// Prefers a peer of the origin's own site (`local`), and then a peer that is among `targets` already.
 pub(super) fn delegate(

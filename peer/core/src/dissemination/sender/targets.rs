@@ -1,13 +1,9 @@
 //! Chooses the links that a transaction is pushed to (docs/internals/dissemination.md). Works on ids, rows
 //! and links only; `Sender` sends the pushes.
 //!
-//! Peers are arranged in a grid of rows, by their ids. In hop 1 the origin (the publishing peer) pushes to
-//! its own row and to a head in every other row; in hop 2 each head relays to its row. A small network has no
-//! grid, and the origin pushes to every peer. Each peer derives the row count from its own view of the
-//! membership, so the counts of two peers may differ.
-//!
-//! A neighbour is a peer that this peer has a link to. It is `live` if it has answered recently, and
-//! `reachable` if other peers can dial it.
+//! In hop 1 the origin pushes to its own row and to a head in every other row; in hop 2 each head relays to
+//! its row. A small network has no grid, and the origin pushes to every peer. Each peer derives the row count
+//! from its own view of the membership, so the counts of two peers may differ.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

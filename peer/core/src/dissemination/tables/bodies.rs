@@ -1,6 +1,6 @@
 //! Tracks all large bodies that are being received, within a memory budget. Each has a `Transfer`, which
-//! requests chunks from several holders (peers that have the body) and verifies each chunk's proof.
-//! `receiver/download.rs` calls this file and sends the requests (docs/internals/dissemination.md).
+//! requests chunks from several holders and verifies each chunk's proof. `receiver/download.rs` calls this
+//! file and sends the requests (docs/internals/dissemination.md).
 //!
 //! Received chunks are available to other peers at once, and a request for a chunk that has not arrived yet
 //! waits here. Holders are tracked as peers, not links, so a transfer resumes when a holder reconnects.
@@ -22,11 +22,10 @@ const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// How long the received part of a body is kept while no holder is linked. Guess: most outages of a mobile
 /// line are shorter.
 const RESUMED_WITHIN: Duration = Duration::from_secs(180);
-/// Most transfers, including those that wait for memory. Further bodies are left to reconciliation, the
-/// periodic comparison of two peers' stores.
+/// Most transfers, including those that wait for memory. Further bodies are left to reconciliation.
 const TRANSFERS_MAX: usize = 2048;
-/// Most transfers of one origin (publishing peer), so that one origin cannot fill the table. An origin may
-/// send headers whose bodies no peer has, and headers are relayed before that is known.
+/// Most transfers of one origin, so that one origin cannot fill the table. An origin may send headers whose
+/// bodies no peer has, and headers are relayed before that is known.
 const TRANSFERS_PER_ORIGIN_MAX: usize = TRANSFERS_MAX / 2;
 
 /// The result of receiving a chunk.
@@ -44,7 +43,6 @@ pub(crate) enum ChunkOutcome {
     Whole(Arc<Body>, Vec<ReceivedChunk>, Vec<LinkId>),
 }
 
-/// All transfers.
 #[derive(Debug)]
 pub(crate) struct Bodies {
     transfers: BTreeMap<TxId, Transfer>,
@@ -73,7 +71,6 @@ fn in_order(
 }
 
 impl Bodies {
-    /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: "large bodies on their way in", len: self.transfers.len(), max: TRANSFERS_MAX }
     }
@@ -128,8 +125,8 @@ impl Bodies {
         }
     }
 
-    /// Lets a transfer take its chunks from a swarm (other receivers that offer theirs), unless the transfer
-    /// waits for memory. `salt` makes peers choose differently among equally rare chunks.
+    /// Lets a transfer take its chunks from a swarm, unless the transfer waits for memory. `salt` makes peers
+    /// choose differently among equally rare chunks.
     pub(crate) fn join_swarm(&mut self, id: &TxId, salt: u32, now: Time) {
         if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) {
             transfer.join_swarm(salt, now);

@@ -4,9 +4,7 @@
 //!
 //! Transactions that are dated in the future are held back in a second table until their time comes.
 //!
-//! A push is a frame that carries a transaction. Its envelope has the header, the signature and the
-//! certificate of the origin, the peer that published it. A large body follows in chunks. What is dropped
-//! here comes later by reconciliation, the periodic comparison of two peers' stores.
+//! What is dropped here comes later by reconciliation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,7 +144,6 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
-    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 3] {
         [
             Size {
@@ -217,7 +214,6 @@ impl Intake {
         true
     }
 
-    /// Takes the buffered chunks.
     pub(crate) fn take_early(&mut self, id: &TxId) -> Vec<(u32, ReceivedChunk)> {
         self.early.remove(id);
         self.pending.get_mut(id).map_or_default(|incoming| std::mem::take(&mut incoming.early))
@@ -254,8 +250,7 @@ impl Intake {
         }
         incoming.pushed |= !push.was_requested();
         if push.head && !incoming.push.head {
-            // Peers form `rows` groups, and a sender asks one peer of each, the head, to relay to the rest of
-            // its group. This peer must relay even if only a later copy asks it to
+            // This peer must relay even if only a later copy makes it a head
             // (docs/internals/dissemination.md).
             incoming.push.head = true;
             incoming.push.rows = push.rows;

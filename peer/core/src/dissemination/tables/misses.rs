@@ -1,9 +1,8 @@
-//! Estimates how often pushes (frames that carry a transaction unrequested) are lost, from how received
-//! transactions arrived (docs/internals/dissemination.md).
+//! Estimates how often pushes are lost, from how received transactions arrived
+//! (docs/internals/dissemination.md).
 //!
-//! The origin (the publishing peer) pushes a transaction to one or more heads in each row of peers, and the
-//! heads relay it to their row. A peer that misses the push learns the id from another peer's announcement,
-//! and fetches the transaction: a *repair*.
+//! A peer that misses a push learns the id from another peer's announcement, and fetches the transaction: a
+//! *repair*.
 //!
 //! The estimate sets how many heads are used, how often announcements are repeated, and how soon a missing
 //! transaction is fetched. A peer that has seen no loss for a while is *calm*, and announces to fewer peers.
@@ -66,7 +65,6 @@ pub(crate) struct LossEstimate {
 }
 
 impl LossEstimate {
-    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "transactions to be judged", len: self.order.len(), max: UNCLASSIFIED_MAX },

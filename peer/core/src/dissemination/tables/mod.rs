@@ -1,5 +1,5 @@
 //! The tables that both sending and receiving consult: which transactions this peer knows, which are
-//! arriving, and how many pushes (frames that carry a transaction unrequested) are lost.
+//! arriving, and how many pushes are lost.
 //!
 //! This file lends the tables out as one `Tables`, and has the operations that span several of them.
 
@@ -42,7 +42,6 @@ pub(crate) enum DisseminationOperation {
     /// Reads an item that the remote peer of a link has requested.
     Load { link: LinkId, item: Item },
     /// Reads a stored transaction that this peer was asked to relay, usually to its row of the grid.
-    /// `holders` are the peers known to have it.
     LoadForRow { routing: Routing, holders: Vec<PeerId> },
 }
 
@@ -58,7 +57,7 @@ pub(crate) struct Tables<'a> {
     pub(crate) misses: &'a mut LossEstimate,
     /// The cached digests of certificates.
     pub(crate) digests: &'a mut CertificateDigests,
-    /// The unanswered requests to the driver, the code that does the I/O.
+    /// The unanswered requests to the driver.
     pub(crate) operations: &'a mut Operations<DisseminationOperation>,
 }
 

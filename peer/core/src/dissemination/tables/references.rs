@@ -1,9 +1,7 @@
-//! Saves bandwidth on pushes: replaces the origin's certificate in an outgoing envelope by its digest (a
-//! reference), and resolves incoming references (docs/internals/encoding.md).
+//! Saves bandwidth on pushes: replaces the origin's certificate in an outgoing envelope by a reference (see
+//! `Referring`), and resolves incoming references (docs/internals/encoding.md).
 //!
-//! An envelope is a transaction as it travels; its origin is the peer that signed it. A reference is resolved
-//! from the origin's record, the signed self-description that peers keep of each member. The receiver fetches
-//! again what it cannot resolve.
+//! A reference is resolved from the origin's record. The receiver fetches again what it cannot resolve.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

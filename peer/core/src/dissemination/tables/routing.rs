@@ -1,5 +1,5 @@
-//! The fields of a push (a frame with a transaction) that say how its receiver passes it on. The receiver
-//! keeps them while it fetches or loads the transaction itself.
+//! The fields of a push that say how its receiver passes it on. The receiver keeps them while it fetches or
+//! loads the transaction itself.
 
 use crate::message::Push;
 use crate::network::site::SiteId;
@@ -7,14 +7,13 @@ use crate::network::site::SiteId;
 /// A copy of the routing fields of a [`Push`].
 #[derive(Debug, Clone)]
 pub(crate) struct Routing {
-    /// The number of rows into which the sender divides the peers. A row is a group of peers, one of which,
-    /// the *head*, gets the transaction and relays it to the rest.
+    /// The number of rows in the sender's grid.
     rows: u32,
     /// The receiver is the head, so it must relay the transaction to its row.
     pub(crate) is_head: bool,
-    /// Hops from the publishing peer; 0 if the receiver has requested the transaction.
+    /// Hops from the origin; 0 if the receiver has requested the transaction.
     pub(crate) hops: u32,
-    /// The sites (groups of nearby peers) to which the receiver must push the transaction.
+    /// The sites to which the receiver must push the transaction.
     onward_sites: Box<[SiteId]>,
 }
 

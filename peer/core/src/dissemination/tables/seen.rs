@@ -1,11 +1,11 @@
 //! A bounded cache of recent transaction ids and their status. It deduplicates incoming transactions without
-//! a store read, and finds the id behind a short form, the 8-byte salted hash that announcements carry.
+//! a store read, and finds the id behind a short id (see `salts.rs`).
 //!
 //! The cache has two generations: when the young one is full, the old one is evicted. An evicted transaction
 //! may still be stored: [`TransactionStatus::MaybeHeld`] means that the store must be checked.
 //!
-//! An origin (the publishing peer) can republish a transaction: the id stays the same, and the publication
-//! time is later. Retention deletes stored transactions by their publication time.
+//! An origin can republish a transaction: the id stays the same, and the publication time is later. Retention
+//! deletes stored transactions by their publication time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,8 +18,8 @@ use crate::view::Size;
 /// How many of the newest ids are always remembered: 57 s at 1,000 tx/s. The cache holds at most twice as
 /// many, in 9 MB.
 const IDS_PER_GENERATION: usize = 57_344;
-/// How many of the newest ids can always be found by their short form. Fewer are enough, because
-/// announcements arrive within seconds.
+/// How many of the newest ids can always be found by their short id. Fewer are enough, because announcements
+/// arrive within seconds.
 const SHORT_IDS_PER_GENERATION: usize = 7_168;
 /// A store read that began before a transaction became durable has finished after this time. Guess: many
 /// times what a read takes.
@@ -27,8 +27,8 @@ const SETTLED_AFTER: Duration = Duration::from_secs(30);
 /// Retention keeps every transaction for at least a minute after its publication. A transaction counts as
 /// surely stored for half of that, which leaves time for the answer to reach the peer that asked.
 const RETENTION_SAFE_AGE_MS: u64 = 30_000;
-/// A salt is a number that is hashed together with an id to give its short form. This many salts are in use
-/// at once: the salt changes with each epoch of ten minutes, and the previous, current and next are accepted.
+/// This many salts are in use at once: the salt changes with each epoch of ten minutes, and the previous,
+/// current and next are accepted.
 const SALTS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,11 +41,10 @@ enum State {
     Refused(Time),
 }
 
-/// The cache entry of one id.
 #[derive(Debug, Clone, Copy)]
 struct Entry {
     state: State,
-    /// This peer has relayed the transaction to its row, the group of peers that it forwards pushes to.
+    /// This peer has relayed the transaction to its row.
     relayed: bool,
     /// The transaction came from another peer, was stored, and belongs to an open register. So any peer may
     /// be told of it.
@@ -77,7 +76,6 @@ fn status_of(entry: Option<&Entry>, now: Time) -> TransactionStatus {
     }
 }
 
-/// The cache of recent transactions.
 #[derive(Debug, Default)]
 pub(crate) struct RecentTransactions {
     states: Generations<TxId, Entry, IDS_PER_GENERATION>,
@@ -91,12 +89,11 @@ pub(crate) struct RecentTransactions {
     last_refusal_ends: Time,
     /// Refusals that end at or before this time no longer count.
     forgotten_until: Time,
-    /// Short forms of the newest ids, by salt.
+    /// The short ids of the newest ids, by salt.
     short: Vec<(u64, Generations<[u8; 8], TxId, SHORT_IDS_PER_GENERATION>)>,
 }
 
 impl RecentTransactions {
-    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 3] {
         let short = self.short.iter().map(|(_, index)| index.len());
         [
@@ -146,8 +143,8 @@ impl RecentTransactions {
     }
 
     /// Whether the store surely has a transaction, and any peer may be told so: it is of an open register,
-    /// was received from another peer, and is too young for retention to remove. `floor` is the publication
-    /// time before which the store keeps only this peer's undelivered transactions.
+    /// was received from another peer, and is too young for retention to remove. Before `floor`, the store
+    /// keeps only this peer's undelivered transactions.
     pub(crate) fn is_surely_stored(&self, id: &TxId, now: WallTime, floor: WallTime) -> bool {
         self.states.get(id).is_some_and(|entry| {
             let is_young = now.as_unix_ms().abs_diff(entry.published.as_unix_ms()) < RETENTION_SAFE_AGE_MS;
@@ -166,17 +163,14 @@ impl RecentTransactions {
         }
     }
 
-    /// Marks a transaction as arriving.
     pub(crate) fn pending(&mut self, id: TxId, published: WallTime) {
         self.set(id, published, State::Pending);
     }
 
-    /// Marks a transaction as durable.
     pub(crate) fn held(&mut self, id: TxId, published: WallTime, now: Time) {
         self.set(id, published, State::Held(now));
     }
 
-    /// Marks a transaction as refused until the given time.
     pub(crate) fn refused(&mut self, id: TxId, published: WallTime, until: Time) {
         self.set(id, published, State::Refused(until));
         self.last_refusal_ends = until;
@@ -229,7 +223,7 @@ impl RecentTransactions {
         self.states.get_mut(id).is_some_and(|entry| !std::mem::replace(&mut entry.relayed, true))
     }
 
-    /// Sets the state of an id. A new id is also added to the indexes of short forms.
+    /// Sets the state of an id. A new id is also added to the indexes of short ids.
     fn set(&mut self, id: TxId, published: WallTime, state: State) {
         if let Some(known) = self.states.get_mut(&id) {
             // A republished transaction is relayed again.
@@ -259,7 +253,7 @@ impl RecentTransactions {
         }
     }
 
-    /// Finds the id with this short form among the newest. A salt is indexed on first use; the caller accepts
+    /// Finds the id with this short id among the newest. A salt is indexed on first use; the caller accepts
     /// only salts of the current epochs, so that a remote peer cannot force new indexes to be built.
     pub(crate) fn by_short(&mut self, salt: u64, short: [u8; 8]) -> Option<TxId> {
         if !self.short.iter().any(|(known, _)| *known == salt) {

@@ -1,13 +1,10 @@
-//! One receiver's view of a swarm: the peers that exchange the chunks of one large body
-//! (docs/internals/dissemination.md).
+//! One receiver's view of a swarm (docs/internals/dissemination.md).
 //!
-//! Each receiver sends its neighbours (linked peers) offers, which list the chunks that it has or expects.
-//! This file records the offers, and decides which chunk to request from which neighbour and which neighbours
-//! get an offer. `receiver/offers.rs` calls it, in periodic rounds and as offers and chunks arrive, and sends
-//! the messages.
+//! Each receiver offers its neighbours the chunks that it has or expects. This file records the offers, and
+//! decides which chunk to request from which neighbour and which neighbours get an offer.
+//! `receiver/offers.rs` calls it, in periodic rounds and as offers and chunks arrive, and sends the messages.
 //!
-//! The origin is the peer that published the body. A chunk is *outstanding* from its request until it arrives
-//! or times out.
+//! A chunk is *outstanding* from its request until it arrives or times out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,9 +1,8 @@
-//! The download of one large body: its holders (the peers that can supply it), the chunks received and
-//! requested, and the links that wait for chunks. `bodies.rs` keeps one `Transfer` for each body.
+//! The download of one large body: its holders, the chunks received and requested, and the links that wait
+//! for chunks. `bodies.rs` keeps one `Transfer` for each body.
 //!
-//! A chunk is *outstanding* from its request until it arrives, and each holder has a limit on such chunks,
-//! its *window*. Chunks that time out are requested again, and every chunk is verified against the Merkle
-//! root from the transaction's header.
+//! As in `swarm.rs`, each holder has a window, which limits its outstanding chunks. Chunks that time out are
+//! requested again, and every chunk is verified against the Merkle root from the transaction's header.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +22,7 @@ pub(super) const SOURCES_MAX: usize = 16;
 /// seconds to recover.
 pub(super) const SUSPENDED_FOR: Duration = Duration::from_secs(2);
 /// Most requests of other peers that wait for chunks of one body; further ones are answered with
-/// `Unavailable`. Enough for the 128 peers of a row (the group that this peer relays to), each with a full
-/// window.
+/// `Unavailable`. Enough for the 128 peers of a row, each with a full window.
 pub(super) const WAITING_FOR_CHUNKS_MAX: usize = 4096;
 /// A body up to this size is assembled once all chunks have arrived, which saves a copy of each relayed
 /// chunk. The chunks of a longer body are copied to their place as they arrive, so that the body is never in
@@ -65,10 +63,9 @@ struct Holder {
     late: u32,
 }
 
-/// The download of one body.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
-    /// The peer that published the transaction. It is asked last, because all other peers would ask it too.
+    /// The origin is asked last, because all other peers would ask it too.
     pub(super) origin: PeerId,
     /// The size of the body in bytes.
     length: u64,
@@ -95,8 +92,7 @@ pub(super) struct Transfer {
     holders: Vec<Holder>,
     /// Former holders, each with the time from which it may resume the transfer; `None` for never.
     dropped: BTreeMap<PeerId, Option<Time>>,
-    /// Set if other receivers of this body (the *swarm*) offer the chunks. The holders are then asked only
-    /// while the swarm is stalled.
+    /// Set if a swarm offers the chunks. The holders are then asked only while the swarm is stalled.
     pub(super) swarm: Option<Swarm>,
     /// When the transfer last made progress. `Bodies` gives up a transfer that makes none for too long.
     pub(super) progress: Time,

@@ -12,9 +12,9 @@ use crate::types::Time;
 /// How long an acknowledgement waits for a frame to piggyback on. TCP's minimal delayed acknowledgement
 /// (Linux), 40 ms.
 pub(super) const ACK_DELAY: Duration = Duration::from_millis(40);
-/// The longest delay of the acknowledgement of announcements (lists of new transaction ids), once
-/// `ANNOUNCEMENTS_PER_ACK` are pending. The sender does not wait for it, and only needs a sign of life within
-/// `ANSWER_WAIT_MIN`. Guess, a quarter of that wait.
+/// The longest delay of the acknowledgement of announcements, once `ANNOUNCEMENTS_PER_ACK` are pending. The
+/// sender does not wait for it, and only needs a sign of life within `ANSWER_WAIT_MIN`. Guess, a quarter of
+/// that wait.
 const ACK_DELAY_LAZY: Duration = Duration::from_millis(500);
 /// This many announcements trigger an acknowledgement; a single one waits for any outgoing frame, a ping at
 /// the latest. Announcements are most of the traffic. With 50 peers and two transactions a second, this cuts
@@ -75,7 +75,6 @@ impl Acks {
         self.due
     }
 
-    /// When an acknowledgement is due.
     pub(crate) fn due(&self) -> Option<Time> {
         self.due
     }

@@ -11,11 +11,11 @@ pub(crate) struct Capabilities {
     /// The remote peer stores transactions durably, so its copies count when this peer counts the holders of
     /// a transaction. This is true by default, because a hello announces only the exception.
     pub(crate) keeps: bool,
-    /// Both peers read the messages with which a peer offers chunks of a large body.
+    /// Both peers read `Message::ChunkOffer`.
     pub(crate) reads_offers: bool,
-    /// Both peers read the messages with which peers behind NATs arrange links.
+    /// Both peers read `Message::Traversal`.
     pub(crate) traverses: bool,
-    /// The remote peer offers to spread the transactions of peers with little bandwidth.
+    /// The remote peer offers to be a hub.
     pub(crate) is_hub: bool,
     /// The open registers that the remote peer holds.
     pub(crate) holds: OpenRegisters,

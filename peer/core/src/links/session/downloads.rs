@@ -1,18 +1,16 @@
-//! Per-link state of reconciliation, in which two peers compare their stores in *rounds* and fetch the
-//! transactions that they lack. A *download* is the fetching of many such transactions (a *backlog*).
+//! Per-link state of the rounds and downloads of reconciliation (see `sync/mod.rs`).
 
 use crate::data::register::PerKind;
 use crate::data::sequence::Counter;
 use crate::types::Time;
 
-/// The state of downloads on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkDownloads {
     /// When a requested transaction or a chunk last arrived. The remote peer serves requests in order, so a
     /// later request may still be waiting its turn.
     pub(crate) served_at: Time,
     /// The series of the last requested transaction that arrived. It shows whether this link offers the same
-    /// backlog as a download on another link. `PerKind` has one value for open and one for private registers.
+    /// backlog as a download on another link.
     pub(crate) last_counter: PerKind<Option<Counter>>,
     /// Until this time, no round runs on this link if it would only find a backlog that is being downloaded
     /// already.

@@ -1,9 +1,4 @@
-//! Per-link state about hubs.
-//!
-//! A till in a shop has little bandwidth, so it should upload each transaction only once. It sends the
-//! transaction to a *hub*, a peer with a configured address such as the head office, which spreads it. The
-//! till is then a *client* of that hub. Linked peers tell each other which hubs they reach, so that a client
-//! sends nothing to a peer that its hub serves. `links/hubs.rs` keeps this state up to date.
+//! Per-link state about hubs, which `links/hubs.rs` explains and keeps up to date.
 
 use crate::message::Hubs;
 

@@ -1,8 +1,7 @@
 //! Tracks the frames sent on one link that await acknowledgement, and decides which to resend.
 //!
-//! Such frames are *watched*. Only *pushes*, the frames that carry a transaction, are resent. Other frames
-//! are watched to release their share of the bulk data window, or to learn that the remote peer holds a
-//! transaction of this peer.
+//! Such frames are *watched*. Only pushes are resent. Other frames are watched to release their share of the
+//! bulk data window, or to learn that the remote peer holds a transaction of this peer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use crate::message::Push;
 use crate::types::{Time, TxId};
 
 /// Maximum number of watched frames on one link, not counting bulk data. Further frames are not resent if
-/// they are lost; the periodic comparison of the stores (reconciliation) repairs that.
+/// they are lost; reconciliation repairs that.
 pub(super) const WATCHED_MAX: usize = 4096;
 /// Most recent watched frames searched for a transaction; they cover the last few milliseconds.
 const RECENT_FRAMES_MAX: usize = 64;
@@ -33,8 +32,8 @@ const QUEUE_TIME_MAX: Duration = Duration::from_secs(3);
 /// spaced, because lost frames are more common than slow peers (simulated, ten peers, a fifth of all frames
 /// lost, 60 seeds: the last of 10,800 deliveries took 1.8 s; with two evenly spaced, 4.8 s).
 pub(crate) const SENDS_MAX: u8 = 6;
-/// A head is the peer that is asked to relay a transaction to its group of peers. If it has not acknowledged
-/// the transaction after this many sends, another peer replaces it as head for that transaction.
+/// If a head has not acknowledged a transaction after this many sends, another peer replaces it as head for
+/// that transaction.
 const HEAD_SENDS: u8 = 2;
 
 /// The description of a sent frame that is to be watched.
@@ -90,8 +89,7 @@ pub(crate) struct Acknowledged {
 pub(crate) struct Overdue {
     /// Pushes to resend, with how often each was sent.
     pub(crate) again: Vec<(Arc<Push>, u8)>,
-    /// Pushes whose head (the peer that was asked to relay them) has not answered in time. Another head is to
-    /// relay them.
+    /// Pushes whose head has not answered in time. Another head is to relay them.
     pub(crate) to_substitute: Vec<Arc<Push>>,
     /// A deadline is reached, and a ping has to show whether its frame is lost or merely queued.
     pub(crate) needs_ping: bool,

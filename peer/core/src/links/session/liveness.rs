@@ -1,8 +1,8 @@
 //! Failure detection on one link: when to ping the remote peer, when it is *suspect* (probably failed, so
 //! that other peers are preferred), and when the link is dead.
 //!
-//! `interval` is the heartbeat interval throughout. A *quiet* link is an idle link that is pinged less often
-//! than that; `links/quiet.rs` decides which links are quiet.
+//! `interval` is the heartbeat interval throughout. A quiet link is pinged less often than that (see
+//! `links/quiet.rs`).
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ pub(crate) struct Liveness {
     pinged: Option<Time>,
     /// When the first ping since the last pong was sent.
     first_unanswered_ping: Option<Time>,
-    /// State for pinging an idle link seldom. `None` until the hello has arrived.
+    /// `None` until the hello has arrived.
     pub(in crate::links) quiet: Option<QuietLink>,
     /// The number of frames that expect an acknowledgement and were sent since the last sign of life.
     unanswered: u32,
@@ -103,9 +103,8 @@ impl Liveness {
             Some(quiet) => {
                 let owed = self.owes_since.map(|since| since.max(pinged) + interval);
                 let earlier = owed.into_iter().chain(quiet.has_notice().then_some(now));
-                // A quiet link is pinged when an alarm (another peer's report of a missing pong) arrives,
-                // which is up to half an interval later than the usual heartbeat. The wait for the pong is
-                // shorter by that much.
+                // A quiet link is pinged when an alarm arrives, which is up to half an interval later than
+                // the usual heartbeat. The wait for the pong is shorter by that much.
                 let wait = patience.saturating_sub(interval + interval / 2);
                 let dead_at = quiet.probed().map(|probed| (probed + wait).max(last_received + patience));
                 (earlier.fold(ping_after(quiet.pause(last_received, interval)), Time::min), dead_at)

@@ -1,9 +1,7 @@
 //! Per-link state about private registers: which registers were refused on the link, when the remote peer was
 //! told of its removal from a register, and when the two peers last compared their registers.
 //!
-//! A *declaration* is the signed history of a private register's members. A peer may refuse a declaration,
-//! for example because it does not trust the signer. An *erasure* is an owner's signed order to remove
-//! transaction bodies, after which only the headers of those transactions are stored.
+//! A peer may refuse a declaration, for example because it does not trust the signer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,7 +36,6 @@ pub(crate) enum RemovalNotice {
     Correction(u64),
 }
 
-/// The state of the private registers on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkRegisters {
     /// Shared private registers whose declarations the remote peer has refused, each with the time until
@@ -56,13 +53,12 @@ pub(crate) struct LinkRegisters {
     /// Private registers of which the remote peer has sent a declaration whose signer this peer did not
     /// trust.
     untrusted: BTreeSet<RegisterId>,
-    /// For each register: the erased transactions whose erasures the remote peer lacks and cannot take from
-    /// this peer, and the time at which this entry expires.
+    /// For each register: the erased transactions (of which only the headers are stored) whose erasures the
+    /// remote peer lacks and cannot take from this peer, and the time at which this entry expires.
     refused_headers: BTreeMap<RegisterId, (BTreeSet<TxId>, Time)>,
 }
 
 impl LinkRegisters {
-    /// Whether the private registers were compared within `COMPARISON_TTL`.
     pub(crate) fn is_compared(&self, now: Time) -> bool {
         self.compared_at.is_some_and(|at| now.since(at) < COMPARISON_TTL)
     }

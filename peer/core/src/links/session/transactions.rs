@@ -1,8 +1,5 @@
 //! Per-link state for spreading transactions: the encodings that the remote peer sends and accepts, the store
 //! lookups that are pending for it, and the transactions that this peer has refused.
-//!
-//! An *envelope* is a transaction's header and signature with the signer's certificate. To save bytes, it can
-//! carry a short *reference* instead of the certificate.
 
 use std::collections::VecDeque;
 
@@ -13,21 +10,19 @@ use crate::types::{Time, TxId};
 /// is resent within seconds.
 const REFUSED_MAX: usize = 64;
 
-/// The state of dissemination on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkTransactions {
-    /// The remote peer's last announcement (a list of new transaction ids) had no sequence number, which
-    /// means that it went to only a few peers. Neighbours may then lack a transaction that this peer fetches
-    /// from the remote peer, so this peer announces it to them.
+    /// The remote peer's last announcement had no sequence number, which means that it went to only a few
+    /// peers. Neighbours may then lack a transaction that this peer fetches from the remote peer, so this
+    /// peer announces it to them.
     pub(crate) announces_sparsely: bool,
-    /// From when envelopes sent here may carry a certificate reference. `None`: references are not supported,
-    /// or no hello has arrived.
+    /// From when envelopes sent here may carry a certificate reference (see `Referring`). `None`: references
+    /// are not supported, or no hello has arrived.
     pub(in crate::links) refers_from: Option<Time>,
     /// `Some` while a store lookup for the remote peer is pending, with the ids that the remote peer has
     /// asked about since it began. One lookup runs at a time.
     queued_ids: Option<Vec<TxId>>,
-    /// This peer's own transaction that was last pushed (sent unrequested) on this link, with or without its
-    /// body.
+    /// This peer's own transaction that was last pushed on this link, with or without its body.
     pub(crate) last_pushed_own: Option<TxId>,
     /// The latest transactions from the remote peer that this peer refused, so that each counts against it
     /// only once.

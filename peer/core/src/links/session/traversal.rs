@@ -1,5 +1,5 @@
-//! Per-link state for NAT traversal, which links peers that cannot be dialled: what the two peers have asked
-//! and told each other about their addresses. An *introducer* is a peer that helps two such peers to connect.
+//! Per-link state for NAT traversal (see `network/path.rs`): what the two peers have asked and told each
+//! other about their addresses.
 
 use core::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,6 @@ use crate::types::Time;
 const REQUESTS_MAX: u8 = 64;
 const REQUEST_WINDOW: Duration = Duration::from_secs(2);
 
-/// The state of traversal on one link.
 #[derive(Debug, Default)]
 pub(crate) struct LinkTraversal {
     /// When this peer last asked the remote peer for the address from which it sees this peer.

@@ -238,7 +238,6 @@ impl DialBackResults {
         self.count_by_address().into_keys().map(view).collect()
     }
 
-    /// How many peers connected, and how many failed to.
     fn count_by_address(&self) -> BTreeMap<SocketAddr, DialCounts> {
         let mut counts: BTreeMap<SocketAddr, DialCounts> = BTreeMap::new();
         for DialBackResult { address, outcome, .. } in self.results.values().map(|received| &received.result)
