@@ -1,8 +1,7 @@
-//! The contents of a store in memory: its state (cursors, outbox and so on) and its index of transactions.
+//! The contents of a store in memory: its state and its index of transactions.
 //!
 //! One lock guards both, so that a reader sees them at the same moment. No thread waits for the disk while it
-//! holds that lock. A transaction is *set aside* (hidden from readers) while its private register does not
-//! allow it.
+//! holds that lock.
 
 use std::sync::Arc;
 
@@ -25,7 +24,6 @@ pub(crate) struct Contents {
     /// The totals in `private` still include transactions that the disk has lost. The maintenance thread
     /// counts again and clears this flag.
     pub(crate) is_private_stale: bool,
-    /// The segment that is appended to. All earlier ones are sealed.
     pub(crate) open_segment: Arc<Segment>,
 }
 

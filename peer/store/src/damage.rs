@@ -1,6 +1,5 @@
-//! Decides at which position a lost transaction is stored when it *returns*, and lets readers wait for it. A
-//! transaction that the disk has lost returns when another peer sends it again, or when it is found in a copy
-//! of a damaged segment. `Losses` in the store's state lists the missing transactions.
+//! Decides at which position a lost transaction is stored when it returns, and lets readers wait for it.
+//! `Losses` in the store's state lists the missing transactions.
 //!
 //! The position of a lost transaction is *reserved* for it, so that a reader that has already read the
 //! transaction does not get it twice. A reader that reaches a reserved position waits for a moment. If the
@@ -36,7 +35,6 @@ struct State {
     found: u64,
     waiting_readers: usize,
     listener: Option<DamageListener>,
-    /// See `DamageTracker::warning`.
     warning: String,
 }
 
@@ -52,7 +50,6 @@ impl State {
 #[derive(Default)]
 pub(crate) struct DamageTracker {
     state: Mutex<State>,
-    /// See `DamageTracker::returned`.
     returned: AtomicU64,
     /// Wakes the waiting readers when a transaction returns.
     restored: Condvar,
@@ -76,7 +73,6 @@ impl DamageTracker {
         self.returned.load(Ordering::SeqCst)
     }
 
-    /// The number of transactions that were found damaged since the store was opened.
     pub(crate) fn found(&self) -> u64 {
         self.state.lock().found
     }

@@ -13,7 +13,6 @@ use crate::folder::{Folder, write_synced};
 use crate::log::name::{FileName, SEGMENT};
 use crate::room::Purpose;
 
-/// The folder in the state directory that keeps damaged segments as they were before their repair.
 pub(crate) const DAMAGED_DIRECTORY: &str = "damaged";
 /// The file in the store's folder that lists the kept files that are [`Loss::HeldElsewhere`]. If this list is
 /// missing, every file counts as an only copy.
@@ -86,7 +85,6 @@ pub(crate) fn keep(folder: &Folder, mut segments: Vec<(Loss, FileName)>) -> Vec<
     names.filter(|file| files.contains_key(file)).map(|file| directory.join(file)).collect()
 }
 
-/// Creates a hard link to a file of the store in `directory`. Returns whether that has succeeded.
 fn link(folder: &Folder, directory: &Path, file: &str) -> bool {
     // A link has no data (0 bytes), but the directory needs space. On a full disk, the loan releases the
     // store's reserve.
@@ -95,7 +93,6 @@ fn link(folder: &Folder, directory: &Path, file: &str) -> bool {
         && std::fs::hard_link(folder.path().join(file), directory.join(file)).is_ok()
 }
 
-/// The segments in a directory, each with its length.
 fn read_lengths(directory: &Path) -> BTreeMap<String, u64> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let files = entries

@@ -13,16 +13,13 @@ use crate::folder::{
 use crate::log::tail::{TAIL_FILE, Tail};
 use crate::recovery::listing::{FORMAT, FORMAT_PREFIX};
 
-/// The folder of the store in a state directory.
 pub(crate) const STORE_FOLDER: &str = "store";
 /// A store that is being created or imported. It gets its final name once it is complete.
 pub(crate) const NEW_STORE_FOLDER: &str = "store.new";
 /// Locked while a store is open; contains the id of the process that has locked it.
 const LOCK_FILE: &str = "store.lock";
 
-/// Creates the state directory where it is missing.
 pub(crate) fn create_directory(directory: &Path) -> Result<(), OpenError> {
-    // The number of directories that are about to be created.
     let missing = directory.ancestors().take_while(|part| !part.exists()).count();
     let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     // A new directory is durable once its parent is synced.

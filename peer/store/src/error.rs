@@ -34,7 +34,6 @@ fn describe_wanted(directory: &Path) -> &'static str {
 }
 
 impl OpenError {
-    /// The state directory cannot be read or written.
     pub(crate) fn of_directory(directory: &Path, error: &io::Error) -> Self {
         let directory = directory.display();
         Self::Unusable(match error.kind() {
@@ -50,7 +49,6 @@ impl OpenError {
         })
     }
 
-    /// Another process uses the state directory.
     pub(crate) fn in_use(directory: &Path, holder: &str) -> Self {
         Self::Unusable(format!(
             "the state directory {} is in use by {holder}: stop that peer first; a second peer needs a directory of its own",

@@ -1,5 +1,4 @@
-//! The filter of a subscriber. It matches a transaction's labels: its origin (the publishing peer) and its
-//! register (a named series of transactions).
+//! The filter of a subscriber, which selects transactions by their origin and their register.
 
 use bytes::Bytes;
 use sorcha_peer_core::types::PeerId;
@@ -21,13 +20,13 @@ pub struct CursorFilter {
     pub patterns: Vec<String>,
     /// Whether the subscriber has asked for the patterns; otherwise they come from its rights. It does not
     /// affect matching. If it is set, a member of a matching private register takes the cursor over from a
-    /// serving peer that lacks that register. Peers before 0.4.0 ignore this field.
+    /// serving peer that lacks that register.
     #[prost(bool, tag = "4")]
     pub has_requested_patterns: bool,
 }
 
 impl CursorFilter {
-    /// Whether the subscriber wants a transaction with these labels.
+    /// Whether the subscriber wants a transaction of this origin and register.
     pub fn matches(&self, origin: &PeerId, register: &str) -> bool {
         let is_wanted = self.matches_all_registers()
             || self.registers.iter().any(|wanted| wanted == register)
@@ -51,7 +50,7 @@ impl CursorFilter {
     }
 }
 
-/// The selection must have a label, because a filter without one matches every register.
+/// `selection.labels` must not be empty, because a filter that names no register matches every register.
 impl From<&Selection> for CursorFilter {
     fn from(selection: &Selection) -> Self {
         let origins = selection.origins.iter().map(|origin| Bytes::copy_from_slice(origin.as_bytes()));

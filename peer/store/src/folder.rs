@@ -61,7 +61,6 @@ pub(crate) trait Interceptor: Send + Sync {
     fn space(&self) -> Option<DiskSpace>;
 }
 
-/// Identifies a cached block.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct BlockKey {
     reader_id: u64,
@@ -69,7 +68,6 @@ struct BlockKey {
     block: u64,
 }
 
-/// Weighs a cached block by the memory that it takes.
 #[derive(Clone)]
 struct BlockWeight;
 
@@ -179,7 +177,6 @@ impl Folder {
         Ok(FileWriter::new(self, name, file))
     }
 
-    /// Opens a file for writing, and creates it where it is missing.
     pub(crate) fn open_writer(self: &Arc<Self>, name: &str) -> Result<FileWriter, StoreError> {
         let file =
             self.call(Call::Create, name, 0..0, || open_or_create(&self.path.join(name), IfExists::Keep))?;
@@ -318,7 +315,6 @@ impl From<Statx> for FileId {
     }
 }
 
-/// A file that is open for writing.
 pub(crate) struct FileWriter {
     folder: Arc<Folder>,
     name: String,
@@ -391,7 +387,6 @@ impl FileReader {
         }
     }
 
-    /// Reads exactly `length` bytes.
     pub(crate) fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StoreError> {
         self.folder.call(Call::Read, &self.name, offset..offset + length as u64, || {
             let file = self.open()?;

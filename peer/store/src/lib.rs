@@ -1,9 +1,10 @@
 //! The durable store of a peer: transactions, cursors of subscribers, records of other peers, and the
-//! incarnation (start number).
+//! incarnation.
 //!
-//! One append-only log, split into files called *segments*, is the source of truth. A writer thread appends
-//! operations in *groups* that share one sync, and answers them after that sync. Reads run concurrently. The
-//! store trusts its callers to have verified what they write.
+//! One append-only log, split into files called *segments*, is the source of truth. The *writer* thread
+//! appends operations in *groups* that share one sync, and answers them after that sync. It appends to the
+//! last segment, the *open* one. All earlier segments are *sealed*. Reads run concurrently. The store trusts
+//! its callers to have verified what they write.
 //!
 //! This file is the whole interface: [`Store`] for a running peer, and [`check`], [`read_stats`], [`repair`]
 //! and [`import()`] for a stopped one. Behind it, from the bottom up:
@@ -23,23 +24,21 @@
 //!
 //! # Terms
 //!
-//! A *position* is a transaction's place in the order of arrival, and the *head* is the last assigned
-//! position. At each start the positions jump to a value that follows from the current time, so some are
-//! never assigned. A *cursor* is a subscriber's named place in the log. Its *replica* has the part of its
-//! state that does not depend on positions, and that other peers can therefore keep too.
+//! These add to the project's glossaries. The modules `log`, `index` and `room` define their own terms.
 //!
-//! A *register* is a named series of transactions. It is either open to all peers, or private to the members
-//! that its signed *declarations* list. A transaction that the declarations do not allow is *set aside*
-//! (hidden from reads). The *outbox* lists the transactions that clients submitted here and that no other
-//! peer is known to hold.
-//!
-//! Retention removes the open transactions that were published before a time called the *floor*. A
-//! transaction's *origin* is the peer that published it, and its *number* is the sequence number that the
-//! origin gave it. A *stream* is one series of such numbers, from one start of one origin.
-//!
-//! An *erasure* is a signed order to delete the bodies of some private transactions. A *run* of the peer
-//! lasts from one start to its end, whereas the type `Run` is an inclusive range of positions. The *record*
-//! of a peer is its signed description of itself.
+//! - The *head* is the last assigned position. At each start the positions jump to a value that follows from
+//!   the current time, so some are never assigned.
+//! - A *run* of the peer lasts from one start to its end. The type `Run`, in contrast, is an inclusive range
+//!   of positions.
+//! - An *open transaction* is a transaction of an open register. The *number* of a transaction is its
+//!   sequence number, and a *stream* is one series of such numbers, from one incarnation of one origin.
+//! - A stored transaction is *held* if readers get it. It is *set aside*, and hidden from readers, while the
+//!   declarations of its private register do not allow it. The store *keeps* both kinds.
+//! - A transaction that the disk has lost is *missing* until it *returns*, which means that it is stored
+//!   again, or until an administrator accepts the loss.
+//! - An *erasure* is a signed order to delete the bodies of some private transactions.
+//! - A cursor's *replica* is the part of its state that does not depend on positions, and that other peers
+//!   can therefore keep too.
 
 mod commands;
 mod contents;
@@ -252,8 +251,8 @@ impl Store {
         self.shared.compact()
     }
 
-    /// Lists the oldest transactions of the outbox, at most `limit`: those that clients submitted and no
-    /// other peer is known to hold. The list includes the effects of all earlier operations.
+    /// Lists the oldest transactions of the outbox, at most `limit`. The list includes the effects of all
+    /// earlier operations.
     pub fn list_outbox(&self, limit: usize, reply: Reply<OutboxList>) {
         self.shared.push(WriteOperation::ListOutbox(limit), reply, Outcome::into_outbox);
     }
@@ -773,8 +772,8 @@ impl Store {
         self.shared.contents.lock().state.cursors.get(name)?.filter.clone()
     }
 
-    /// The filter of each cursor's last subscriber, by the name of the cursor. Cursors of release 780105f
-    /// have none.
+    /// The filter of each cursor's last subscriber, by the name of the cursor. Older cursor records have no
+    /// filter.
     pub fn cursor_filters(&self) -> Result<Vec<(String, CursorFilter)>, StoreFault> {
         self.read_contents(|contents| {
             let cursors = contents.state.cursors.iter();

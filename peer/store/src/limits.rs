@@ -1,5 +1,5 @@
-//! The sizes and times that decide when the store begins a segment (a file of the log), merges an index,
-//! compacts or stops waiting. They are fields instead of constants so that tests can make them small.
+//! The sizes and times that decide when the store begins a segment, merges an index, compacts or stops
+//! waiting. They are fields instead of constants so that tests can make them small.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ const SEGMENT_BYTES_MIN: u64 = 256 * 1024;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
-    /// A segment of this size is sealed (closed for writing). This bounds the time of a start, which reads
-    /// the open segment at about 300 MB a second (measured). The writer checks the size after each batch of
-    /// writes, so a segment may exceed it by one batch.
+    /// A segment of this size is sealed. This bounds the time of a start, which reads the open segment at
+    /// about 300 MB a second (measured). The writer checks the size after each group, so a segment may exceed
+    /// it by one group.
     pub(crate) segment_bytes: u64,
     /// A segment with this many transactions or idempotency keys is sealed. Each entry of the open segment
     /// takes 100 bytes of memory.

@@ -1,11 +1,5 @@
 //! Opens the folder of a store: reads it, cleans up after a crash, and starts the writer thread and the
 //! maintenance thread. Both a starting peer and the commands `store repair` and `store import` use this.
-//!
-//! The log consists of *segments*. Each sealed segment has an index *table*, and the *lookup* is the index of
-//! ids and idempotency keys across all segments. A *snapshot* saves the state at the beginning of a segment.
-//!
-//! A transaction that the disk has lost counts as *missing* until it is stored again, usually because another
-//! peer has sent it, or until an administrator accepts the loss.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -43,7 +37,6 @@ use crate::write::appender::Appender;
 /// The default of `state.cacheBytesMax`, for commands that have no configuration.
 const CACHE_BYTES: u64 = 32 * 1024 * 1024;
 
-/// How a store is opened.
 #[derive(Clone)]
 pub(crate) struct Settings {
     /// Memory for caches. Half of it is for the tables of the segments, and half for the lookup.
@@ -177,7 +170,6 @@ fn open_lookup(
     catch_up(&lookup, view, u64::MAX, open_segment.name.number, limits, needed).map(|()| lookup)
 }
 
-/// Builds the state that the store's handles and threads share.
 fn share(
     folder: Arc<Folder>,
     contents: Contents,

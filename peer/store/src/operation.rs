@@ -1,8 +1,4 @@
 //! The write operations that `Store` queues for the writer thread, and their results.
-//!
-//! The outbox lists the transactions submitted here that no other peer is known to hold. Declarations are the
-//! signed lists of a private register's members and writers; a transaction that they do not allow is set
-//! aside (hidden from reads).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,9 +20,7 @@ use crate::types::{CursorChange, Source};
 /// runs on the writer thread, and must not block.
 pub type Reply<T> = Box<dyn FnOnce(Result<T, StoreFault>) + Send>;
 
-/// A write to the store.
 pub(crate) enum WriteOperation {
-    /// Stores a transaction.
     Persist {
         envelope: Arc<Envelope>,
         body: Arc<Body>,
@@ -78,12 +72,10 @@ pub(crate) enum WriteOperation {
         state: CursorState,
         filter: Option<CursorFilter>,
     },
-    /// Changes the cursor with this name together with its replica, the part that other peers can keep too.
+    /// Changes the cursor with this name together with its replica.
     ChangeCursor(String, Box<CursorChange>),
     DeleteCursor(String),
-    /// Stores the record of another peer.
     SaveRecord(Arc<SignedRecord>),
-    /// Deletes the record of another peer.
     DeleteRecord(PeerId),
     /// Appends ready-made records without checking them, such as those of a start, a repair or an import.
     Append(Vec<Record>),

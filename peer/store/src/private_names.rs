@@ -2,7 +2,7 @@
 //! them with every delivery.
 //!
 //! A register's *full name* is a trust domain, a slash and a *short name*. Registers of different trust
-//! domains may have the same short name. *Declarations* are the signed lists of a register's members.
+//! domains may have the same short name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! Erases transaction bodies, in two steps. `erase` stores the erasure, after which no read finds the bodies.
 //! `purge` then removes every byte of them from the state directory.
 //!
-//! A subscriber that fails to process a transaction may *park* it with a *reason*, a text that may quote the
-//! body. A purge therefore also removes the reasons of erased transactions from the log.
+//! A purge also removes from the log the reasons why erased transactions were parked, because a reason may
+//! quote the body (see `state::reasons`).
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -119,9 +119,9 @@ fn may_have_reason(shared: &Shared, segment: FileName, bytes: u64) -> bool {
     is_found || result.is_err()
 }
 
-/// Makes the core purge again where the start has found the reason of an erased transaction on the disk.
-/// Version 0.2.0 leaves such reasons behind. The core repeats the purge because this resets the confirmation
-/// in which this peer (`own`) states that it has purged the register's erasures.
+/// Makes the core purge again if the start has found the reason of an erased transaction on the disk. Older
+/// stores may have such reasons. This resets the confirmation in which this peer (`own`) states that it has
+/// purged the register's erasures, and the core therefore repeats the purge.
 pub(crate) fn retract_confirmations(shared: &Shared, own: PeerId, erasures: &mut StoredErasures) {
     let registers = &shared.contents.lock().state.reasons.erased_in;
     for saved in erasures.confirmations.iter_mut().filter(|saved| registers.contains(&saved.register)) {
@@ -132,8 +132,8 @@ pub(crate) fn retract_confirmations(shared: &Shared, own: PeerId, erasures: &mut
     }
 }
 
-/// Fails if an import has kept files of a damaged store of version 0.1.0, which may contain erased bodies.
-/// They may also be the last copy of other transactions, so only the administrator deletes them.
+/// Fails if an import has kept files of a damaged store of an earlier format, which may contain erased
+/// bodies. They may also be the last copy of other transactions, so only the administrator deletes them.
 fn check_no_old_store(directory: &Path) -> Result<(), StoreFault> {
     let mut files =
         std::fs::read_dir(directory).map_err(|error| StoreFault::Failed(error.to_string()))?.flatten();

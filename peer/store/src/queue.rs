@@ -1,5 +1,4 @@
-//! The bounded queue of the store's writer thread. The writer takes operations in groups (batches) that share
-//! one sync.
+//! The bounded queue of the store's writer thread.
 //!
 //! A group is whatever has arrived while the writer was busy with the previous group. An *awaited* operation,
 //! whose caller waits for a reply, makes the next group due immediately. An *unawaited* operation waits a
@@ -31,7 +30,6 @@ const UNAWAITED_WAIT_MAX: Duration = Duration::from_secs(1);
 /// time in a large network, and are sent again after a crash.
 const PEER_RECORD_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// An operation in the queue.
 pub(crate) struct Request {
     pub(crate) operation: WriteOperation,
     /// The callback for the result, if the caller waits for one.

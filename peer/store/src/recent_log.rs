@@ -1,7 +1,7 @@
 //! The end of the log in memory, from which subscribers that keep up are served without a read of the disk.
 //!
-//! The writer thread adds the transactions of each group (batch of operations) once it is durable. It clears
-//! this cache when a group may have changed earlier transactions, or when there is no subscriber.
+//! The writer thread adds the transactions of each group once it is durable. It clears this cache when a
+//! group may have changed earlier transactions, or when there is no subscriber.
 
 use std::collections::VecDeque;
 

@@ -1,11 +1,9 @@
-//! Recovers lost transactions from the copies of damaged segments (log files) in the folder `damaged/`. A
-//! page that the disk could not read may be readable again, and an administrator may have put an intact copy
-//! of a segment there.
+//! Recovers lost transactions from the copies of damaged segments in the folder `damaged/`. A page that the
+//! disk could not read may be readable again, and an administrator may have put an intact copy of a segment
+//! there.
 //!
 //! This runs at each start of the peer, before a purge deletes the copies, and in `store repair` and
 //! `store import`. To *take back* a transaction is to append it to the log again.
-//!
-//! A lost transaction counts as *missing* until it is stored again, or an administrator accepts the loss.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,11 +36,11 @@ const BATCH_TRANSACTIONS: usize = 256;
 pub(crate) enum Salvager {
     /// A running peer looks only for the transactions that count as missing.
     Peer,
-    /// `store repair` also looks for transactions whose loss was accepted, or was recorded by version 0.2.0.
+    /// `store repair` also looks for transactions whose loss was accepted, or that an older store has lost
+    /// without counting them as missing.
     Repair,
 }
 
-/// The result of `salvage`.
 #[derive(Default)]
 pub(crate) struct Salvaged {
     /// The positions that the recovered transactions had before their loss.
@@ -134,7 +132,6 @@ pub(crate) fn salvage(shared: &Shared, salvager: Salvager) -> Salvaged {
     salvaged
 }
 
-/// Reads the segments in `damaged/`.
 struct KeptSegments<'a> {
     shared: &'a Shared,
     folder: Arc<Folder>,
@@ -142,9 +139,9 @@ struct KeptSegments<'a> {
     wanted: RoaringTreemap,
     /// The positions of all lost transactions, including those that only `store repair` takes back.
     lost: RoaringTreemap,
-    /// The head (the last assigned position) must jump before anything is stored. `store repair` begins no
-    /// run of the peer, so it has not jumped yet. If this store was restored from a copy, the original may
-    /// already have assigned the next positions.
+    /// The head must jump before anything is stored. `store repair` begins no run of the peer, so it has not
+    /// jumped yet. If this store was restored from a copy, the original may already have assigned the next
+    /// positions.
     needs_jump: bool,
 }
 

@@ -1,8 +1,5 @@
 //! The state that the `Store` handles share with the writer thread and the maintenance thread. Its methods
 //! queue writes, and retry reads that have met damage.
-//!
-//! A *view* is a copy of the index that a reader uses without a lock. The *lookup* is the index of ids and
-//! idempotency keys. *Room* is the disk space that the store may use.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -61,7 +58,6 @@ pub(crate) struct Located {
     /// A view that contains the transaction.
     pub(crate) view: View,
     pub(crate) entry: Entry,
-    /// The transaction is hidden from readers, because its private register does not allow it.
     pub(crate) is_set_aside: bool,
 }
 
@@ -79,7 +75,7 @@ impl Located {
 pub(crate) struct Shared {
     pub(crate) folder: Arc<Folder>,
     pub(crate) limits: Limits,
-    /// The peer holds only some open (not private) registers; see `StoreOptions::is_partial`.
+    /// The peer holds only some open registers; see `StoreOptions::is_partial`.
     pub(crate) is_partial: bool,
     /// The wall clock, for the age of idempotency keys.
     pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
@@ -107,8 +103,8 @@ pub(crate) struct Shared {
     pub(crate) writer: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// A guard that keeps new operations from waking the writer thread, so that they can share one sync. Dropping
-/// it ends that.
+/// A guard that keeps new operations from waking the writer thread, so that they can share one sync. The
+/// effect ends when the guard is dropped.
 #[derive(Debug)]
 pub struct Gathering(Arc<Shared>);
 
@@ -183,7 +179,6 @@ impl Shared {
         self.contents.lock().view.clone()
     }
 
-    /// The *open* segment is the file of the log to which the writer appends.
     pub(crate) fn view_and_open_segment(&self) -> (View, FileName) {
         let contents = self.contents.lock();
         (contents.view.clone(), contents.open_segment.name)

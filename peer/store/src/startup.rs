@@ -1,9 +1,5 @@
 //! Starts the store of a peer: locks its state directory, imports an earlier store, opens the folder, and
 //! begins a new run.
-//!
-//! A *run* lasts from one start of the peer to its end, and has a number, the *incarnation*, that is higher
-//! than all earlier ones. The *head* is the last assigned position in the log. The *outbox* lists the
-//! transactions that were submitted here and that no other peer is known to hold.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -62,7 +58,6 @@ pub(crate) fn open_directory(
         shared.close();
         return Err(error.to_open_error(directory));
     }
-    // Recover missing transactions from the copies of damaged log files in `damaged/`.
     salvage(&shared, Salvager::Peer);
     // Compact now, because a peer that is restarted often would never run long enough for a scheduled
     // compaction.
@@ -126,7 +121,7 @@ fn begin_run(shared: &Shared, options: &StoreOptions, begin: Option<WallTime>) -
 }
 
 /// Finds the positions that a lost outbox may have had: the recent transactions of this peer, and all of its
-/// transactions that are set aside (not allowed by their private register).
+/// transactions that are set aside.
 fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, StoreError> {
     let view = shared.view();
     let mut found = RoaringTreemap::new();
@@ -154,8 +149,8 @@ fn read_recovered(shared: &Shared) -> RecoveredState {
     let mut registers = Vec::new();
     let saved = state.registers.records().filter_map(RegisterRecord::to_update);
     let saved = saved.map(|update| (update.id, update)).collect();
-    // Find the registers with a visible transaction that their declarations (member lists) do not allow. If
-    // the index cannot be read, the first request for those transactions reports it.
+    // Find the registers with a held transaction that their declarations do not allow. If the index cannot be
+    // read, the first request for those transactions reports it.
     let invalid = contents.view.find_invalid(&saved).unwrap_or_default();
     for RegisterUpdate { id, participation, declarations, bases, reports, ignored_expiry, .. } in
         saved.into_values()

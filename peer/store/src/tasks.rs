@@ -73,7 +73,6 @@ impl Tasks {
         fault.map_or(Ok(()), Err)
     }
 
-    /// Whether a snapshot waits for the next pass.
     pub(crate) fn has_snapshot(&self) -> bool {
         self.state.lock().requests.snapshot.is_some()
     }
@@ -134,7 +133,6 @@ impl Tasks {
         self.is_closed.load(Ordering::SeqCst)
     }
 
-    /// A flag that is set when the store closes.
     pub(crate) fn closed_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_closed)
     }

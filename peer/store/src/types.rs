@@ -1,8 +1,4 @@
 //! The data types of the store's interface.
-//!
-//! A register is a named series of transactions; open ones are for every peer, private ones for their
-//! members. A private transaction is "set aside" (hidden) while its register does not allow it. A group is a
-//! batch of writes that is made durable together.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,7 +39,7 @@ pub struct RecoveredState {
     pub registers: Vec<StoredRegister>,
     /// Number of transactions.
     pub transactions: u64,
-    /// Number of transactions submitted here that no other peer is known to hold.
+    /// Number of transactions in the outbox.
     pub outbox: u64,
     /// Retention has removed all open transactions published before this time.
     pub floor: WallTime,
@@ -58,7 +54,7 @@ pub struct RecoveredState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
     /// A client of this peer. The string is its idempotency key, and is empty if the client gave none. A new
-    /// transaction from a client stays in the outbox until another peer is known to hold it.
+    /// transaction from a client enters the outbox.
     Client(String),
     /// Another peer.
     Peer,

@@ -1,8 +1,5 @@
 //! Reads the folder of a store that no peer uses, without changing it. `store stats` reads the snapshot, the
 //! index tables and the log after the snapshot, as a start does. `store check` reads every byte of the log.
-//!
-//! The index consists of *parts*, about one for each segment (file of the log). A transaction in a part is
-//! *held* if readers get it, and *set aside* if its private register does not allow it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -96,7 +93,6 @@ fn matches_root(transaction: &Transaction) -> Result<bool, StoreError> {
     Ok(tree::root(&leaves) == header.body_root)
 }
 
-/// Computes the statistics from the state and the index.
 fn compute_stats(
     folder: &Folder,
     Contents { state, view, .. }: &Contents,

@@ -1,12 +1,5 @@
 //! The index entries of a log segment, and how they are made: from records as they are written
 //! (`EntryMaker`), or from a scan of the segment's file (`EntryCollector`).
-//!
-//! A transaction's `Entry` has two halves. The `Label` is what many transactions have in common: register,
-//! origin and incarnation. The `Row` is the rest. A *position* is a transaction's number in the order of
-//! arrival.
-//!
-//! Transactions that were signed together have signatures with the same end. A segment stores that *signature
-//! end*, and each certificate, in a *shared frame* to which the transactions refer by its offset.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -37,14 +30,13 @@ impl RegisterKey {
     }
 }
 
-/// The fields shared by all transactions that one origin (publishing peer) has published in one register
-/// during one incarnation (start of that peer).
+/// The fields shared by all transactions that one origin has published in one register during one
+/// incarnation.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Label {
     pub(crate) register: RegisterKey,
     pub(crate) origin: PeerId,
     pub(crate) incarnation: u64,
-    /// The name of the register.
     pub(crate) name: String,
 }
 
@@ -64,7 +56,6 @@ pub(crate) struct Row {
     pub(crate) is_reconciled: bool,
 }
 
-/// What the index knows about one transaction.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
     pub(crate) row: Row,
@@ -234,7 +225,6 @@ struct Candidate {
     signature_end: Option<u32>,
 }
 
-/// Collects the entries of a segment during its scan.
 #[derive(Default)]
 pub(crate) struct EntryCollector {
     maker: EntryMaker,

@@ -1,6 +1,6 @@
 //! A cache of the positions of the ids that this peer has most recently listed to other peers during
 //! reconciliation. A peer that catches up requests exactly these transactions next. Finding each id in the
-//! index on disk (the *lookup*) would take longer than reading and sending the transaction.
+//! lookup would take longer than reading and sending the transaction.
 //!
 //! A cached position is only a hint, which the caller must check: the transaction may have moved or been
 //! removed since.

@@ -1,9 +1,8 @@
-//! The *lookup* finds a transaction's position by its id, and an idempotency key by its digest.
+//! The lookup finds a transaction's position by its id, and an idempotency key by its digest.
 //!
-//! Ids and digests are random, so any segment of the log could have a given one. The lookup therefore covers
-//! all segments. New entries are collected in memory. Those of sealed (completed) segments are then written
-//! to an LSM tree as one sorted batch, called a *run*. The tree has a Bloom filter for each run, and its runs
-//! are merged in the background. A *table* here is one file of that tree.
+//! New entries are collected in memory. Those of sealed segments are then written to an LSM tree as one
+//! sorted batch, called a *run*. The tree has a Bloom filter for each run, and its runs are merged in the
+//! background. A *table* here is one file of that tree.
 //!
 //! A position from the lookup is only a hint, which the caller checks against the index row at that position.
 //! Removing a transaction therefore needs no write to the lookup. Merges drop the entries that have become
@@ -71,7 +70,6 @@ fn tree_key(kind: u8, rest: &[u8]) -> Vec<u8> {
     [&[kind], rest].concat()
 }
 
-/// Where the lookup searches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Search {
     /// Only the entries in memory, which are those of the segments after [`Lookup::covered`]. This never
@@ -138,7 +136,6 @@ fn read_number(bytes: &[u8]) -> Option<u64> {
     bytes.first_chunk().copied().map(u64::from_le_bytes)
 }
 
-/// The LSM tree in a folder.
 struct Tree {
     path: PathBuf,
     tables: AnyTree,
@@ -146,7 +143,6 @@ struct Tree {
 }
 
 impl Tree {
-    /// Opens the tree, or creates it.
     fn open(path: PathBuf, cache_bytes: u64) -> Result<Self, StoreError> {
         let next = SequenceNumberCounter::default();
         let visible = SequenceNumberCounter::default();
@@ -235,7 +231,6 @@ struct Recent {
     covered: u64,
 }
 
-/// The index of ids and idempotency keys over all segments.
 pub(crate) struct Lookup {
     /// The random number that identifies the store.
     store: u64,
@@ -308,7 +303,8 @@ impl Lookup {
         let mut recent = self.recent.lock();
         recent.ids.extend(ids.map(|(id, position)| (shorten(&id), InSegment { value: position, segment })));
         for key in keys {
-            // A backdated submission has its key twice, and the later time counts.
+            // A submission whose header is dated before its arrival has its key recorded twice (see
+            // `Planner::persist`). The later time counts.
             let known = recent.keys.get(&key.digest).map(|entry| entry.value);
             if known.is_none_or(|known| known.id != key.id || known.accepted <= key.accepted) {
                 recent.keys.insert(key.digest, InSegment { value: key, segment });
@@ -446,7 +442,8 @@ impl Lookup {
             let strategy = Arc::new(
                 Leveled::default().with_l0_threshold(UNMERGED_RUNS).with_table_target_size(TABLE_BYTES),
             );
-            // If half as many runs again have piled up as start a merge, take further steps to catch up.
+            // If the waiting runs exceed one and a half times `UNMERGED_RUNS`, take further steps to catch
+            // up.
             let is_behind = tree.tables.l0_run_count() > usize::from(UNMERGED_RUNS) * 3 / 2;
             let steps = if is_behind { 3 } else { 1 };
             (0..steps).try_for_each(|_| tree.tables.compact(Arc::clone(&strategy) as _, SeqNo::MAX))

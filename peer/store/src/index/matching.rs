@@ -1,10 +1,7 @@
 //! Finds and counts the transactions that match a subscriber's filter, using only the index.
 //!
-//! A filter selects by origin (publishing peer) and register. The index stores these once in a *label*, to
-//! which the *row* of each transaction refers. For the index table of a sealed segment, the filter is
-//! therefore evaluated once for each label, and not for each row. A `Run` is an inclusive range of positions,
-//! and a `Part` is the index of one segment or of a stretch of it. The log appends to its *open* segment, and
-//! all earlier segments are *sealed*.
+//! A filter selects by origin and register, which are both in a transaction's label. For the table of a
+//! sealed segment, the filter is therefore evaluated once for each label, and not for each row.
 //!
 //! The entries of the open segment, which are in memory, are matched one by one. That is quicker than sorting
 //! them into a table.

@@ -1,12 +1,7 @@
-//! The totals (count, bytes, last publication) of each open register over all segments of the log. An open
-//! register is one that every peer may read.
+//! The totals (count, bytes, last publication) of each open register over all segments of the log.
 //!
 //! The totals are counted from the index when a reader first asks for them, so that they do not slow down a
 //! start. From then on, the store's writer updates them with each added or removed transaction.
-//!
-//! The index consists of *parts*, about one for each segment (file of the log), with one *row* for each
-//! transaction. A *label* has what many rows share: the register, the origin (publishing peer) and its
-//! incarnation (start number).
 
 use std::sync::Arc;
 
@@ -59,7 +54,6 @@ pub struct OpenRegisterList {
     pub is_incomplete: bool,
 }
 
-/// What has happened to a transaction.
 #[derive(Clone, Copy)]
 pub(crate) enum EntryChange {
     Added,
@@ -74,7 +68,6 @@ pub(crate) struct OpenTotals {
 }
 
 impl OpenTotals {
-    /// Computes the totals by reading the index rows of all open transactions.
     pub(crate) fn count(view: &View) -> Result<Self, StoreError> {
         let mut totals = Self::default();
         for part in view.open_parts() {
@@ -148,7 +141,6 @@ pub(crate) enum OpenTotalsCache {
 }
 
 impl OpenTotalsCache {
-    /// Records that an open transaction was added or removed.
     pub(crate) fn apply(&mut self, entry: &Entry, change: EntryChange) {
         match self {
             Self::Empty => {}

@@ -1,5 +1,5 @@
-//! Stores the bytes of a log segment's index table, either in memory or in a file of 4 KiB pages. Each page
-//! begins with its checksum. Callers see only the *content*, which is the pages without their checksums.
+//! Stores the bytes of a segment's table, either in memory or in a file of 4 KiB pages. Each page begins with
+//! its checksum. Callers see only the *content*, which is the pages without their checksums.
 //!
 //! The content begins with the table's *id*, a hash of the remaining content. The id is part of every page's
 //! checksum, so pages of another table never verify, not even those of an earlier table of the same segment.

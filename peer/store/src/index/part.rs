@@ -1,17 +1,8 @@
-//! A *part* is the index of one sealed (completed) log segment, or of a stretch of the open segment. It
-//! combines the rows of the transactions that were written there with the set of those that are still in the
-//! store.
+//! One part of the index. It combines the rows of the transactions that were written to a segment, or to a
+//! stretch of it, with the set of those that the store still keeps.
 //!
-//! A part *keeps* a transaction that is either *held* (visible to readers) or *set aside* (hidden, because
-//! its private register does not allow it). Each position is kept by at most one part, the one with its
-//! current record. A part that a reader shares is copied before it is changed.
-//!
-//! A *slot* is the index of a row in the part's table, and a *rank* is its index in one of the table's sort
-//! orders. A *fingerprint* is the count and sum of a set of ids. An *open transaction* is one of an open (not
-//! private) register.
-//!
-//! A *position* is a transaction's number in the order of arrival at this peer. A *label* has what many rows
-//! share: the register, the origin (publishing peer) and its incarnation (start number).
+//! Each position is kept by at most one part, the one with its current record. A part that a reader shares is
+//! copied before it is changed.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry as MapEntry;
@@ -54,9 +45,7 @@ enum Rows {
 pub(crate) struct Part {
     pub(crate) segment: Arc<Segment>,
     rows: Rows,
-    /// The positions whose transactions readers get from here.
     pub(crate) held: RoaringTreemap,
-    /// The positions whose transactions are here, but hidden from readers.
     pub(crate) set_aside: RoaringTreemap,
     /// The totals of the transactions that are held or set aside.
     pub(crate) totals: Totals,
@@ -77,7 +66,6 @@ pub(crate) fn first_key_at(published: WallTime) -> SyncKey {
 }
 
 impl Part {
-    /// A part of the open segment, without entries.
     pub(super) fn empty(segment: Arc<Segment>) -> Self {
         Self {
             segment,

@@ -1,12 +1,6 @@
 //! The totals of each private register over all segments of the log, kept in memory. Members compare their
 //! registers every few seconds, and retention checks them as often. Without these totals, both would have to
 //! query every segment for every register.
-//!
-//! A transaction is *held* if readers get it, and *set aside* if it is hidden because the register's
-//! declarations do not allow it.
-//!
-//! The index consists of *parts*, about one for each segment, with one *row* for each transaction. A part's
-//! *label* sums up its rows of one register, origin (publishing peer) and incarnation (start number).
 
 use std::collections::BTreeMap;
 
@@ -23,7 +17,7 @@ use crate::log::record::Visibility;
 /// What the store has of one private register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PrivateTotal {
-    /// The count and sum of the ids of the held transactions.
+    /// The fingerprint of the held transactions.
     pub(crate) held: Fingerprint,
     /// The number of transactions that are set aside.
     pub(crate) set_aside: u64,
@@ -48,7 +42,6 @@ impl PrivateTotal {
 pub(crate) struct PrivateTotals(BTreeMap<RegisterId, PrivateTotal>);
 
 impl PrivateTotals {
-    /// Computes the totals from the index.
     pub(crate) fn count(view: &View) -> Result<Self, StoreError> {
         let mut totals = Self::default();
         for part in view.parts().iter().filter(|part| part.totals.private_bytes > 0) {

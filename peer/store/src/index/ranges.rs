@@ -1,15 +1,19 @@
-//! Answers the queries of reconciliation, in which two peers compare ranges of their transactions, list small
-//! ones and split large ones.
+//! Answers the range queries of reconciliation.
 //!
-//! A query covers *spans*: one over all open transactions by (publication time, id), or one for each selected
-//! register. The index consists of `Part`s, about one for each log segment. The rows of a span in one `Part`
-//! are a *slice*, given as a range of *ranks* (indices in the sort order).
+//! A query asks about the transactions between two bounds. The answer is their fingerprint, and usually
+//! details: the ids of a small range, or the subranges of a large one, each with its own fingerprint. The
+//! peers then continue with the subranges whose fingerprints differ.
 //!
-//! Peers compare *fingerprints*: the count and sum of the ids in a range. The fingerprint of a `Part` that
-//! lies wholly in a span comes from its totals, and that of a slice from two running sums. The cost therefore
-//! grows with the number of segments that a bound cuts, and not with the number of transactions.
+//! The range is broken down in two steps. It is first divided into a `Span` for each selected register, or
+//! one for all open registers together. The transactions of a span may lie in any segment, so the span is
+//! then divided into a `Slice` for each `Part` of the index.
 //!
-//! In `split` and `RangeDetail::Parts`, a "part" is not a `Part` but a subrange of the query.
+//! If a `Part` lies wholly in a span, its totals give the fingerprint. If a bound cuts through the `Part`,
+//! the fingerprint is the difference of two running sums from its table. The cost therefore grows with the
+//! number of segments that a bound cuts, and not with the number of transactions.
+//!
+//! The word "part" has a second meaning here: in `RangeQuery::parts`, `RangeDetail::Parts`, `PARTS_MAX` and
+//! `split`, it is a subrange of the query.
 
 use std::ops::Range;
 
@@ -33,13 +37,14 @@ const PARTS_MAX: u32 = 1024;
 /// A register that a query selects.
 pub(crate) struct Selected {
     pub(crate) register: RegisterKey,
-    /// Its transactions before this time are left out.
+    /// The register's transactions that were published before this time are left out.
     pub(crate) floor: WallTime,
     /// The register's cached totals, if it is private and they are known. They can save reading the index.
     pub(crate) total: Option<PrivateTotal>,
 }
 
-/// The transactions whose keys are at least `from` and less than `to`.
+/// The share of a query's range that lies in one register, or in all open registers together: the
+/// transactions whose keys are at least `from` and less than `to`. A key is a publication time and an id.
 #[derive(Clone, Copy)]
 struct Span {
     /// `None`: all open registers.
@@ -49,8 +54,8 @@ struct Span {
     to: Option<SyncKey>,
 }
 
-/// The rows of a span in one `Part`. Some may belong to transactions that are no longer held (removed or
-/// hidden).
+/// The rows of a span in one `Part`, which are the consecutive `ranks` in `order`. Some of these rows may
+/// belong to transactions that were removed or set aside.
 struct Slice<'a> {
     part: &'a Part,
     order: Order,
@@ -78,8 +83,8 @@ pub(crate) fn inspect(
         listed.add(rows.iter().map(|(_, row)| (row.key.id, row.position)));
         rows.iter().map(|(_, row)| row.key.id).collect()
     };
-    // `unless` is a fingerprint for which the caller wants no details. Otherwise a small range is listed and
-    // a large one is split. With `parts == 0`, the caller wants the first ids of a large range instead.
+    // The four cases: the caller already has this fingerprint and wants no details; the range is small enough
+    // to list; the range is large and the caller wants its first ids; the range is large and is split.
     let detail = if query.unless == Some(fingerprint) {
         RangeDetail::Parts(Vec::new())
     } else if fingerprint.count <= u64::from(query.ids_max) {
@@ -102,8 +107,8 @@ fn key_of(bound: SyncBound) -> SyncKey {
     SyncKey { published: bound.published, id: TxId::from_bytes(bound.id) }
 }
 
-/// The spans of a query, ascending, each with its fingerprint. Selected registers without transactions in the
-/// range are left out.
+/// Divides the range of a query into spans, and returns them in ascending order, each with its fingerprint.
+/// Selected registers without transactions in the range are left out.
 fn find_spans(
     view: &View,
     query: &RangeQuery,
@@ -186,7 +191,7 @@ impl Span {
         Ok(fingerprint)
     }
 
-    /// The slices with held transactions, the oldest first.
+    /// The span's slices that have held transactions, sorted by `Slice::oldest`.
     fn slices<'a>(&self, view: &'a View) -> Result<Vec<Slice<'a>>, StoreError> {
         let slices = view.parts().iter().filter(|part| self.may_overlap(part)).map(|part| self.slice(part));
         let mut slices = slices.collect::<Result<Vec<_>, _>>()?;
@@ -196,8 +201,9 @@ impl Span {
     }
 
     fn slice<'a>(&self, part: &'a Part) -> Result<Slice<'a>, StoreError> {
-        // `total` is the fingerprint of the held transactions in all of `ranks`, if it is known without
-        // reading rows.
+        // Begin with the ranks of the span's register, or of all open registers, and then narrow them to the
+        // span's bounds. `total` is the fingerprint before the narrowing, if it is known without reading
+        // rows.
         let (order, mut ranks, oldest, total) = match self.register {
             None => (Order::Time, part.open_ranks()?, part.times.oldest_open, Some(part.totals.open)),
             Some(register) => {
@@ -230,7 +236,7 @@ impl Slice<'_> {
         Ok(self.part.table().row_at(self.order, rank)?.row.key)
     }
 
-    /// The fingerprint of the ranks before `end`.
+    /// The fingerprint of the slice's held transactions before the rank `end`.
     fn fingerprint_before(&self, end: u32) -> Result<Fingerprint, StoreError> {
         if end == self.ranks.end {
             Ok(self.fingerprint)
@@ -245,7 +251,7 @@ impl Slice<'_> {
     }
 }
 
-/// The first `limit` rows of the spans.
+/// The rows of the first `limit` held transactions of the spans, sorted by span and then by key.
 fn first_rows(
     view: &View,
     spans: &[(Span, Fingerprint)],
@@ -259,7 +265,8 @@ fn first_rows(
             break;
         }
         for Slice { part, order, mut ranks, oldest, .. } in span.slices(view)? {
-            // The slices come oldest first. Once `rows` is full, only a key below its last one can enter.
+            // Once `rows` is full, a further row is wanted only if its key is below the last key in `rows`.
+            // The slices are sorted by `oldest`, so the first slice that is too new ends the search.
             let last_wanted = rows.get(wanted - 1).map(|row| row.key);
             if last_wanted.is_some_and(|last| last.published < oldest) {
                 break;
@@ -278,8 +285,8 @@ fn first_rows(
     Ok(all)
 }
 
-/// Splits spans that have `count` transactions in all into subranges of about equal count. Returns the upper
-/// bound and the fingerprint of each. No subrange is empty.
+/// Splits the spans, which together have `count` transactions, into subranges with about equally many
+/// transactions. Returns the upper bound and the fingerprint of each subrange. No subrange is empty.
 fn split(
     view: &View,
     query: &RangeQuery,
@@ -287,12 +294,14 @@ fn split(
     count: u64,
 ) -> Result<Vec<(SyncBound, Fingerprint)>, StoreError> {
     let wanted = u64::from(query.parts.clamp(1, PARTS_MAX)).min(count);
-    // A subrange may end this many transactions away from its exact end, which saves most steps of the
-    // search.
+    // A cut may miss its ideal place by this many transactions, a quarter of a subrange. That saves most
+    // steps of the search in `take_first`.
     let tolerance = count / (4 * wanted);
     // The number of transactions before each cut: 25, 50 and 75 for 100 transactions in four subranges.
     let mut ends = (1..wanted).map(|part| count * part / wanted).peekable();
-    // `part` is the subrange being filled. `before` counts the transactions in `parts` and in `part`.
+    // `parts` has the finished subranges, and `part` is the one being filled. `before` counts the
+    // transactions in both. In the loop, `rest` has the span's transactions that are in neither yet. A cut
+    // within `tolerance` of a span's beginning is made at that beginning, which needs no search.
     let mut parts = Vec::new();
     let mut part = Fingerprint::default();
     let mut before = 0;
@@ -322,16 +331,21 @@ fn split(
     Ok(parts)
 }
 
-/// Removes the first `count` transactions, give or take `tolerance`, from the slices, which must have more
-/// than that. Returns a bound after the removed transactions, and their fingerprint.
+/// Removes the first `count` transactions, give or take `tolerance`, from the slices. The slices must have
+/// more than `count + tolerance` transactions. Returns a key that separates the removed transactions from the
+/// remaining ones, and the fingerprint of the removed ones.
 fn take_first(
     slices: &mut Vec<Slice<'_>>,
     count: u64,
     tolerance: u64,
 ) -> Result<(SyncKey, Fingerprint), StoreError> {
-    // A binary search in all slices at once, for a pivot key with about `count` transactions below it. A
-    // slice's window is the range of ranks in which its cut may still lie. The pivot is the median of the
-    // windows' middle keys, so each step halves at least half of the windows.
+    // Search for a key, the pivot, that has about `count` transactions below it. This is a binary search in
+    // all slices at once. A slice's cut is its first rank whose key is at least the pivot, and its window is
+    // the range of ranks in which the final cut may still lie.
+    //
+    // Each step takes the middle key of every window, and tries their median as the pivot. If too many
+    // transactions lie below the pivot, every window shrinks to the ranks before its cut, and otherwise to
+    // the ranks after it. Each step thus halves at least half of the windows.
     let mut windows: Vec<Range<u32>> = slices.iter().map(|slice| slice.ranks.clone()).collect();
     let (pivot, cuts) = loop {
         let open = slices.iter().zip(&windows).filter(|(_, window)| !window.is_empty());

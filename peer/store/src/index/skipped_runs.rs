@@ -2,9 +2,9 @@
 //! numbers into ranges (*runs*). Without these ranges, a subscription would take the skipped numbers for
 //! missing transactions.
 //!
-//! Each origin (publishing peer) numbers its transactions anew in each incarnation (start); such a numbering
-//! is a *series*. A scan passes tens of thousands of index rows, so the caller looks a series up once, and a
-//! row that continues a run then costs one comparison.
+//! A *series* here is the numbering of one origin in one incarnation. A scan passes tens of thousands of
+//! index rows, so the caller looks a series up once, and a row that continues a run then costs one
+//! comparison.
 
 use foldhash::HashMap;
 use sorcha_peer_core::types::PeerId;

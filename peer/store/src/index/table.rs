@@ -1,12 +1,5 @@
-//! Reads the index table of a log segment; `table_format` describes its bytes. A table never changes, so it
-//! lists all transactions of its segment, including those that have been removed since.
-//!
-//! Each transaction has a *row*. Rows are sorted by position, and a *slot* is the index of a row. A *rank* is
-//! the index of a transaction in one of the two other sort orders (`Order`). A row refers to a *label*, which
-//! has the register, origin and incarnation that many rows share.
-//!
-//! Transactions share certificates and the final bytes of batch signatures (*signature ends*), which a
-//! segment stores in several copies.
+//! Reads the table of a segment; `table_format` describes its bytes. A table never changes, so it lists all
+//! transactions of its segment, including those that have been removed since.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -79,7 +72,6 @@ impl Table {
         table.ok().flatten().expect("a table that was just built can be read")
     }
 
-    /// Opens the table of a segment, and reads its header.
     pub(crate) fn open(folder: &Arc<Folder>, name: FileName) -> Result<Self, StoreError> {
         Self::from_pages(Pages::open(folder, name)?)?.ok_or_else(|| {
             let path = folder.path().join(name.with_extension(TABLE));
@@ -184,7 +176,6 @@ impl Table {
 
 /// Rows.
 impl Table {
-    /// A row, and the index of its label.
     pub(crate) fn row(&self, slot: u32) -> Result<TableRow, StoreError> {
         self.item(Section::Rows, slot)
     }
@@ -202,7 +193,6 @@ impl Table {
         slots.clone().step_by(SCAN_ITEMS as usize).map(move |start| start..slots.end.min(start + SCAN_ITEMS))
     }
 
-    /// Consecutive rows, each with the index of its label.
     pub(crate) fn rows(&self, slots: Range<u32>) -> Result<Vec<TableRow>, StoreError> {
         self.items(Section::Rows, slots)
     }
@@ -226,7 +216,6 @@ impl Table {
         self.items(order.slots(), ranks)
     }
 
-    /// The row at a rank, and the index of its label.
     pub(crate) fn row_at(&self, order: Order, rank: u32) -> Result<TableRow, StoreError> {
         self.row(self.item(order.slots(), rank)?)
     }
@@ -242,7 +231,7 @@ impl Table {
         if is_below(ranks.end - 1)? { Ok(ranks.end) } else { partition_point(ranks, is_below) }
     }
 
-    /// The stored fingerprint (count and sum of ids) of the first `intervals` times [`SUM_INTERVAL`] ranks.
+    /// The stored fingerprint of the first `intervals` times [`SUM_INTERVAL`] ranks.
     pub(crate) fn sum(&self, order: Order, intervals: u32) -> Result<Fingerprint, StoreError> {
         assert!(intervals * SUM_INTERVAL <= self.ranks(order).end);
         self.item(if order == Order::Time { Section::TimeSums } else { Section::RegisterSums }, intervals)

@@ -1,13 +1,8 @@
-//! Builds the bytes of a log segment's index table from its entries; `table_format` describes the result. The
-//! same records always give the same bytes, so a table can be checked by building it again.
+//! Builds the bytes of a segment's table from its entries; `table_format` describes the result. The same
+//! records always give the same bytes, so a table can be checked by building it again.
 //!
-//! A table lets the store answer queries without scanning the segment. It is built when a segment is complete
+//! A table lets the store answer queries without scanning the segment. It is built when a segment is sealed
 //! or rewritten, and when recovery scans a segment.
-//!
-//! A *slot* is a transaction's index in the order of positions (the order of arrival). A *label* has the
-//! register, origin (publishing peer) and incarnation (start number) that many transactions share. An *open*
-//! register is one that is not private. A *fingerprint* is the count and sum of a set of ids, which peers
-//! compare to find the transactions that one of them lacks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -61,7 +56,6 @@ pub(super) fn build(entries: &Entries, mut header: TableHeader) -> Vec<u8> {
     sections[Section::Names as usize] = names;
     sections[Section::Runs as usize] = encode(runs.into_iter().filter(|_| header.has_runs));
     sections[Section::Keys as usize] = encode(keys);
-    // The table has only a hash of each certificate.
     sections[Section::Certificates as usize] = encode(entries.certificates.iter().copied());
 
     add_totals(&mut header, entries);
@@ -167,7 +161,6 @@ fn add_totals(header: &mut TableHeader, entries: &Entries) {
         totals.add(row, label.register.is_private);
         times.add(row.key.published, label.register.is_private);
         positions.insert(row.position);
-        // The flag marks a transaction that arrived long after its publication.
         header.has_reconciled |= row.is_reconciled;
     }
     header.positions = (&positions).into();

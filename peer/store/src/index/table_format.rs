@@ -1,17 +1,5 @@
-//! The format of a log segment's index table. A table consists of its id, the length of its [`TableHeader`],
-//! that header, and the [`Section`]s. Each section is an array of items of one width. Numbers are
-//! little-endian.
-//!
-//! Terms:
-//!
-//! - A *slot* is a transaction's index in [`Section::Rows`], and a *rank* is its index in one of the two sort
-//!   orders, by time or by register.
-//! - A *label* has the register, origin and incarnation that many transactions share.
-//! - A *fingerprint* is the count and sum of a set of ids, which peers compare during reconciliation.
-//! - An *open* transaction belongs to an open register, as opposed to a private one.
-//!
-//! Transactions share certificates and the final bytes of batch signatures (*signature ends*), which a
-//! segment stores in several copies.
+//! The format of a segment's table. A table consists of its id, the length of its [`TableHeader`], that
+//! header, and the [`Section`]s. Each section is an array of items of one width. Numbers are little-endian.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -280,7 +268,7 @@ impl Item for u64 {
 /// Counts and sums of a set of transactions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
-    /// The count and sum of the ids of the open transactions.
+    /// The fingerprint of the open transactions.
     pub(crate) open: Fingerprint,
     pub(crate) open_bytes: u64,
     pub(crate) private_bytes: u64,

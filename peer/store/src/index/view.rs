@@ -1,12 +1,7 @@
-//! A *view* is the whole index at one moment: a list of *parts* in the order of the log. A part indexes one
-//! sealed segment of the log, or a stretch of the open (last) segment.
+//! The view of the index: its changes, and the queries that span several parts.
 //!
 //! A reader clones the view, which is cheap, and then needs no lock, because the writer copies whatever a
 //! reader shares before changing it.
-//!
-//! A transaction in the store is either *held* (visible to readers) or *set aside* (hidden, because its
-//! private register does not allow it); *kept* means either. An *open transaction* is one of an open (not
-//! private) register. A *label* sums up a part's transactions of one register, origin and incarnation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -99,7 +94,6 @@ impl View {
         Some(self.part_mut(index).remove(entry))
     }
 
-    /// Sets a transaction aside. Returns whether it was held.
     pub(crate) fn set_aside(&mut self, entry: &Entry) -> bool {
         let Some(index) = self.index_of(entry.row.position) else { return false };
         self.part_mut(index).move_aside(entry.row.position)
@@ -170,7 +164,6 @@ impl View {
         totals
     }
 
-    /// The parts with open transactions.
     pub(crate) fn open_parts(&self) -> impl Iterator<Item = &Arc<Part>> {
         self.0.iter().filter(|part| part.totals.open.count > 0)
     }

@@ -1,17 +1,8 @@
-//! The log records that change the store's state without adding a transaction, encoded as Protocol Buffers.
-//! The state is what the store knows besides transactions, such as cursors and private registers. A snapshot
-//! of the state is a series of the same changes.
+//! The log records that change the store's state without adding a transaction, encoded as Protocol Buffers. A
+//! snapshot of the state is a series of the same changes.
 //!
 //! A change states an effect, such as the positions that retention has removed, and not the request that led
 //! to it. Applying a change needs no index, and applying it twice does no harm.
-//!
-//! Terms:
-//!
-//! - A *position* is a transaction's number in the order of arrival. The *head* is the last assigned one.
-//! - The *outbox* lists this peer's transactions that no other peer is known to hold.
-//! - The *floor* is the publication time before which retention keeps no transactions.
-//! - A private transaction is *set aside* (hidden from readers) while its register does not allow it.
-//! - An *origin* is the peer that published a transaction. An *incarnation* identifies one start of a peer.
 
 use std::collections::BTreeMap;
 
@@ -104,7 +95,6 @@ impl PositionSet {
 /// are missing at that segment's end.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct SegmentBegin {
-    /// The last assigned position.
     #[prost(uint64, tag = "1")]
     pub(crate) head: u64,
     #[prost(uint64, tag = "2")]
@@ -144,7 +134,7 @@ pub(crate) struct Removal {
     pub(crate) labels: Vec<RemovedLabel>,
     #[prost(message, repeated, tag = "4")]
     pub(crate) numbers: Vec<RemovedNumber>,
-    /// The sequence numbers of the removed transactions. Version 0.2.0 does not write this field.
+    /// The sequence numbers of the removed transactions. Older records lack this field.
     #[prost(message, optional, tag = "5")]
     pub(crate) ranges: Option<RangesRecord>,
 }
@@ -161,7 +151,7 @@ pub(crate) struct RemovedLabel {
     pub(crate) is_private: bool,
     #[prost(uint64, tag = "4")]
     pub(crate) position: u64,
-    /// The latest publication time among the removed transactions. Version 0.2.0 does not write this field.
+    /// The latest publication time among the removed transactions. Older records lack this field.
     #[prost(uint64, tag = "5")]
     pub(crate) published_unix_ms: u64,
 }
@@ -193,8 +183,8 @@ pub(crate) struct CursorRecord {
     /// The cursor's new filter, or `None` if the filter is unchanged.
     #[prost(message, optional, tag = "4")]
     pub(crate) filter: Option<CursorFilter>,
-    /// The tracks other than the first, to which `position` and `ahead` belong. A *track* is the progress
-    /// under one filter. Peers before 0.5.0 ignore these.
+    /// The tracks other than the first. `position` and `ahead` belong to the first track. Peers before 0.5.0
+    /// ignore this field.
     #[prost(message, repeated, tag = "5")]
     pub(crate) tracks: Vec<TrackRecord>,
 }
@@ -210,8 +200,8 @@ pub(crate) struct TrackRecord {
     pub(crate) ahead: Vec<u64>,
 }
 
-/// An update of a cursor's *replica*: the state that peers exchange for failover, apart from the cursor's
-/// local positions. An update that gives the cursor a new identity also deletes its positions.
+/// An update of a cursor's replica. An update that gives the cursor a new identity also deletes its
+/// positions.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ReplicaRecord {
     /// An encoded `CursorUpdate`.
@@ -236,7 +226,7 @@ pub(crate) struct ErasureRecord {
     pub(crate) received_unix_ms: u64,
 }
 
-/// Another peer's signed description of itself.
+/// The record of another peer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct PeerRecord {
     #[prost(bytes = "vec", tag = "1")]
@@ -296,18 +286,16 @@ pub(crate) struct Summary {
     pub(crate) removed_numbers: Vec<RemovedNumber>,
     #[prost(message, optional, tag = "19")]
     pub(crate) losses: Option<LossRecord>,
-    /// The numbers of the segments (not positions) that store no reason why a private transaction was parked
-    /// (put aside by a subscriber that failed to process it). A reason may quote the body, so a purge must
-    /// find every copy. Version 0.2.0 does not write this field.
+    /// The numbers of the segments (not positions) that contain no reason why a private transaction was
+    /// parked (see `state::reasons`). Older records lack this field.
     #[prost(message, optional, tag = "24")]
     pub(crate) without_reasons: Option<PositionSet>,
-    /// The sequence numbers that retention has removed. Version 0.2.0 does not write this field.
+    /// The sequence numbers that retention has removed. Older records lack this field.
     #[prost(message, optional, tag = "25")]
     pub(crate) removed_ranges: Option<RangesRecord>,
 }
 
-/// An update of the state's `Losses`, which tracks the transactions that the disk has lost and that have not
-/// come back.
+/// An update of the state's `Losses`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LossRecord {
     /// The positions that the lost transactions had.

@@ -1,5 +1,4 @@
-//! Frames delimit the records in a segment (a file of the log) and protect them with checksums. A *group* is
-//! a series of frames that are synced to disk together.
+//! Frames delimit the records in a segment and protect them with checksums.
 //!
 //! | bytes | content, little-endian |
 //! |---|---|
@@ -20,16 +19,12 @@ pub(crate) const OVERHEAD_BYTES: usize = HEADER_BYTES + 1;
 /// The bit of the length word that marks the first frame of a group.
 const BEGINS_GROUP: u32 = 1 << 31;
 
-/// What a frame contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Transaction = 1,
-    /// A piece of a large body or of its chunk tree. The pieces come right before their transaction.
+    /// A piece of a large body or of its chunk tree.
     Piece = 2,
-    /// A certificate. Transactions refer to it by the offset of its first copy.
     Certificate = 3,
-    /// The final bytes that several signatures of a batch have in common. Transactions refer to them as they
-    /// do to a certificate.
     SignatureEnd = 4,
     /// The key by which the retry of a submission is recognised.
     IdempotencyKey = 5,
@@ -45,7 +40,6 @@ impl Kind {
     }
 }
 
-/// Where a frame lies in its group.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum PlaceInGroup {
     /// The frame begins a group, so all earlier frames were synced before it was written.

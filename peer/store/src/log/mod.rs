@@ -1,6 +1,13 @@
-//! The log: append-only files, called *segments*, that are the store's source of truth. The indices and the
-//! state are computed from them. Records are appended to the last (*open*) segment in *groups*, with one sync
-//! for each group. All earlier segments are *sealed*.
+//! The log: the segment files and their records. The indices and the state are computed from it.
+//!
+//! A segment consists of *frames*, which are entries with a checksum, and unrelated to the frames of a link.
+//! A record takes one frame. A transaction may depend on two further kinds of frames:
+//!
+//! - A large body and its chunk tree are split into *pieces*, which lie right before the transaction's
+//!   record.
+//! - A *shared frame* stores a certificate or a *signature end* for all transactions of the segment that use
+//!   it. A signature end is the final bytes that the signatures of one batch have in common. A shared frame
+//!   is written several times. Transactions refer to it by its *name*, the offset of its first copy.
 //!
 //! | module | job |
 //! |---|---|
@@ -8,6 +15,7 @@
 //! | `segment` | reads frames at known offsets |
 //! | `record`, `change`, `range_record`, `register_record` | define the content of frames |
 //! | `writer` | appends records |
+//! | `shared_frames` | decides when a shared frame is written again |
 //! | `scan` | finds all records of a segment, even after a damaged area |
 //! | `name` | names the files |
 //! | `tail` | notes where the log ends |

@@ -1,5 +1,4 @@
-//! The names of a store's files: `NUMBER.REVISION.STORE.EXTENSION`. Each file belongs to one *segment*, a
-//! numbered part of the log.
+//! The names of a store's files: `NUMBER.REVISION.STORE.EXTENSION`. Each file belongs to one segment.
 //!
 //! The name has everything that a reader needs to verify the file's checksums. In a header, the same data
 //! would let one damaged page make the whole file unreadable.
@@ -8,10 +7,9 @@ use twox_hash::XxHash3_64;
 
 /// The extension of a segment, which contains the records.
 pub(crate) const SEGMENT: &str = "log";
-/// The extension of the index table of a sealed (completed) segment.
+/// The extension of a sealed segment's table.
 pub(crate) const TABLE: &str = "index";
-/// The extension of an outline, which lists the changes and transaction ids of a segment that no snapshot
-/// covers yet.
+/// The extension of a segment's outline (see `outline`).
 pub(crate) const OUTLINE: &str = "outline";
 /// The extension of a snapshot of the store's state before a segment. The copies of one snapshot differ in
 /// their revision.

@@ -1,12 +1,12 @@
-//! Padding is filler after the last record of the log's open segment. Later groups (the records of one sync)
-//! overwrite it, so that the file does not grow with each group.
+//! *Padding* is filler after the last record of the log's open segment. Later groups overwrite it, so that
+//! the file does not grow with each group.
 //!
 //! The sync of a file that has grown must also write its length and its new blocks to the file system's
 //! metadata. An overwrite saves that. Space from `fallocate` saves less, because the first write to each of
 //! its blocks still changes metadata.
 //!
-//! A sealed (completed) segment has no padding. After a crash, the next start cuts the padding off like any
-//! other incomplete end of the log.
+//! A sealed segment has no padding. After a crash, the next start cuts the padding off like any other
+//! incomplete end of the log.
 
 use std::ops::Range;
 
@@ -24,7 +24,6 @@ pub(crate) const SMALL_GROUPS_MIN: u64 = 256;
 pub(crate) const FILLER: u8 = 0x5c;
 const PAGE_BYTES: usize = 4096;
 
-/// The padding of one segment.
 #[derive(Default)]
 pub(super) struct Padding {
     /// The number of consecutive small groups up to now.

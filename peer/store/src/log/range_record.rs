@@ -1,9 +1,8 @@
 //! The stored form of the sequence numbers of transactions that retention has removed. Cursors need these
 //! numbers for failover.
 //!
-//! An origin (publishing peer) numbers its transactions consecutively within a *stream*, so the numbers are
-//! stored as ranges for each stream. The number of ranges is limited: of ranges that were *evicted* to keep
-//! that limit, only a position and a time remain.
+//! The numbers within a stream are consecutive, so they are stored as ranges for each stream. The number of
+//! ranges is limited: of ranges that were *evicted* to keep that limit, only a position and a time remain.
 
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::sequence::{Series, Stream};

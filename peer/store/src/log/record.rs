@@ -1,11 +1,8 @@
 //! The records of the log, and the encoding of transactions and idempotency keys.
 //!
-//! A transaction's record contains its header, and its body if that is small. A large body and its chunk tree
-//! (the Merkle tree that proves each chunk) are split into frames called *pieces*, which lie right before the
-//! record. The certificate, and often the end of the signature, lie in frames that several transactions
-//! share.
-//!
-//! A *position* is a transaction's number in the order of arrival at this peer.
+//! A transaction's record contains its header, and its body if that is small. A large body lies in pieces, as
+//! does its *chunk tree*, the Merkle tree that proves each chunk. The certificate, and often the signature
+//! end, lie in shared frames.
 
 use std::sync::Arc;
 
@@ -68,9 +65,8 @@ pub(crate) struct Transaction {
 /// The changes of the store's state that a transaction's record causes, besides adding the transaction.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Placement {
-    /// The transaction joins the outbox, where it stays until another peer is known to hold it.
+    /// The transaction joins the outbox.
     pub(crate) enters_outbox: bool,
-    /// The transaction is hidden from readers, because its private register does not allow it.
     pub(crate) is_set_aside: bool,
     /// The transaction's previous position, if this record moves it to a new one.
     pub(crate) moved_from: Option<u64>,
@@ -85,9 +81,7 @@ impl Placement {
 /// Whether readers get a transaction that is in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Visibility {
-    /// Readers get the transaction.
     Held,
-    /// The transaction is hidden, because its private register does not allow it.
     SetAside,
 }
 
@@ -145,7 +139,6 @@ pub(crate) struct IdempotencyKey {
 }
 
 impl IdempotencyKey {
-    /// The length of an encoded key.
     pub(crate) const BYTES: usize = 64;
     /// The size of a key in the log when it has a record of its own.
     pub(crate) const RECORD_BYTES: u64 = (OVERHEAD_BYTES + Self::BYTES) as u64;

@@ -1,6 +1,5 @@
-//! The stored form of a private register. It has the register's declarations (the signed history of its
-//! members, writers and owners), and for each origin (publishing peer) the number of its last valid
-//! transaction.
+//! The stored form of a private register. It has the register's declarations, and for each origin the number
+//! of its last valid transaction.
 
 use std::sync::Arc;
 
@@ -37,20 +36,19 @@ pub(crate) struct RegisterRecord {
     /// registers. They are then not stored.
     #[prost(bool, tag = "6")]
     follows_first: bool,
-    /// For each declaration, the [`Basis`] that says why it is kept. Version 0.1.0 neither reads nor writes
-    /// this field.
+    /// For each declaration, the [`Basis`] that says why it is kept. Older records lack this field.
     #[prost(bytes = "vec", tag = "7")]
     bases: Vec<u8>,
-    /// What the members have reported about removed writers ([`RegisterUpdate::reports`]). Versions before
-    /// 0.3.0 neither read nor write this field.
+    /// What the members have reported about removed writers ([`RegisterUpdate::reports`]). Older records lack
+    /// this field.
     #[prost(bytes = "vec", tag = "8")]
     reports: Vec<u8>,
-    /// A [`Participation`]: whether this peer takes part in the register. Version 0.2.0 ignores this field,
-    /// so after a downgrade the peer takes part in the register again.
+    /// A [`Participation`]: whether this peer takes part in the register. Older records lack this field,
+    /// which means that the peer takes part.
     #[prost(uint32, tag = "18")]
     participation: u32,
     /// The register's expiry time when this peer was added, which this peer does not apply
-    /// ([`RegisterUpdate::ignored_expiry`]). Versions before 0.3.0 neither read nor write this field.
+    /// ([`RegisterUpdate::ignored_expiry`]). Older records lack this field.
     #[prost(uint64, tag = "9")]
     ignored_expiry_unix_ms: u64,
 }

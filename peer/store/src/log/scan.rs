@@ -1,9 +1,5 @@
-//! Reads all records of a segment (a file of the log) in order, without an index. After a damaged area, the
-//! scan tries every offset until a frame verifies, so that damage costs only the records that it touches.
-//!
-//! A transaction depends on other frames too. A large body lies in *pieces* right before the transaction's
-//! record. Its certificate and the end of its signature lie in *shared* frames, of which the segment has
-//! several copies.
+//! Reads all records of a segment in order, without an index. After a damaged area, the scan tries every
+//! offset until a frame verifies, so that damage costs only the records that it touches.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -149,7 +145,7 @@ fn decode(
             Some(Scanned::Change(change.ok_or(Undecodable)?, extent))
         }
         Kind::Certificate | Kind::SignatureEnd => {
-            // Each copy of a shared frame begins with its name, which is the offset of the first copy.
+            // Each copy of a shared frame begins with its name.
             let (name, content) = content.split_first_chunk().ok_or(Undecodable)?;
             let frame = || SharedFrame { kind, offset: extent.offset, content: content.to_vec() };
             result.shared.entry(u32::from_le_bytes(*name)).or_insert_with(frame);
@@ -159,7 +155,6 @@ fn decode(
     })
 }
 
-/// A frame that matches its checksums.
 struct IntactFrame {
     header: FrameHeader,
     kind: Kind,

@@ -1,9 +1,5 @@
-//! Reads the frames (checksummed records) of a segment, one file of the log, at known offsets. The content of
-//! a frame is returned only after its checksum has been verified.
-//!
-//! A large body is split into consecutive frames called *pieces*. A certificate, or the common end of several
-//! signatures, lies in a *shared* frame that is written several times. The *name* of a shared frame is the
-//! offset of its first copy.
+//! Reads the frames of a segment at known offsets. The content of a frame is returned only after its checksum
+//! has been verified.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -40,7 +36,6 @@ pub(crate) fn framed_bytes(content_bytes: u64) -> u64 {
     content_bytes + content_bytes.div_ceil(PIECE_BYTES as u64) * OVERHEAD_BYTES as u64
 }
 
-/// One file of the log.
 pub(crate) struct Segment {
     pub(crate) name: FileName,
     file: FileReader,

@@ -1,14 +1,10 @@
-//! Keeps track of the shared frames in the segment (log file) that is being written, and decides when each
-//! is repeated. A *frame* is one checksummed entry of the file. The caller does the writing.
+//! Keeps track of the shared frames in the segment that is being written, and decides when each is repeated.
+//! The caller does the writing.
 //!
-//! A certificate, or the common end of several batch signatures, is stored in a *shared frame* for all
-//! transactions of the segment that use it. They refer to the frame by its *name*, which is the offset of its
-//! first copy.
-//!
-//! Damage to a shared frame would affect many transactions, so the frame is repeated at the end of a *group*
-//! (the records of one sync). For example, a new certificate ends at offset 1,000. It is repeated at the end
-//! of its own group, of the first group that reaches 5,096, and of the first that reaches 9,192. One copy
-//! can serve several of these. The later copies lie on other pages of the disk than the first.
+//! Damage to a shared frame would affect many transactions, so the frame is repeated at the end of a group.
+//! For example, a new certificate ends at offset 1,000. It is repeated at the end of its own group, of the
+//! first group that reaches 5,096, and of the first that reaches 9,192. If one group reaches several of these
+//! offsets, one copy is enough. The later copies lie on other pages of the disk than the first.
 
 use foldhash::HashMap;
 
@@ -43,7 +39,6 @@ impl PendingCopies {
     }
 }
 
-/// The shared frames of one segment.
 #[derive(Default)]
 pub(super) struct SharedFrames {
     /// The name of each certificate, by its content.
@@ -84,8 +79,8 @@ impl SharedFrames {
         users >= CERTIFICATE_USERS_MIN && is_power_of_four
     }
 
-    /// Makes one copy of each pending frame due at once, however near it is. This is for the last group of a
-    /// segment.
+    /// Makes one copy of each pending frame due at once, even if it lies near the previous copy. This is for
+    /// the last group of a segment.
     pub(super) fn hasten_copies(&mut self) {
         for copies in &mut self.pending {
             copies.due_at.push(0);

@@ -1,5 +1,5 @@
-//! The file `tail` notes where the log ends, so that a start notices if the last segment (file of the log) is
-//! missing or truncated.
+//! The file `tail` notes where the log ends, so that a start notices if the last segment is missing or
+//! truncated.
 //!
 //! The file is overwritten after each sync of the log, and is not synced itself. It therefore never claims
 //! more than the log has had. After the process is killed, the file lacks at most the last sync. After a
@@ -17,12 +17,10 @@ pub(crate) struct Tail {
     pub(crate) segment: u64,
     /// The synced length of that segment.
     pub(crate) segment_bytes: u64,
-    /// The last assigned position.
     pub(crate) head: u64,
     /// The position just before the first one that is assigned after the peer's last start. Positions jump
     /// forward at a start; if the log loses the record of that start, this still tells where the jump ended.
     pub(crate) run_head: u64,
-    /// The number of the peer's last start.
     pub(crate) incarnation: u64,
 }
 

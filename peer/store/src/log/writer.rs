@@ -1,10 +1,4 @@
-//! Appends records to a segment (a file of the log). A *group* of records takes one sync, and one write for
-//! each megabyte.
-//!
-//! The file consists of *frames*, which are checksummed entries. A record takes one frame, and a large body
-//! precedes its record in frames of its own, the *pieces*. A certificate, or the common end of several batch
-//! signatures, is stored in a *shared frame*, which transactions refer to by its offset. `SharedFrames` says
-//! when such a frame is repeated to protect it from damage.
+//! Appends records to a segment. A group of records takes one sync, and one write for each megabyte.
 
 use bytes::Bytes;
 use foldhash::HashMap;
@@ -31,7 +25,6 @@ const OWN_SIGNATURE_BYTES: usize = 5 + 4 * 32;
 /// copies of the shared frame would take more space than sharing saves.
 const SHARING_TRANSACTIONS_MIN: usize = 4;
 
-/// Appends to one segment.
 pub(crate) struct SegmentWriter {
     file: FileWriter,
     framing: Framing,
@@ -44,8 +37,8 @@ pub(crate) struct SegmentWriter {
     /// too.
     needs_truncation: bool,
     padding: Padding,
-    /// Whether the next group may add padding (filler that later groups overwrite, so that their syncs need
-    /// not record a new file length). The caller sets this, because it knows whether the disk has room.
+    /// Whether the next group may add padding. The caller sets this, because it knows whether the disk has
+    /// room.
     pub(crate) may_pad: bool,
     shared_frames: SharedFrames,
 }
@@ -106,7 +99,6 @@ impl SegmentWriter {
             self.file.truncate(self.synced_bytes)?;
             self.needs_truncation = false;
         }
-        // Count how many transactions of the group have each signature end.
         let mut end_users: HashMap<&[u8], usize> = HashMap::default();
         for record in records {
             if let Record::Transaction(transaction) = record
@@ -238,7 +230,7 @@ impl SegmentWriter {
         name
     }
 
-    /// Appends a copy of a shared frame. `name` is the offset of its first copy.
+    /// Appends a copy of a shared frame.
     fn append_shared(&mut self, kind: Kind, name: u32, shared: &[u8]) {
         self.append_frame(kind, |content| {
             content.extend(name.to_le_bytes());

@@ -1,13 +1,12 @@
-//! Compaction: frees the disk space of transactions that have left the store. The store's log consists of
-//! files called *segments*. The writer appends to the *open* segment; all earlier ones are *sealed*.
+//! Compaction: frees the disk space of transactions that have left the store.
 //!
 //! A segment that contains nothing needed is deleted. This is the usual case, because retention removes the
 //! oldest transactions first.
 //!
-//! A segment is rewritten if a part of it must stay: transactions that no other peer holds yet (the outbox),
-//! registers with a longer retention, or idempotency keys. The more must stay, the longer the rewrite is
-//! delayed. This limits write amplification, and still no removed byte stays on disk for more than an hour,
-//! unless the rewrite fails or is blocked, for example by a lack of disk space.
+//! A segment is rewritten if a part of it must stay: transactions in the outbox, registers with a longer
+//! retention, or idempotency keys. The more must stay, the longer the rewrite is delayed. This limits write
+//! amplification, and still no removed byte stays on disk for more than an hour, unless the rewrite fails or
+//! is blocked, for example by a lack of disk space.
 //!
 //! On a full disk a rewrite that frees enough starts at once, and any other has only the shortest delay. If
 //! there is no room to copy all that must stay, the segment is compacted piece by piece (`split`). It then
@@ -52,7 +51,6 @@ const OPEN_OBSOLETE_BYTES_MIN: u64 = 512 * 1024;
 /// As `OPEN_OBSOLETE_BYTES_MIN`, for a sealed segment.
 const SEALED_OBSOLETE_BYTES_MIN: u64 = 16 * 1024;
 
-/// The result of an attempt to compact a segment.
 enum Attempt {
     Progressed,
     /// The segment cannot be compacted now. The text says why, and what the administrator can do.
@@ -109,9 +107,9 @@ impl Compactor {
         let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
         let mut segments: Vec<Usage> = segments.map(|parts| Usage::of(parts, keys_from)).collect();
         drop(view);
-        // A subscriber that fails to process a transaction may store an error text, the *reason*. That text
-        // can quote the body, so it must leave the disk too when the body is erased. Count one removed byte
-        // for each segment that may have such a reason, so that the segment is rewritten.
+        // The reason why a transaction was parked can quote the body, so it must leave the disk when the body
+        // is erased. Count one removed byte for each segment that may have such a reason, so that the segment
+        // is rewritten.
         let with_reasons = shared.contents.lock().state.reasons.to_rewrite.clone();
         for usage in &mut segments {
             usage.removed_bytes += u64::from(usage.names.iter().any(|name| with_reasons.contains(name)));

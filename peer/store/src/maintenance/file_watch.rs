@@ -1,12 +1,9 @@
 //! Detects files that another program deletes, moves or truncates while the store runs, as a clean-up job for
 //! `*.log` does.
 //!
-//! A deleted file can be read for as long as it is open. The store therefore *holds* the most important
-//! segments (files of the log) open, and *writes back* a deleted one by copying it from the open file. A held
-//! file whose name is gone, or leads to another file, is called *displaced*.
-//!
-//! The writer appends to the *open* segment; all earlier ones are *sealed*. A *snapshot* is the store's state
-//! at the start of a segment, and the file `tail` notes where the log ends.
+//! A deleted file can be read for as long as it is open. The store therefore holds the most important
+//! segments open, and writes a displaced one back by copying it from the open file. `folder` explains held
+//! and displaced files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -21,8 +18,8 @@ use crate::state::snapshot::COPIES;
 
 /// Time between two checks (guess). A millisecond is added for each file of the store.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
-/// The most segments that are held open (guess: 4 GB). Segments with transactions that no other peer holds
-/// come first, then the newest.
+/// The most segments that are held open (guess: 4 GB). Segments with transactions in the outbox come first,
+/// then the newest.
 const HELD_SEGMENTS_MAX: usize = 128;
 
 pub(super) struct FileWatch {
@@ -147,8 +144,8 @@ fn hold_segments(shared: &Shared) {
     // Segments whose index is still in memory are skipped. The writer holds each segment from its creation,
     // and it stays held until it has a table.
     let mut sealed: Vec<_> = view.parts().iter().rev().filter(|part| part.entries().is_none()).collect();
-    // `false` sorts first, so segments with transactions of the outbox (which no other peer is known to hold)
-    // come first. `part.held` has the positions that readers get, and is unrelated to held files.
+    // `false` sorts first, so segments with transactions of the outbox come first. `part.held` has the
+    // positions that readers get, and is unrelated to held files.
     sealed.sort_by_cached_key(|part| part.held.is_disjoint(&outbox));
     for (rank, part) in sealed.into_iter().enumerate() {
         if rank < HELD_SEGMENTS_MAX {

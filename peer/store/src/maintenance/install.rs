@@ -1,10 +1,7 @@
-//! Swaps new *tables* (the indices of single log segments) into the store's in-memory index, after a segment
-//! was indexed, compacted or repaired.
+//! Swaps new tables into the store's in-memory index, after a segment was indexed, compacted or repaired.
 //!
-//! The index is a list of *parts*, each of which covers one segment or a stretch of one. A *view* is a copy
-//! of that list at one moment. The writer may remove transactions from the old parts at any time, so the swap
-//! is optimistic: the new parts are built from a view without the lock, and built again if the old parts have
-//! changed meanwhile.
+//! The writer may remove transactions from the old parts at any time, so the swap is optimistic: the new
+//! parts are built from a view without the lock, and built again if the old parts have changed meanwhile.
 
 use std::sync::Arc;
 

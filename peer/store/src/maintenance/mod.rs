@@ -1,12 +1,7 @@
-//! The store's maintenance thread. It does the work that would take too long for the writer, the task that
-//! appends to the log. It writes snapshots and indices, frees space (`compaction`), repairs files in which a
-//! read has met damage (`repair`), and restores files that another program has deleted (`file_watch`). One
-//! round of this work is a *pass*.
-//!
-//! The log consists of files called *segments*. The writer appends to the *open* segment; all earlier ones
-//! are *sealed*. A *snapshot* is the store's state at the start of a segment. A *table* is the index of one
-//! sealed segment, and an *outline* lists a segment's records until a snapshot covers them. The *lookup* is
-//! an LSM tree of all ids and idempotency keys, which is written in sorted batches called *runs*.
+//! The store's maintenance thread. It does the work that would take too long for the writer. It writes
+//! snapshots and indices, frees space (`compaction`), repairs files in which a read has met damage
+//! (`repair`), and restores files that another program has deleted (`file_watch`). One round of this work is
+//! a *pass*.
 //!
 //! The process may be killed at any moment. A new file therefore gets its final name only when it is
 //! complete, and the files that it replaces are deleted afterwards.
@@ -47,7 +42,6 @@ const REPAIRS_IN_A_ROW_MAX: usize = 16;
 /// A table takes at least this many bytes for each transaction and each idempotency key.
 const TABLE_ENTRY_BYTES_MIN: u64 = 64;
 
-/// The state of the maintenance thread.
 pub(crate) struct Maintenance {
     shared: Arc<Shared>,
     /// The segments before this one are covered by a snapshot, and may be rewritten.

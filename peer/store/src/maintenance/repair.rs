@@ -1,6 +1,5 @@
-//! Repairs the files in which a read of the running store has met damage. A damaged *segment* (a file of the
-//! log) is scanned and gets a new *table* (its index), which omits the damaged transactions. A damaged
-//! *lookup* (the index of all ids and idempotency keys) is rebuilt from the tables.
+//! Repairs the files in which a read of the running store has met damage. A damaged segment is scanned and
+//! gets a new table, which omits the damaged transactions. A damaged lookup is rebuilt from the tables.
 //!
 //! A disk's read error may be temporary. The repair of a segment with unreadable pages is therefore postponed
 //! until each of those pages has failed in every scan for minutes. Meanwhile, only reads of those pages fail.
@@ -35,7 +34,6 @@ struct PostponedRepair {
     failing_since: BTreeMap<u64, Instant>,
 }
 
-/// Runs repairs, and remembers the postponed ones.
 #[derive(Default)]
 pub(super) struct Repairer {
     postponed: BTreeMap<FileName, PostponedRepair>,
@@ -156,7 +154,7 @@ fn repair_segment(shared: &Shared, name: FileName, scanned: &ScannedSegment) -> 
         shared.damage.reserve(&(&lost & &contents.state.positions.held));
         contents.state.lose(&lost);
         contents.state.losses.add_ids(findings.lost_ids());
-        // This has the lost transactions fetched from other peers.
+        // Ask other peers for the lost transactions.
         shared.damage.note_lost(findings.lost_ids().map(|(id, _)| id), lost.len());
         // The cache of the newest transactions may still have lost ones.
         shared.recent.lock().clear();

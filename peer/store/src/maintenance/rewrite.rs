@@ -1,9 +1,8 @@
-//! The copying step of compaction: writes what is still needed of some *segments* (files of the log) into a
-//! new file, and builds that file's *table* (its index).
+//! The copying step of compaction: writes what is still needed of some segments into a new file, and builds
+//! that file's table.
 //!
-//! Needed are the transactions that the store still keeps, and the idempotency keys that have not expired.
-//! The kept transactions include those that are *set aside*: hidden from readers, because their private
-//! register does not allow them at present. Records of state changes, such as a cursor's progress, are not
+//! Needed are the transactions that the store still keeps, including those that are set aside, and the
+//! idempotency keys that have not expired. Records of state changes, such as a cursor's progress, are not
 //! copied, because compaction rewrites only segments that a snapshot of the state covers.
 
 use std::collections::{BTreeMap, BTreeSet};

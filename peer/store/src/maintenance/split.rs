@@ -1,11 +1,9 @@
-//! Compacts a *segment* (a file of the log) piece by piece, if the disk has no room for a full copy. The
-//! needed records at the segment's end move to a new file with the same segment number, and the segment is
-//! truncated. A compaction therefore needs only enough free space for one transaction. The pieces are joined
-//! once there is room.
+//! Compacts a segment piece by piece, if the disk has no room for a full copy. The needed records at the
+//! segment's end move to a new file with the same segment number, and the segment is truncated. A compaction
+//! therefore needs only enough free space for one transaction. The pieces are joined once there is room.
 //!
 //! A crash is harmless. It may leave the moved transactions in both files, and a start then uses the records
-//! in the new file. It may also leave a segment without its *table* (its index), which the next start
-//! rebuilds.
+//! in the new file. It may also leave a segment without its table, which the next start rebuilds.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

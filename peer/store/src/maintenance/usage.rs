@@ -1,5 +1,4 @@
-//! Measures how much of a *segment* (a file of the store's log) is still needed, and how much a compaction
-//! would free.
+//! Measures how much of a segment is still needed, and how much a compaction would free.
 
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
 //! Reads transactions by id, and finds idempotency keys.
 //!
-//! The *lookup*, the index of ids and keys, gives only a *hint*: the position at which a transaction probably
-//! is. Each hint is checked against the id at that position. A transaction is *held* if readers may get it,
-//! and *set aside* while its private register does not allow it.
+//! The lookup gives only a *hint*: the position at which a transaction probably is. Each hint is checked
+//! against the id at that position.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

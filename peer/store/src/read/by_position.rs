@@ -1,5 +1,5 @@
-//! Reads the log by position, which is the order of arrival. A *gap* is a range of positions without
-//! transactions; `Positions` says whether a subscriber has missed transactions there.
+//! Reads the log by position. A *gap* here is any range of positions without transactions; `Positions` says
+//! whether a subscriber has missed transactions there.
 //!
 //! A gap may contain a damaged transaction that is being fetched from other peers. `check_gap` then fails the
 //! read with `Refetching`, and `Shared::read` waits and retries. Once that wait is over, `check_gap` lets the
@@ -121,7 +121,6 @@ pub(crate) fn read_filtered(
     if to < position + limit as u64 {
         return Ok(None);
     }
-    // `wide`: a name in the filter matches both the private and the open register of that name.
     let matcher = Matcher::wide(filter, |name| state.registers.id_of(name));
     drop(contents);
     let positions = matcher.find(&view, (from, to), limit, Direction::Ascending)?;

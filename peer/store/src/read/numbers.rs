@@ -2,12 +2,8 @@
 //! fail over to other peers record their progress in sequence numbers. The numbers also reveal missed
 //! transactions.
 //!
-//! A *stream* is one series of sequence numbers from one start of one origin (publishing peer). A `Run` is an
-//! inclusive range of positions. An origin numbers each private register by itself, and all other registers,
-//! the *open* ones, together. A header also has a number within its open register.
-//!
-//! The index consists of *parts*, each for a range of positions. In a part, a *label* has what several
-//! transactions share: origin, incarnation (the origin's start) and register.
+//! An origin numbers each private register by itself, and all open registers together. The index has these
+//! numbers. The header of an open transaction also has a number within its register, which the index lacks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,8 +91,8 @@ impl HighestNumbers {
 /// For each of the `limit` newest streams, the highest number that has arrived up to `position`. It is either
 /// still stored, or among the ranges of numbers that the store remembers of removed transactions.
 ///
-/// Earlier versions did not remember such ranges. `last_unnumbered` is the last position at which a
-/// transaction may have been removed without one.
+/// Older records of removals lack such ranges. `last_unnumbered` is the last position at which a transaction
+/// may have been removed without a range.
 pub(crate) fn read_highest(
     shared: &Shared,
     position: u64,

@@ -1,8 +1,7 @@
 //! Lists the transactions of writers that were removed from a private register.
 //!
-//! Two kinds are listed. A *void* transaction is not allowed by the register's member list, so the store has
-//! set it aside (hidden it). A *late* transaction is valid, but this peer stored it after its writer's
-//! removal.
+//! Two kinds are listed. A *void* transaction is one that the store has set aside. A *late* transaction is
+//! valid, but this peer stored it after its writer's removal.
 
 use std::collections::BTreeMap;
 

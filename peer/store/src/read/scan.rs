@@ -1,7 +1,7 @@
 //! Reads many transactions for a search, which looks at each of them and keeps few.
 //!
 //! Other reads compute the id of each transaction, and fetch its certificate and signature. A scan decodes
-//! only the header. A *position* is a transaction's place in the order of arrival.
+//! only the header.
 
 use std::fmt;
 use std::sync::Arc;

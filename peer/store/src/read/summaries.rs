@@ -1,15 +1,9 @@
 //! The reads that count or summarise transactions. They use only the state and the index, and never read the
 //! log.
 //!
-//! A transaction's *origin* is the peer that published it, and its *number* is the origin's sequence number.
-//! The *floor* is the time before which retention has removed the transactions of open registers.
-//!
-//! An *open* register is one that is not private. The index consists of *parts*, whose *labels* list the
-//! pairs of origin and register that occur in them.
-//!
-//! When a writer is removed from a private register, its later transactions become *invalid*. The register's
-//! last *update* (its stored member lists) has the last valid number of each origin. All transactions of an
-//! origin that the update does not list are invalid.
+//! They serve reconciliation, the list of open registers, the declarations of private registers, and the
+//! status of cursors. Where removed transactions count too, a read combines the index with `State::removed`,
+//! which has what the store remembers of them.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -44,8 +38,8 @@ pub(crate) fn inspect_ranges(
         let select = |&(id, floor): &(RegisterId, _)| Selected {
             register: RegisterKey { is_private: !is_open, id },
             floor,
-            // The cached totals of a private register are stale from a loss on the disk until they are
-            // counted again.
+            // After the disk has lost a private transaction, the cached totals still include it until the
+            // maintenance thread has counted again. They must not be used meanwhile.
             total: (!is_open && !contents.is_private_stale).then(|| contents.private.get(id)),
         };
         let mut selected: Vec<Selected> = registers.iter().map(select).collect();
@@ -89,6 +83,10 @@ pub(crate) fn read_kept_from(shared: &Shared) -> BTreeMap<Option<RegisterId>, Wa
 
 /// The highest valid number of each origin in a private register, sorted by origin. Transactions that
 /// retention has removed count too.
+///
+/// A number is valid if the register's declarations allow it. For example, if a writer was removed after its
+/// number 40, its numbers from 41 on are invalid. `RegisterUpdate::last_valid` has this limit for each
+/// origin. An origin that it does not list has no valid number, and is left out of the result.
 pub(crate) fn read_last_numbers(
     shared: &Shared,
     register: RegisterId,
@@ -105,8 +103,8 @@ pub(crate) fn read_last_numbers(
         *known = number.max(*known);
     }
     let Some(update) = update else { return Ok(highest.into_iter().collect()) };
-    // Cap each number at the origin's last valid one, because retention may have removed a transaction before
-    // it became invalid. An origin without a valid number is left out.
+    // The held transactions are all valid. But retention may have removed a transaction that became invalid
+    // afterwards, so cap each number at the origin's last valid one.
     let valid = highest.into_iter().filter_map(|(origin, number)| {
         let (_, last) = update.last_valid.iter().find(|(peer, _)| *peer == origin)?;
         Some((origin, number.min(*last)))
@@ -114,7 +112,12 @@ pub(crate) fn read_last_numbers(
     Ok(valid.collect())
 }
 
-/// Counts what a cursor has not acknowledged yet. `None`: there is no such cursor.
+/// Counts what a cursor has not acknowledged yet; `CursorLag` describes the results. `None`: there is no such
+/// cursor.
+///
+/// The counts are for the filter of the cursor's last subscriber. A transaction that the cursor has passed
+/// under an earlier filter is not delivered again. It therefore counts as `ahead` instead of `behind`, and
+/// its removal is no gap.
 pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<CursorLag>, StoreError> {
     let contents = shared.contents.lock();
     let state = &contents.state;
@@ -122,21 +125,24 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     let Some(cursor) = state.cursors.current_state(name) else { return Ok(None) };
     let filter = state.cursors.get(name).and_then(|cursor| cursor.filter.clone()).unwrap_or_default();
     let earlier = state.cursors.earlier_tracks(name);
-    // Whether the cursor has left positions before the oldest stored transaction unacknowledged.
+    // Whether a transaction that the cursor has not acknowledged is gone from the beginning of the log. That
+    // is a gap only if the subscriber may have wanted the transaction, which `has_gap` checks below.
     let has_lost = positions.count_unacknowledged(&cursor, positions.before_oldest()) > 0;
-    // `ahead` counts the transactions that were acknowledged out of order, and `parked` those that the
-    // subscriber has failed to process. `server` is the peer that last claimed the right to serve the cursor.
     let ahead: u64 =
         cursor.ahead.iter().map(|(from, to)| positions.held.range_cardinality(*from..=*to)).sum();
     let replica = state.cursors.replica(name);
     let parked = replica.map_or(0, |replica| replica.parked.present().count() as u32);
     let server = replica.and_then(|replica| replica.claim).map(|claim| claim.server);
+    // Whether an earlier track has passed all removed transactions of this origin and register. `last` is the
+    // highest position among them.
     let is_passed = |origin: &PeerId, register: &str, last: u64| {
         earlier.iter().any(|track| track.state.position >= last && track.selection.matches(origin, register))
     };
     let is_unfiltered = filter.matches_all() && earlier.is_empty();
     let has_gap =
         has_lost && (is_unfiltered || state.may_have_removed_except(cursor.position + 1, &filter, is_passed));
+    // If the filter selects everything and no earlier track has passed an unread position, counting the held
+    // positions is enough. Otherwise each transaction must be matched against the filters, in the index.
     let unread = cursor.lacks((cursor.position.saturating_add(1), positions.head));
     let is_passed_earlier = |&run| earlier.iter().any(|track: &EarlierTrack| track.state.lacks(run) != [run]);
     let counts = if filter.matches_all() && !unread.iter().any(is_passed_earlier) {
@@ -150,7 +156,9 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     Ok(Some(CursorLag { name: name.to_owned(), state: cursor, behind, has_gap, ahead, parked, server }))
 }
 
-/// Releases the lock, and counts in the index.
+/// Counts the transactions that match `filter` and that `cursor` has not acknowledged. Those that an
+/// `earlier` track has passed are counted separately. Resolves the names of private registers under the
+/// caller's lock, and releases that lock before it reads the index.
 fn count_unread(
     contents: MutexGuard<'_, Contents>,
     filter: &CursorFilter,
@@ -168,7 +176,8 @@ fn count_unread(
     matcher.count_unacknowledged(&view, cursor, &earlier)
 }
 
-/// Counts the transactions that match a filter and that a cursor has not acknowledged.
+/// Counts the transactions that match a filter and that a cursor has still to deliver; 0 if there is no such
+/// cursor.
 pub(crate) fn count_unacknowledged(
     shared: &Shared,
     name: &str,
@@ -180,8 +189,8 @@ pub(crate) fn count_unacknowledged(
     Ok(count_unread(contents, filter, &cursor, &earlier)?.waiting)
 }
 
-/// Whether the store has a transaction of this open register, or remembers having removed one. With an
-/// `origin`, only its transactions count.
+/// Whether the store has a transaction of this open register, or remembers having removed one. If `origin` is
+/// given, only the transactions of that origin count.
 pub(crate) fn has_open_register(
     shared: &Shared,
     name: &str,
@@ -217,6 +226,7 @@ pub(crate) fn visit_open_registers_of(
     if removed.iter().try_for_each(|name| visit(name)).is_break() {
         return Ok(());
     }
+    // In each table, the labels of open registers come before those of private ones.
     for table in view.parts().iter().rev().map(|part| part.table()) {
         for label in
             table.label_rows(0..table.private_labels()?.start)?.iter().filter(|label| label.origin == origin)

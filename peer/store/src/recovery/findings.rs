@@ -1,9 +1,7 @@
 //! Collects the damage that a start, a check or a repair of the store has found, and the transactions that
 //! were lost to it. The findings go to the log, the metrics and the report for the administrator.
 //!
-//! A transaction is identified by its *position*, its number in the order of arrival. A *segment* is a file
-//! of the log, and its *table* is its index. The *outbox* lists the transactions that no other peer is known
-//! to hold, so a loss from the outbox may be final.
+//! A loss from the outbox may be final, because no other peer is known to hold the transaction.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -53,9 +51,8 @@ pub(crate) struct Findings {
     pub(crate) faults_unlisted: u64,
     /// Observations that are unusual, but that a crash may explain.
     pub(crate) notes: Vec<String>,
-    /// The positions of the lost transactions.
     pub(crate) lost: RoaringTreemap,
-    /// The positions in `lost` whose transactions no other peer is known to hold.
+    /// The positions in `lost` that were in the outbox.
     lost_from_outbox: RoaringTreemap,
     /// The ids of damaged transactions by position, as far as they are known. Retention may have removed some
     /// of them before.
@@ -119,7 +116,7 @@ impl Findings {
     }
 
     /// Adds a lost transaction that an import could not read, or whose id is known only from a segment's
-    /// outline (the list of its records).
+    /// outline.
     pub(crate) fn add_unreadable(&mut self, position: u64, id: Option<TxId>) {
         self.lost.insert(position);
         if let Some(id) = id
@@ -133,7 +130,6 @@ impl Findings {
         !self.faults.is_empty() || !self.lost.is_empty()
     }
 
-    /// Merges in findings that were made later.
     pub(crate) fn extend(&mut self, later: Self) {
         later.faults.into_iter().for_each(|Fault { kind, message }| self.add_fault(kind, message));
         self.faults_unlisted += later.faults_unlisted;

@@ -1,8 +1,4 @@
 //! Lists the files in the store's folder and sorts them by kind. This is the first step of opening a store.
-//!
-//! *Segments* are the files of the log. A segment may have a *table* (its index) and an *outline* (a list of
-//! its records, for repairs). A *snapshot* is the store's state at the start of a segment. The file `tail`
-//! notes where the log ends, and the *lookup* is the index of all ids and idempotency keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

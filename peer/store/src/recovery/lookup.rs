@@ -1,8 +1,6 @@
-//! Fills the *lookup*, the LSM tree that finds transactions by id and by idempotency key, from the indices of
-//! the log's files (*segments*). A start uses this to add what the lookup had not written to disk yet, and a
-//! repair uses it to rebuild the lookup.
-//!
-//! The lookup collects entries in memory, and writes them as sorted batches called *runs*.
+//! Fills the lookup from the indices of the segments. A start uses this to add what the lookup had not
+//! written to disk yet, and a repair uses it to rebuild the lookup. A run here is a sorted batch of the
+//! lookup's entries (see `index::lookup`).
 
 use std::path::PathBuf;
 
@@ -16,7 +14,6 @@ use crate::limits::Limits;
 /// A run that is written during a rebuild is this many times as long as usual (guess: 30 MB of memory).
 const RUN_FACTOR: usize = 4;
 
-/// The path of the lookup's folder with this number.
 pub(crate) fn path_of(folder: &Folder, number: u64) -> PathBuf {
     folder.path().join(format!("{LOOKUP_PREFIX}{number}"))
 }

@@ -1,12 +1,11 @@
 //! Loads a store from its folder at startup, and detects lost transactions.
 //!
-//! The log consists of files called *segments*. A *snapshot* is the store's state at the start of a segment,
-//! and a *table* is the index of one segment. Loading reads the last snapshot, opens the tables of the
-//! segments before it, and replays the records of the segments after it.
+//! Loading reads the last snapshot, opens the tables of the segments before it, and replays the records of
+//! the segments after it.
 //!
-//! Each transaction has a *position*, its number in the order of arrival. The state lists the positions that
-//! should have a transaction, and the tables list the positions that have a record. A position without a
-//! record is lost. This one comparison detects a flipped bit, a truncated file and a missing file alike.
+//! The state lists the positions that should have a transaction, and the tables list the positions that have
+//! a record. A position without a record is lost. This one comparison detects a flipped bit, a truncated file
+//! and a missing file alike.
 //!
 //! Nothing here changes the log. Only missing or damaged tables are written, one at a time, so an interrupted
 //! repair continues where it stopped.
@@ -109,9 +108,7 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     }
 
     // If a position has several records, the last one counts. So the parts of the index are built from the
-    // last segment backwards, and each removes the positions that it has from `held` (the transactions that
-    // readers get) and `set_aside` (those that are hidden, because their private register does not allow
-    // them).
+    // last segment backwards, and each removes the positions that it has from `held` and `set_aside`.
     let mut held = state.positions.held.clone();
     let mut set_aside = state.positions.set_aside.clone();
     let open_segment = Segment::new(folder, open_name, BTreeMap::new());
@@ -157,8 +154,7 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
     })
 }
 
-/// Reads the ids of lost transactions from the outlines (the lists of the segments' records), and from the
-/// tables whose segments are gone.
+/// Reads the ids of lost transactions from the outlines, and from the tables whose segments are gone.
 fn find_lost_ids(folder: &Arc<Folder>, listing: &Listing, lost: &RoaringTreemap, findings: &mut Findings) {
     for item in listing.outlines.iter().flat_map(|name| Outline::read(folder, *name, u64::MAX).items) {
         if let Some(id) = item.transaction_id().filter(|_| lost.contains(item.position)) {

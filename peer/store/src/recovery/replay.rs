@@ -1,16 +1,11 @@
 //! Replays the records after the last snapshot to rebuild the store's state, and works out which records are
 //! missing.
 //!
-//! The log consists of files called *segments*, to which the writer appends records in *groups*, with one
-//! sync for each group. Each transaction gets the next *position*, and the *head* is the last assigned
-//! position. The file `tail` notes the head and the end of the log after each group.
-//!
-//! Damaged records are taken from the segment's *outline*, a second file with its state changes and its
-//! transactions' positions and ids. Without an outline, the lost transactions can still be counted, because
-//! positions are consecutive between two starts of the peer. If position 7 is followed by damage and then by
-//! position 10, the damaged bytes held 8 and 9. For the end of the log, `tail` gives the last position. Such
-//! positions are *claimed*: they are noted as held, and the caller finds them lost because no segment has
-//! their records.
+//! Damaged records are taken from the segment's outline (see `log::outline`). Without an outline, the lost
+//! transactions can still be counted, because positions are consecutive between two starts of the peer. If
+//! position 7 is followed by damage and then by position 10, the damaged bytes held 8 and 9. For the end of
+//! the log, the file `tail` gives the last position. Such positions are *claimed*: they are noted as held,
+//! and the caller finds them lost because no segment has their records.
 //!
 //! In the findings, `FaultKind::Envelope` stands for the records of transactions, `Journal` for the end of
 //! the log, and `Database` for the snapshot.
@@ -54,8 +49,7 @@ pub(super) struct Ending {
     pub(super) confirmed_head: u64,
 }
 
-/// A transaction that has got a record at a new position. Before, it was missing (lost from the disk) or set
-/// aside (hidden, because its private register did not allow it).
+/// A transaction that has got a record at a new position. Before, it was missing or set aside.
 struct Move {
     from: u64,
     to: u64,
@@ -251,7 +245,8 @@ impl<'a> Replay<'a> {
         let first = outline.items.partition_point(|item| item.offset < bytes.start);
         let missing_max = self.missing_max;
         for item in outline.items[first..].iter().take_while(|item| item.offset < bytes.end) {
-            // The outline may lack records: those of version 0.2.0, or the last ones before a power failure.
+            // The outline may lack records: those that an older store wrote without an outline, or the last
+            // ones before a power failure.
             self.missing_max = missing_max.max(SEGMENT_TRANSACTIONS_MAX);
             if let Some(change) = item.as_change() {
                 self.apply(change, name, bytes.end);

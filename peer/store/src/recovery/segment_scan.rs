@@ -1,6 +1,5 @@
-//! Scans one *segment* (a file of the store's log), collects the entries of its index, and notes its damage.
-//! Startup, repair and compaction use the result to build the segment's *table*, the form of the index that
-//! is stored on disk.
+//! Scans one segment, collects the entries of its index, and notes its damage. Startup, repair and compaction
+//! use the result to build the segment's table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,7 +12,6 @@ use crate::index::table::{SegmentFacts, Table};
 use crate::log::name::FileName;
 use crate::log::scan::{Scanned, scan};
 
-/// What the scan of one segment has found.
 pub(crate) struct ScannedSegment {
     pub(crate) entries: Entries,
     /// Transactions whose record is intact, but not their body, certificate or signature.
@@ -26,9 +24,8 @@ pub(crate) struct ScannedSegment {
     pub(crate) intact_bytes: u64,
     /// The offsets of the pages that the disk failed to read.
     pub(crate) unreadable_pages: BTreeSet<u64>,
-    /// Transactions share certificates and the ends of signatures, which the segment stores in several
-    /// copies. For each one whose first copy is damaged, this maps that copy's offset to the offset of an
-    /// intact copy.
+    /// For each shared frame whose first copy is damaged, maps that copy's offset to the offset of an intact
+    /// copy.
     pub(crate) substitutes: BTreeMap<u32, u32>,
 }
 
@@ -62,7 +59,6 @@ pub(crate) fn scan_segment(
 }
 
 impl ScannedSegment {
-    /// Builds the segment's table in memory.
     pub(crate) fn build_table(&self) -> Table {
         let is_damaged = !self.damage.is_empty() || !self.incomplete.is_empty();
         Table::build(

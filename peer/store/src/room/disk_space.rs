@@ -33,7 +33,7 @@ impl DiskSpace {
 }
 
 /// Caches the last measurement, with its time, while the disk is far from full. The writer asks for the space
-/// several times for each group of writes.
+/// several times for each group.
 #[derive(Default)]
 pub(crate) struct SpaceCache(Mutex<Option<(Instant, DiskSpace)>>);
 

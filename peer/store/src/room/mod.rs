@@ -178,7 +178,6 @@ impl Room {
         space
     }
 
-    /// How many bytes may be written for a purpose now.
     pub(crate) fn bytes_for(&self, purpose: Purpose) -> u64 {
         let mut account = self.account.lock();
         self.measure(&mut account).map_or(u64::MAX, |space| account.bytes_for(purpose, space))
@@ -211,7 +210,6 @@ impl Room {
         Some(self.last_transaction_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes < u64::MAX)
     }
 
-    /// The size of the reserve. Does not block.
     pub(crate) fn reserve_bytes(&self) -> u64 {
         self.last_reserve_bytes.load(Ordering::Relaxed)
     }
@@ -296,7 +294,6 @@ impl Room {
     }
 }
 
-/// What a loan is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Borrower {
     /// A write whose bytes stay in the store.

@@ -34,7 +34,6 @@ impl ReserveFile {
         file
     }
 
-    /// The disk space that the file took at the last measurement.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -1,10 +1,9 @@
 //! Named cursors: what a subscriber has acknowledged, and which transactions it wants.
 //!
-//! A cursor is a position up to which everything is acknowledged, and *runs* (inclusive ranges) of further
-//! positions that were acknowledged out of order. It has such a *track* for each filter with which it was
-//! read. Its *replica* has what does not depend on positions: those filters, the *parked* transactions, which
-//! the subscriber kept failing to process, and, if other peers keep the cursor too, its progress in sequence
-//! numbers.
+//! A cursor is a position up to which everything is acknowledged, and runs of further positions that were
+//! acknowledged out of order. It has such a track for each filter with which it was read. Its replica has
+//! those filters and the parked transactions. If other peers keep the cursor too, the replica also has the
+//! progress in sequence numbers.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +29,7 @@ const SKIPPED_RUNS_MAX: usize = 2048;
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Cursor {
     pub(crate) positions: TrackPositions,
-    /// The filter of the cursor's last subscriber. Cursors of release 780105f have none.
+    /// The filter of the cursor's last subscriber. Older records lack it.
     pub(crate) filter: Option<CursorFilter>,
 }
 
@@ -198,8 +197,8 @@ impl Cursors {
         }
     }
 
-    /// Removes the reason (the text that says why a transaction was parked) from each parked transaction that
-    /// is erased, because it may quote the body. Returns the registers that had such a reason.
+    /// Removes the reason from each parked transaction that is erased, because it may quote the body. Returns
+    /// the registers that had such a reason.
     pub(super) fn erase_reasons(
         &mut self,
         is_erased: impl Fn(RegisterId, &TxId) -> bool,

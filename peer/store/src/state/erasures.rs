@@ -1,6 +1,5 @@
-//! The erasures of private registers in their order of arrival, and the members' confirmations of them. An
-//! *erasure* is a signed order to delete the bodies of some transactions. A member *confirms* it once the
-//! bodies are gone from its disk.
+//! The erasures of private registers in their order of arrival, and the members' confirmations of them. A
+//! member *confirms* an erasure once the bodies are gone from its disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -77,7 +76,6 @@ impl Erasures {
         self.find(register, id).is_some() || self.unsaved.contains(&(register, *id))
     }
 
-    /// Whether this erasure is already stored.
     pub(crate) fn has(&self, signed: &SignedErasure) -> bool {
         self.marks.contains(&(signed.erasure.register, signed.mark()))
     }

@@ -1,9 +1,8 @@
-//! The transactions that the disk has lost and that have not *returned* (been stored again). They count as
-//! *missing*, across restarts, until another peer sends them, they are recovered from a copy of a damaged
-//! segment, or an administrator accepts the loss. Each of these *settles* the loss.
+//! The missing transactions, which the store remembers across restarts.
 //!
-//! A *position* is a transaction's place in the order of arrival, and a *cursor* is a subscriber's stored
-//! progress. A transaction returns either to its old position or to a new one.
+//! A loss is *settled* when another peer sends the transaction, when it is recovered from a copy of a damaged
+//! segment, or when an administrator accepts the loss. A transaction returns either to its old position or to
+//! a new one (see `damage`).
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use super::cursors::{Cursors, name_track, parse_track_name};
 use crate::log::change::{LossRecord, LostId};
 
 /// Most missing transactions whose ids are remembered: those of two full segments, which take 6 MB in a
-/// snapshot. The lookup (the index of ids) may know further ones.
+/// snapshot. The lookup may know further ones.
 pub(crate) const LOST_IDS_MAX: usize = 1 << 17;
 
 #[derive(Default)]
@@ -26,7 +25,7 @@ pub(crate) struct Losses {
     /// The positions whose loss was discovered after the last run of the peer had ended, such as at this
     /// start. No reader has been told of a gap there, so the transactions can return to these positions.
     pub(crate) unseen: RoaringTreemap,
-    /// The missing positions whose transactions were in the outbox: no other peer was known to hold them.
+    /// The missing positions whose transactions were in the outbox.
     pub(crate) from_outbox: RoaringTreemap,
     /// The position of each missing transaction whose id is known. Entries of settled losses may linger, and
     /// count only while their position is in `missing`.

@@ -1,11 +1,6 @@
-//! The state of a store: everything that the log records apart from the transactions themselves. It is kept
+//! The *state* of a store: everything that the log records apart from the transactions themselves. It is kept
 //! in memory, changes when a durable record is applied, and is written to a [`snapshot`] with each new
 //! segment.
-//!
-//! A *position* is a transaction's place in the order of arrival. A private transaction is *set aside*
-//! (hidden from readers) while its register does not allow it. A *reason* is the text that says why a
-//! subscriber has parked a transaction. To park a transaction is to put it aside after failing to process it.
-//! The reason may quote the body, so it is erased together with the body.
 
 pub(crate) mod cursors;
 pub(crate) mod erasures;
@@ -40,21 +35,20 @@ use crate::log::record::Placement;
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) positions: Positions,
-    /// The positions of the transactions that clients submitted here and that no other peer is known to hold.
-    /// This peer's own transactions also return here when they are set aside.
+    /// The positions of the transactions in the outbox. This peer's own transactions also return here when
+    /// they are set aside.
     pub(crate) outbox: RoaringTreemap,
     /// An import could not read the old store's outbox. The next start of the peer rebuilds it, because only
     /// then does the store know which transactions are the peer's own.
     pub(crate) is_outbox_lost: bool,
-    /// Retention has removed all open (not private) transactions that were published before this time, except
-    /// those in the outbox.
+    /// Retention has removed all open transactions that were published before this time, except those in the
+    /// outbox.
     pub(crate) floor: WallTime,
     /// The floor has risen in memory since it was last written to the log.
     pub(crate) is_floor_unrecorded: bool,
     /// When the floor was last lowered on request, by `Store::accept_expired`. The core ignores what
     /// declarations say has expired before this time.
     pub(crate) accepts_expired_before: WallTime,
-    /// The number of the last start.
     pub(crate) incarnation: u64,
     /// The lifetime of idempotency keys in the last run.
     pub(crate) key_age_ms: u64,
@@ -171,7 +165,7 @@ impl State {
         if update.parked.with_private_reason().next().is_some() {
             self.reasons.note_reason();
         }
-        // Records of version 0.2.0 may still have the reasons of erased transactions.
+        // Older records may still have the reasons of erased transactions.
         if update.parked.with_private_reason().any(|(register, id)| self.forbids_body(register, id)) {
             self.erase_reasons();
         }
@@ -185,7 +179,6 @@ impl State {
         self.reasons.erased_in.extend(registers);
     }
 
-    /// Takes transactions out of the store.
     pub(crate) fn remove(&mut self, positions: &RoaringTreemap) {
         self.positions.held -= positions;
         self.positions.set_aside -= positions;
@@ -258,8 +251,9 @@ impl State {
         self.may_have_removed_except(from, filter, |_, _, _| false)
     }
 
-    /// The same without the transactions for which `is_passed` is true. It gets an origin, a register, and
-    /// the last position that retention has removed of these.
+    /// Like `may_have_removed`, but ignores the transactions for which `is_passed` is true. `is_passed` gets
+    /// an origin, a register, and the last position at which retention has removed a transaction of that
+    /// origin in that register.
     pub(crate) fn may_have_removed_except(
         &self,
         from: u64,
@@ -281,7 +275,6 @@ impl State {
         self.peers.len()
     }
 
-    /// The stored record of a peer.
     pub(crate) fn peer(&self, peer: &PeerId) -> Option<SignedRecord> {
         sorcha_peer_wire::decode_record_bytes(self.peers.get(peer)?.clone()).ok()
     }

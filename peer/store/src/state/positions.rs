@@ -1,14 +1,10 @@
-//! Positions: the numbers of transactions in their order of arrival. After each start of the peer they
-//! continue far above the last assigned one (the head), so that no position is assigned twice, even by a
-//! store that was restored from a copy.
+//! The positions of the log. After each start of the peer they continue far above the head, so that no
+//! position is assigned twice, even by a store that was restored from a copy.
 //!
 //! This module knows which positions have a transaction, and tells a reader why the others are empty. An
-//! *unassigned* position was skipped at a start. A *vacated* position had a transaction that was hidden or
+//! *unassigned* position was skipped at a start. A *vacated* position had a transaction that was set aside or
 //! has moved elsewhere. Any other empty position had a transaction that was *removed* or lost. Only in that
 //! last case has the reader missed anything, unless the reader got its position from another store.
-//!
-//! A `Run` is an inclusive range of positions. In `begin_run` and `run_head`, however, a run is the time from
-//! one start of the peer to its end.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +21,9 @@ const STARTS_MAX: usize = 16_384;
 
 #[derive(Default)]
 pub(crate) struct Positions {
-    /// The last assigned position.
     pub(crate) head: u64,
-    /// Positions with a transaction that readers get.
     pub(crate) held: RoaringTreemap,
-    /// Positions with a private transaction that its register does not allow. No reader gets it, but it may
-    /// become valid again.
+    /// Positions with a transaction that is set aside. It may become valid again.
     pub(crate) set_aside: RoaringTreemap,
     /// Empty positions at which a reader misses nothing. The transaction was set aside, or was lost and then
     /// stored again at a new position, or was never acknowledged before a crash.
@@ -84,7 +77,7 @@ impl Positions {
         self.vacated.insert(position);
     }
 
-    /// Sets aside (hides) the held transactions among these positions.
+    /// Sets aside the held transactions among these positions.
     pub(super) fn move_aside(&mut self, positions: &RoaringTreemap) {
         let moved = positions & &self.held;
         self.held -= &moved;

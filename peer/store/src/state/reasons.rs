@@ -3,9 +3,6 @@
 //!
 //! A reason may quote the transaction's body. When the body is erased, the purge must therefore find every
 //! copy of the reason on the disk, even if the transaction is no longer parked.
-//!
-//! To *park* a transaction is to put it aside after such a failure. A *segment* is a file of the log. The
-//! writer appends to the *open* segment, and all earlier ones are *sealed*.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
-//! The *declarations* (signed member lists) of the private registers that this peer is or was a member of, in
-//! their stored form.
+//! The declarations of the private registers that this peer is or was a member of, in their stored form.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -41,12 +40,10 @@ impl Registers {
         self.ids.get(name).copied()
     }
 
-    /// Whether this peer has left the register.
     pub(crate) fn is_left(&self, id: RegisterId) -> bool {
         self.records.get(&id).is_some_and(|record| record.participation() == Participation::Left)
     }
 
-    /// The registers that this peer has not left.
     pub(crate) fn joined(&self) -> impl Iterator<Item = RegisterId> {
         self.records.keys().copied().filter(|id| !self.is_left(*id))
     }

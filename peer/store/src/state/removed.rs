@@ -1,8 +1,8 @@
 //! What the store remembers of transactions that retention has removed. It keeps three things.
 //!
-//! For each *label*, a pair of origin (publishing peer) and register, it keeps the last removed position.
-//! That tells whether a subscriber with a filter may have missed a transaction. If there are too many labels,
-//! the older ones are dropped and become *unknown*: their removals then match every filter.
+//! For each *label*, a pair of origin and register, it keeps the last removed position. That tells whether a
+//! subscriber with a filter may have missed a transaction. If there are too many labels, the older ones are
+//! dropped and become *unknown*: their removals then match every filter.
 //!
 //! For each private register, it keeps the highest removed sequence number of each origin, because the
 //! removal of a writer needs that writer's highest number, even if retention has removed the transaction.
@@ -86,7 +86,7 @@ impl Removed {
         *highest = number.max(*highest);
     }
 
-    /// Applies a record of removals. `record` has their ranges; version 0.2.0 writes none, so its removals
+    /// Applies a record of removals. `record` has their ranges; older records have none, so their removals
     /// count as unnumbered.
     pub(super) fn add(
         &mut self,
@@ -194,8 +194,8 @@ impl Removed {
     /// Whether a transaction that matches a filter may have been removed at or after `from`.
     ///
     /// A name in the filter means the private register if `is_private_name` says so, and otherwise the open
-    /// one. Both can exist, because a peer of an earlier version may publish an open transaction under the
-    /// name of a private register.
+    /// one. Both can exist, because an older store may have open transactions under the name of a private
+    /// register.
     pub(super) fn has_match(
         &self,
         from: u64,

@@ -1,6 +1,6 @@
-//! A *snapshot* saves the store's state as it is before the first record of a segment (a file of the log). A
-//! start reads the last snapshot, and replays the segments from there on. Earlier segments are then needed
-//! only for their transactions, and may be rewritten or deleted.
+//! A *snapshot* saves the store's state as it is before the first record of a segment. A start reads the last
+//! snapshot, and replays the segments from there on. Earlier segments are then needed only for their
+//! transactions, and may be rewritten or deleted.
 //!
 //! A snapshot has two files with the same content, because the records that it replaces may be gone. Each has
 //! a checksum of 8 bytes, and then the changes that lead from an empty state to this one.

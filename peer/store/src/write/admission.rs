@@ -25,14 +25,11 @@ const REMINDER_BYTES: u64 = 256 * 1024;
 /// reserve.
 fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> {
     match operation {
-        // Each of these adds a transaction to the store. `PersistHeader` stores one whose body is erased, and
-        // `TakeBack` restores a lost one from the copy of a damaged segment (a file of the log).
+        // `PersistHeader` and `TakeBack` also add a transaction to the store.
         WriteOperation::Persist { .. }
         | WriteOperation::PersistHeader { .. }
         | WriteOperation::TakeBack(_) => Some(Purpose::Transactions),
-        // These add no transaction. `Replace` gives a stored transaction the envelope of a later publication,
-        // `Acknowledge` saves the progress of a cursor (a stored subscription), and `SaveRecord` saves the
-        // record of another peer.
+        // These add no transaction.
         WriteOperation::Replace(_) | WriteOperation::Acknowledge { .. } | WriteOperation::SaveRecord(_) => {
             Some(Purpose::Records)
         }
@@ -40,14 +37,12 @@ fn find_purpose(shared: &Shared, operation: &WriteOperation) -> Option<Purpose> 
             // A change that deletes the cursor is always tried.
             (!change.update.identity.is_deleted()).then_some(Purpose::Records)
         }
-        // A declaration is the signed list of a private register's members and writers. If the register has
-        // transactions, its new declaration may shorten their retention and so free space.
+        // If the register has transactions, its new declaration may shorten their retention and so free
+        // space.
         WriteOperation::SaveRegister { update, .. } => {
             shared.contents.lock().private.get(update.id).is_empty().then_some(Purpose::Records)
         }
-        // Most of these remove data: `Erase` removes bodies, and `Trim` removes listed transactions of a
-        // private register. The outbox lists own transactions that no other peer is known to hold, and
-        // `ListOutbox` only reads it.
+        // Most of these remove data, and `ListOutbox` only reads.
         WriteOperation::Erase { .. }
         | WriteOperation::ListOutbox(_)
         | WriteOperation::RemoveFromOutbox(_)

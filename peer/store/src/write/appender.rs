@@ -1,9 +1,5 @@
 //! Writes the end of the log: appends each group of records to the open segment, and begins the next segment
 //! when the open one is full.
-//!
-//! A *segment* is one file of the log, and is *sealed* once it is closed for writing. *Padding* is filler at
-//! the end of the open segment, which later groups overwrite so that their syncs need not grow the file. The
-//! file `tail` records where the log ends, so that a start can tell damage from an interrupted write.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -44,12 +40,10 @@ pub(super) struct Written {
 
 /// Owns the open segment, for the writer thread.
 pub(crate) struct Appender {
-    /// The name of the open segment.
     name: FileName,
     writer: SegmentWriter,
     /// Repeats the segment's state changes and transaction ids in a second file, in case of damage.
     outline: OutlineWriter,
-    /// Builds the index entries of the written transactions.
     maker: EntryMaker,
     /// The number of transactions and separately written idempotency keys in the open segment.
     entries: usize,
@@ -211,8 +205,8 @@ impl Appender {
         let mut contents = shared.contents.lock();
         contents.view.last_entries(&segment, shared.limits.part_entries).change_bytes += writer.len();
         contents.open_segment = segment;
-        // Note whether a purge must search the sealed segment for subscribers' error texts, which may quote
-        // erased bodies.
+        // Note whether a purge must search the sealed segment for the reasons of parked transactions, which
+        // may quote erased bodies.
         contents.state.reasons.note_sealed(self.name.number);
         let snapshot = Snapshot::new(name, &contents.state);
         drop(contents);

@@ -1,10 +1,8 @@
-//! Turns the operations on cursors into the records of a group (the writes that share one sync).
+//! Turns the operations on cursors into the records of a group.
 //!
-//! A cursor has a position up to which everything is acknowledged, and *runs* (ranges) of later positions
-//! that were acknowledged out of order. Its *replica* has the state that does not depend on positions, which
-//! other peers can keep too. To *export* positions is to add their transactions' sequence numbers to the
-//! replica. The replica's *identity* tells a cursor from others that have had its name: if two cursors have
-//! the same name, the cursor with the greater identity replaces the other cursor.
+//! To *export* positions is to add their transactions' sequence numbers to the replica. A replica's
+//! *identity* tells a cursor from others that have had its name: if two cursors have the same name, the
+//! cursor with the greater identity replaces the other cursor.
 
 use std::sync::Arc;
 
@@ -123,7 +121,7 @@ impl CursorPlanner<'_> {
     /// changes, or an export is due.
     ///
     /// This record must precede the record of the cursor's positions, which may acknowledge transactions that
-    /// the update parks (puts on the list of those that keep failing).
+    /// the update parks.
     fn merge(
         &mut self,
         name: &str,

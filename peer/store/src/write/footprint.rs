@@ -1,5 +1,4 @@
-//! The *footprint* of a group (a batch of writes that share one sync): the transactions, cursors, registers
-//! and peers that the group writes.
+//! The *footprint* of a group: the transactions, cursors, registers and peers that the group writes.
 //!
 //! The store's contents show a group's changes only after the sync. Until then, planning a further operation
 //! must consult the footprint. An operation that cannot do that *conflicts* with the group, and begins the
@@ -22,9 +21,7 @@ pub(super) struct Footprint {
     pub(super) cursors: BTreeMap<String, Cursor>,
     /// The cursor replicas that this group changes, with their new values.
     pub(super) replicas: Replicas,
-    /// The idempotency keys that this group stores.
     pub(super) keys: BTreeSet<KeyDigest>,
-    /// The transactions that this group writes.
     pub(super) ids: HashSet<TxId>,
     /// The private registers whose transactions or declarations this group writes.
     pub(super) registers: BTreeSet<RegisterId>,

@@ -1,9 +1,8 @@
-//! A *group* is a batch of records that become durable with one sync. The writer thread collects the records
-//! here, together with their effects on the index, and `publish` applies both after the sync.
+//! The group that is being planned. The writer thread collects the records here, together with their effects
+//! on the index, and `publish` applies both after the sync.
 //!
-//! The operations of a group are planned against the store as it was before the group. An operation that
-//! depends on an earlier operation of the same group *conflicts* with the group, and begins the next one.
-//! That is rare.
+//! The operations of a group are planned against the store as it was before the group. In the rare case that
+//! an operation conflicts with the group (see `footprint`), it begins the next group.
 
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::WallTime;
@@ -19,8 +18,7 @@ use crate::operation::WriteOperation;
 pub(super) struct IndexChanges {
     /// The index entries to remove: those of removed transactions, and of transactions that get a new record.
     pub(super) unindexed: Vec<Entry>,
-    /// The entries of the private transactions that their register no longer allows, and that are hidden from
-    /// readers.
+    /// The entries of the transactions that the group sets aside.
     pub(super) set_aside: Vec<Entry>,
     /// The number of transactions that retention removes.
     pub(super) expired: u64,

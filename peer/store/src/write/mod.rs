@@ -1,11 +1,11 @@
-//! The writer thread. It takes a *group* of operations from the queue, refuses those that the disk has no
-//! room for (`admission`), and *plans* the others, which means turning them into records (`plan`,
-//! `retention`). It appends the records with one write and one sync (`appender`), applies them to the store's
-//! contents (`publish`), and only then answers the callers.
+//! The writer thread. It takes a group of operations from the queue, refuses those that the disk has no room
+//! for (`admission`), and *plans* the others, which means turning them into records (`plan`, `retention`). It
+//! appends the records with one write and one sync (`appender`), applies them to the store's contents
+//! (`publish`), and only then answers the callers.
 //!
 //! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds
 //! the store as it was. The exception is a retention step that removes nothing: it writes no record, and
-//! raises the retention floor in memory at once.
+//! raises the floor in memory at once.
 
 mod admission;
 pub(crate) mod appender;
@@ -64,7 +64,6 @@ impl Drop for Writer {
 }
 
 impl Writer {
-    /// Runs until the store is closed.
     pub(crate) fn run(mut self) {
         let mut reminder = CompactionReminder::default();
         while let Some(requests) = self.shared.queue.take() {
@@ -195,7 +194,6 @@ impl Writer {
         }
     }
 
-    /// Closes the open segment for writing, and begins the next.
     fn seal(&mut self) -> Result<(), StoreError> {
         // Even a loan of 0 bytes makes room for a small write, such as the first record of a segment.
         let _loan = self.shared.folder.room.lend(0);

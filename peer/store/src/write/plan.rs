@@ -1,11 +1,5 @@
-//! *Plans* an operation: turns it into the records of a group, the batch that the writer thread makes durable
-//! with one sync. An operation that is refused or fails adds nothing to the group.
-//!
-//! The outbox lists the transactions submitted at this peer that no other peer is known to hold. A private
-//! transaction is set aside while the declarations of its register do not allow it.
-//!
-//! The *lookup* is the index of ids and idempotency keys. A group that *is closed* takes no further
-//! operation.
+//! Plans an operation: turns it into the records of a group. An operation that is refused or fails adds
+//! nothing to the group.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -276,7 +270,6 @@ impl Planner<'_> {
         Ok(had_body)
     }
 
-    /// Lists the oldest `limit` transactions of the outbox.
     fn list_outbox(&self, limit: usize) -> Result<OutboxList, StoreError> {
         let contents = self.shared.contents.lock();
         let view = contents.view.clone();

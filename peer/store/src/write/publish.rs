@@ -1,9 +1,5 @@
-//! Makes a durable group (a batch of records that share one sync) visible: applies its records to the store's
-//! state and indices, and wakes the subscribers.
-//!
-//! The *head* is the last assigned position in the log. A transaction is *missing* if the disk has lost it,
-//! and *set aside* while its private register does not allow it. An *open* transaction is one that is not
-//! private.
+//! Makes a durable group visible: applies its records to the store's state and indices, and wakes the
+//! subscribers.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +11,6 @@ use crate::log::change::Change;
 use crate::log::record::Record;
 use crate::shared::Shared;
 
-/// Applies the durable group to the store's contents, and notifies the readers.
 pub(super) fn publish(shared: &Shared, group: &Group, written: &Written) {
     let mut contents = shared.contents.lock();
     let head_before = contents.state.positions.head;

@@ -1,11 +1,7 @@
 //! Builds the log record that says which transactions retention has removed.
 //!
-//! Besides their positions, the record keeps their registers and their sequence numbers, which count the
-//! transactions of one origin (publishing peer). From these, a subscriber can later be told whether it has
-//! missed anything.
-//!
-//! An *entry* is a transaction's row in the index. Its *label* has what several transactions share: the
-//! origin, the origin's start, and the register. A register is either private (for members only) or *open*.
+//! Besides their positions, the record keeps their registers and their sequence numbers. From these, a
+//! subscriber can later be told whether it has missed anything.
 
 use std::collections::BTreeMap;
 

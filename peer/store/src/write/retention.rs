@@ -1,18 +1,14 @@
 //! One step of retention: finds the oldest transactions by publication time, and records that they are
 //! removed. Their bytes leave the disk later, with their segment or its compaction.
 //!
-//! The *floor* is the publication time before which the peer accepts nothing, so a removed transaction needs
-//! no tombstone to stay away. Transactions in the *outbox* (submitted here, and not known to be held by
-//! another peer) are never removed. For the others, the rule depends on their register:
+//! The peer accepts nothing that was published before the floor, so a removed transaction needs no tombstone
+//! to stay away. Transactions in the outbox are never removed. For the others, the rule depends on their
+//! register:
 //!
-//! - A *private* register (for members only) has a cut-off time of its own.
-//! - All other registers are *open*, and share the floor. An open transaction is removed if it is below the
-//!   floor, or if it is the oldest while they exceed `limits.bytes_max`. `limits.keep_from` protects recent
+//! - A private register has a cut-off time of its own.
+//! - The open registers share the floor. An open transaction is removed if it is below the floor, or if it is
+//!   the oldest while the open transactions exceed `limits.bytes_max`. `limits.keep_from` protects recent
 //!   transactions from both.
-//!
-//! The index consists of *parts*, each for some of the transactions. A part *holds* the transactions that
-//! readers see. It also *keeps* private ones that are *set aside*: hidden while their register does not allow
-//! them. A *rank* is the index of a row in one of a part's sort orders.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -173,7 +169,6 @@ fn find_open(
     Ok(expired)
 }
 
-/// What retention has found in a private register.
 struct PrivateStep {
     expired: Vec<Entry>,
     /// A lower bound for the publication times of the transactions that stay.

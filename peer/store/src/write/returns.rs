@@ -1,8 +1,7 @@
-//! Stores transactions that *return* after the disk has lost them: another peer has sent them again, or they
-//! were recovered from a copy of a damaged segment in `damaged/`.
+//! Stores missing transactions when they return: another peer has sent them again, or they were recovered
+//! from a copy of a damaged segment in `damaged/`.
 //!
-//! A lost transaction counts as *missing* until it returns or an administrator accepts the loss. It returns
-//! to its old position while that is reserved, which means that no reader has been told of a gap there.
+//! A transaction returns to its old position while that position is reserved (see `damage`).
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::register::TransactionNumber;
