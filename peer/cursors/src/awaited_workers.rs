@@ -1,9 +1,8 @@
 //! Makes a peer that begins to serve a cursor wait until the cursor's workers have said what they are
 //! running. Otherwise the first worker to arrive would get the transactions that the others still run.
 //!
-//! A *worker* is a consumer that has named itself. The *keepers* are the peers that store a cursor. Each
-//! keeper lists the workers of its cursors in every message to the other keepers. An entry of that list is a
-//! hash of the cursor's name and of the worker's name, so it reveals no transaction.
+//! Each keeper lists the workers of its cursors in every message to the other keepers. An entry of that list
+//! is a hash of the cursor's name and of the worker's name, so it reveals no transaction.
 //!
 //! After all keepers have restarted, there is no list. A peer that has just started therefore waits for a
 //! fixed time, counted from the cursor's *first use*: the first subscription here, or the first list that

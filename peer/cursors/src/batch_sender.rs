@@ -1,13 +1,7 @@
-//! Puts together the next batch for a consumer of a cursor, *leases* it to the consumer until a deadline, and
-//! sends it. A *cursor* is a named subscription that the peer stores, and several consumers can share it.
+//! Puts together the next batch for a consumer of a cursor, leases it to the consumer, and sends it.
 //!
-//! A batch is made of erasures, or else of events that are repeated, or else of *fresh* events, which no
-//! consumer has had yet. An *erasure* is an owner's order to delete the bodies of some private transactions.
-//! A *gap* is an event that reports transactions which the subscriber does not get. A *worker* is a consumer
-//! that has named itself.
-//!
-//! If a worker's lease expires, its transactions become *suspects*, because any of them may have crashed the
-//! worker. Each suspect is repeated alone, in a *trial*, so that a second crash identifies the cause.
+//! A batch is made of erasures, or else of events that are repeated, or else of fresh events (see
+//! `read_ahead`). A suspect is repeated alone, in a trial (see `work_queue`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

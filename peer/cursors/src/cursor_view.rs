@@ -1,9 +1,8 @@
-//! Tells the reader of a cursor (a subscriber's stored progress) what the cursor has passed outside this
-//! subscription: at other peers, before a restore, or under its earlier filters.
+//! Tells the reader of a cursor what the cursor has passed outside this subscription: at other peers, before
+//! a restore, or under its earlier filters.
 //!
-//! Each filter has a *track*, progress of its own. The track of a new filter begins at the cursor's start, so
-//! its reader meets transactions that an earlier track has passed. It skips those that the earlier filter
-//! selects. A *position* is a transaction's place in this peer's log, and a *run* is a range of positions.
+//! The track of a new filter begins at the cursor's start, so its reader meets transactions that an earlier
+//! track has passed. The reader skips those that the earlier filter selects.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

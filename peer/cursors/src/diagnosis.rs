@@ -1,9 +1,6 @@
 //! Describes for an administrator what the consumers of a cursor are doing, and why transactions wait.
 //!
-//! A *cursor* is a subscriber's stored progress. Its consumers *lease* batches of transactions until a
-//! deadline. A transaction that keeps failing is *parked*: put on a dead-letter list, so that the cursor can
-//! advance. If many transactions fail at once, the queue assumes an *outage* of the consumers and parks none.
-//! A *worker* is a consumer that has named itself.
+//! `work_queue` explains when the consumers count as having an outage.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,8 +23,9 @@ const STUCK_FAILURES: u32 = 10;
 /// A cursor counts as stuck once its workers have said for this long that they cannot work. Guess.
 const PROBLEM_WAIT: Duration = Duration::from_secs(5);
 
-/// The same for the silence of all consumers after a lease has expired, and for the refusal of a worker while
-/// the others have nothing to do. Guess: a restart or a rollout is often over by then.
+/// A cursor counts as stuck once all consumers have been silent for this long after a lease has expired, or
+/// once a worker has been refused for this long while the other workers have nothing to do. Guess: a restart
+/// or a rollout is often over by then.
 const STANDSTILL_WAIT: Duration = Duration::from_secs(10);
 /// Shown as the problem of a worker that cannot report one.
 const LAPSED: &str = "let its lease expire, and has been silent since";
@@ -46,7 +44,7 @@ pub struct GroupStatus {
     pub are_consumers_failing: bool,
 }
 
-/// A consumer that has named itself.
+/// The state of one worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerStatus {
     pub name: Arc<str>,
@@ -75,7 +73,6 @@ pub struct LeaseStatus {
     pub expires_in: Duration,
 }
 
-/// The state from which the warnings about a cursor are derived.
 pub(crate) struct Diagnosis<'a> {
     pub(crate) session: &'a Session,
     pub(crate) queue: &'a WorkQueue<QueuedEvent>,

@@ -1,15 +1,8 @@
 //! Collects the outputs of the cursor service, and remembers the purpose of each read and write until its
 //! result arrives.
 //!
-//! The service does no I/O. It asks its caller for each read and write (an *effect*) under an operation id.
-//! When the caller reports the result under that id, the purpose says which part of the service continues.
-//!
-//! A *cursor* is a subscriber's stored progress. A cursor that *fails over* is stored by several peers, its
-//! *keepers*. A *parked* transaction is one on the cursor's dead-letter list.
-//!
-//! A *position* is a transaction's place in this peer's log, and means nothing at other peers. So keepers
-//! exchange progress as the *sequence numbers* that the publishing peers assigned. The *inbox* is the part of
-//! the service that stores the updates from other keepers.
+//! The service does no I/O. It asks its caller for each read and write under an operation id. When the caller
+//! reports the result under that id, the purpose says which part of the service continues.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,5 +1,4 @@
-//! Selects the erasures that a subscription is sent. An *erasure* is a signed request to delete the bodies of
-//! some transactions in a private register.
+//! Selects the erasures that a subscription is sent.
 //!
 //! Erasures have no position in the log, and a cursor does not store which of them are acknowledged. A
 //! subscription therefore replays erasures from an hour before the last acknowledged transaction. It repeats

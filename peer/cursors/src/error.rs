@@ -1,7 +1,4 @@
 //! The errors with which the cursor service refuses a request or ends a subscription.
-//!
-//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it are its *keepers*, and one
-//! of them *claims* the cursor and serves it. A *generation* is the number of one subscription of a cursor.
 
 use std::sync::Arc;
 

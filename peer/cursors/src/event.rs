@@ -1,15 +1,4 @@
 //! The inputs and outputs of the cursor service, which is a state machine without I/O.
-//!
-//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it are its *keepers*. In a
-//! *hand-over*, a keeper that is about to stop sends its last progress to the other keepers, which then serve
-//! its cursors. One keeper at a time, the cursor's *server*, delivers its transactions.
-//!
-//! A *position* is a transaction's place in this peer's log. A *gap* tells the subscriber that it has missed
-//! transactions, for example because retention has removed them.
-//!
-//! A subscriber's *filter* selects registers, by name or by pattern. If a subscriber narrows the filter of a
-//! cursor, the cursor *holds back* what only the earlier filter selects. It neither delivers nor skips those
-//! transactions, in case the earlier filter returns.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,16 +42,16 @@ pub enum Input {
     Request { id: RequestId, cursor: Arc<str>, request: Request },
     /// The client of a request, or of the stream that it has opened, has gone.
     Cancel { id: RequestId, cursor: Arc<str> },
-    /// Reports that a stream has delivered, skipped or held back positions, or has sent a gap. The caller
-    /// must report a delivery before the client can acknowledge it. `generation` identifies the stream's
-    /// subscription, because another one may have replaced it.
+    /// Reports that a stream has delivered or skipped positions, or has sent a gap. The caller must report a
+    /// delivery before the client can acknowledge it. `generation` identifies the stream's subscription,
+    /// because another one may have replaced it.
     Streamed { cursor: Arc<str>, generation: u64, mark: Mark },
     /// The result of an `Output::Read`.
     Read(OperationId, Result<LogData, StoreFault>),
     /// The result of an `Output::Write`. `Ok(false)`: the write had no effect, because another cursor has
     /// taken the name.
     Written(OperationId, Result<bool, StoreFault>),
-    /// The store has new transactions, or new orders to erase bodies.
+    /// The store has new transactions or erasures.
     LogGrew,
     /// The time of `poll_deadline` has come.
     Timeout,
@@ -117,7 +106,7 @@ pub enum Notice {
     /// Two keepers have created this cursor independently, and neither at the earliest transaction. Only
     /// their clocks tell which start is the earlier one.
     CreatedTwice(Arc<str>),
-    /// The cursor has put a transaction that keeps failing on its dead-letter list.
+    /// The cursor has parked a transaction.
     Parked(Arc<str>, TxId, ParkedEntry),
     /// A worker's lease has expired with so many open `events`. `unlogged` counts the cursor's leases that
     /// have expired without a notice since the previous one.

@@ -1,5 +1,5 @@
-//! Decides which expired leases of a cursor's *workers*, the consumers that have named themselves, are
-//! logged. An anonymous consumer may let a lease expire while it is healthy.
+//! Decides which expired leases of a cursor's workers are logged. An anonymous consumer may let a lease
+//! expire while it is healthy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,6 @@ use crate::event::Notice;
 /// The least time between two log lines about one cursor. Guess.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Limits the rate of the log lines about one cursor.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryLog {
     logged_at: Option<Time>,

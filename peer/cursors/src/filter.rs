@@ -1,9 +1,4 @@
 //! The filter of a subscription: which transactions the subscriber gets, given its request and its rights.
-//!
-//! A *register* is a named group of transactions, either open or private. A transaction's *origin* is the
-//! peer that published it.
-//!
-//! An *erasure* is an owner's signed order to delete the bodies of some transactions of a private register.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

@@ -1,12 +1,11 @@
-//! Serves the consumers of one cursor (a subscriber's stored progress) as a consumer group: each consumer
-//! takes batches, and each event goes to one consumer.
+//! Serves the consumers of one cursor as a consumer group: each consumer takes batches, and each event goes
+//! to one consumer.
 //!
-//! A consumer *leases* a batch until a deadline, and *settles* it by reporting its results. The group keeps
-//! the requests that wait, and decides whose turn it is. [`BatchSender`] makes the batches, from the events
-//! in [`PendingEvents`].
+//! A consumer *settles* its batch by reporting its results. The group keeps the requests that wait, and
+//! decides whose turn it is. [`BatchSender`] makes the batches, from the events in [`PendingEvents`].
 //!
-//! A *worker* is a consumer that has named itself. [`Workers`] decides how much it gets, and [`Resumption`]
-//! lets it keep what it is running after its lease has ended or the cursor has come from another peer.
+//! [`Workers`] decides how much a worker gets, and [`Resumption`] lets the worker keep what it is running
+//! after its lease has ended or the cursor has come from another peer.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -51,7 +50,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// consumer that keeps crashing only every five minutes.
 const FAILING_IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
-/// The consumers of one cursor.
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
     pub(crate) pending: PendingEvents,

@@ -1,9 +1,7 @@
-//! The states of a *hand-over*. Before a peer stops serving, it sends the last progress of its cursors to the
-//! other *keepers* (the peers that store a copy of each cursor), which then take over.
+//! The states of a hand-over, in which the last progress is exported and then sent.
 //!
-//! The progress must first be *exported*: converted from positions in this peer's log to sequence numbers,
-//! which other peers understand. The states follow each other in the order in which they are declared, except
-//! that an incomplete export is repeated.
+//! The states follow each other in the order in which they are declared, except that an incomplete export is
+//! repeated.
 
 use std::time::Duration;
 
@@ -13,7 +11,6 @@ use sorcha_peer_core::types::Time;
 /// repeated batches.
 const CLOSING_MAX: Duration = Duration::from_millis(400);
 
-/// How far this peer has got in handing its cursors over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandOver {
     /// The peer serves normally.

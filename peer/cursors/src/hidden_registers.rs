@@ -1,12 +1,12 @@
 //! Allows for the private registers that are hidden in this peer's copy of a cursor's filters.
 //!
-//! The peers that store a cursor, its *keepers*, exchange the history of its filters. A keeper that is not a
-//! member of a private register gets each filter without that register, and so does a member that has heard
-//! only from that keeper.
+//! The keepers exchange the history of a cursor's filters. A keeper that is not a member of a private
+//! register gets each filter without that register, and so does a member that has heard only from that
+//! keeper.
 //!
 //! Each filter therefore carries the number of its private registers. A filter that lists fewer is
-//! *incomplete*. No subscriber continues its *track*, the progress under that filter. Where a keeper asks
-//! what the filter may select, the filter is *widened*: treated as if it selected all private registers.
+//! *incomplete*. No subscriber continues its track. Where a keeper asks what the filter may select, the
+//! filter is *widened*: treated as if it selected all private registers.
 
 use crate::failover::{CursorReplica, FilterHistory, Selection, TrackId};
 

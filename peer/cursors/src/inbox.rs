@@ -1,8 +1,7 @@
-//! Stores the updates that this peer receives from other *keepers*, the peers that store a copy (a *replica*)
-//! of each cursor.
+//! Stores the updates that this peer receives from other keepers.
 //!
 //! A message is confirmed only when all its updates are durable, because an update that failed may have
-//! contained parked (dead-lettered) transactions. The sender repeats what is not confirmed.
+//! contained parked transactions. The sender repeats what is not confirmed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +35,6 @@ struct PendingMessage {
     has_failed: bool,
 }
 
-/// The received messages whose updates are being stored.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     /// The messages, by a number that the inbox assigns.

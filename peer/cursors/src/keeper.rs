@@ -1,8 +1,4 @@
 //! Decides whether this peer serves a cursor, or redirects the client to another peer.
-//!
-//! A *cursor* is a subscriber's stored progress. A cursor that *fails over* is stored by several peers, its
-//! *keepers*. One keeper *claims* the cursor and serves it. Before a keeper stops, it *hands over*: it sends
-//! its last progress to the other keepers, which then take over.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +18,6 @@ use crate::takeovers::Takeovers;
 #[derive(Debug)]
 pub(crate) struct Keeper {
     pub(crate) me: PeerId,
-    /// The number that identifies this start of the peer.
     pub(crate) incarnation: u64,
     keepers: Vec<PeerId>,
     /// The state of the messages between this peer and the other keepers. `None` until the keepers are known,

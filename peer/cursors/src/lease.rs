@@ -1,9 +1,7 @@
-//! A batch that a consumer has *leased* until a deadline, the deliveries (*jobs*) in it, and the results that
-//! the consumer reports for them.
+//! A batch that a consumer has leased, the deliveries (*jobs*) in it, and the results that the consumer
+//! reports for them.
 //!
-//! A *worker* is a consumer that has named itself. It can *resume* a batch whose lease has expired, or that
-//! it has got from another peer. The transactions of such a batch are *reserved* by their ids until the peer
-//! finds their jobs.
+//! `resumption` explains resumed batches and reserved transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,7 +114,6 @@ pub(crate) struct Job<T> {
 }
 
 impl<T> Job<T> {
-    /// A first attempt.
     pub(crate) fn new(item: T, kind: JobKind) -> Self {
         Self {
             item,

@@ -1,10 +1,9 @@
 //! Takes a cursor over from a keeper that has got a new disk, if the cursor has a gap which that keeper
 //! cannot know.
 //!
-//! The *keepers* are the peers that store a cursor, and one of them *claims* the cursor and serves it. A
-//! *gap* tells the subscriber that retention has removed transactions before they were read. A keeper with a
-//! new disk never gets those transactions, so it would continue after them in silence. It therefore says in
-//! its messages that its disk is new, and a keeper that remembers the removal claims the cursor.
+//! A keeper with a new disk never gets the transactions that retention has removed, so it would continue
+//! after them without reporting a gap. It therefore says in its messages that its disk is new, and a keeper
+//! that remembers the removal claims the cursor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

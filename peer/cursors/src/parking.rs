@@ -1,8 +1,9 @@
-//! Keeps the work queue of a cursor's consumers consistent with the cursor's stored dead-letter list.
+//! Keeps the work queue of a cursor's consumers consistent with the cursor's stored list of parked
+//! transactions.
 //!
-//! A transaction that keeps failing is *parked*: it is put on the list, and the cursor passes it. An
-//! administrator can mark a parked transaction for a retry, also at another peer that stores the cursor. This
-//! module then reads the transaction and queues it again.
+//! The cursor passes a transaction when it is parked. An administrator can mark a parked transaction for a
+//! retry, also at another peer that stores the cursor. This module then reads the transaction and queues it
+//! again.
 //!
 //! After a crash or a move, the cursor may not have passed a transaction that is on the list. The delivery
 //! from the log and the retry must not both run, so only the one that reaches the queue first takes place.
@@ -29,7 +30,6 @@ use crate::work_queue::WorkQueue;
 /// How often the store is asked again for transactions that are to be retried, and that it does not have yet.
 pub(crate) const LOOK_UP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Tracks the retries of one cursor's parked transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Parking {
     /// Parked transactions that are in the queue again.

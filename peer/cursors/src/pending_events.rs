@@ -1,9 +1,8 @@
-//! Holds the events of a cursor (a subscriber's stored progress) from their reading until they are
-//! acknowledged or *parked*: put on a dead-letter list.
+//! Holds the events of a cursor from their reading until they are acknowledged or parked.
 //!
-//! An event is *fresh* until the first consumer gets it, and is in the [`WorkQueue`] from then on. The
-//! [`Session`] records the acknowledgements and stores them in the cursor. A *worker* is a consumer that has
-//! named itself. It can *reserve* the transactions that it is running, see [`Resumption`].
+//! An event first waits in `ReadAhead`, and is in the [`WorkQueue`] once a consumer has got it. The
+//! [`Session`] records the acknowledgements and stores them in the cursor. A worker can reserve the
+//! transactions that it is running, see [`Resumption`].
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -25,7 +24,6 @@ use crate::session::Session;
 use crate::storage::{LogData, LogRead, is_erased};
 use crate::work_queue::WorkQueue;
 
-/// The events that a cursor's consumers have not acknowledged.
 #[derive(Debug)]
 pub(crate) struct PendingEvents {
     pub(crate) session: Session,

@@ -1,7 +1,6 @@
 //! Reads the log ahead of a cursor's consumers, so that the next batch is ready when a consumer asks.
 //!
-//! A *cursor* is a subscriber's stored progress, and its *session* records what was delivered and
-//! acknowledged. An event is *fresh* until the first consumer gets it. From then on it is in the work queue.
+//! An event is *fresh* until the first consumer gets it. From then on it is in the work queue.
 
 use std::collections::VecDeque;
 
@@ -15,9 +14,9 @@ use crate::session::Session;
 use crate::storage::{LogData, StoreView};
 use crate::work_queue::WorkQueue;
 
-/// The limit on events that are read and not acknowledged. A cursor stores the acknowledged positions in the
-/// log as *runs* (ranges). In the worst case each such event splits off another run, and the stored cursor
-/// has room for 4,096 runs.
+/// The limit on events that are read and not acknowledged. A cursor stores the acknowledged positions as
+/// runs. In the worst case each such event splits off another run, and the stored cursor has room for 4,096
+/// runs.
 const WINDOW: usize = 4_000;
 /// The limit on unacknowledged events when those that have used up their attempts are counted too. Guess:
 /// consumers retry this many, one by one, within minutes.

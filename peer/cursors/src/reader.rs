@@ -1,12 +1,6 @@
 //! Turns the log into the events of one subscription: transactions, gaps and erasures. [`Feed`] decides their
 //! order. This module decides what to read, and whether each position is delivered or skipped. It does no
 //! I/O: its owner polls it, and performs the reads that it requests.
-//!
-//! A position is a transaction's place in the order of arrival at this peer. The origin is the peer that
-//! published the transaction. A *cursor* is a subscriber's stored progress.
-//!
-//! A *run* is an inclusive range of positions. A *gap* tells the subscriber of transactions that it does not
-//! get. An *erasure* is an owner's order to delete the bodies of some private transactions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -38,7 +38,6 @@ struct Refusal {
     latest: Time,
 }
 
-/// The refused consumers of one cursor.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     by_name: BTreeMap<Option<Arc<str>>, Refusal>,

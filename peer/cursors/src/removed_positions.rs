@@ -1,13 +1,11 @@
 //! Decides whether a cursor may silently pass positions whose transactions retention has removed, or has to
 //! report a gap.
 //!
-//! A *position* is a transaction's place in this peer's log. The peers that store a cursor, its *keepers*,
-//! share its progress in a *replica*, as sequence numbers. The store remembers the numbers of removed
-//! transactions, so they can be looked up in the replica.
+//! The store remembers the numbers of removed transactions, so they can be looked up in the cursor's replica.
 //!
-//! A removed transaction is *owed* in a *track*, the progress under one filter, if that filter may select it
-//! and no keeper has passed its number there. Its position then stays unacknowledged, and may become a gap
-//! when this peer serves the cursor.
+//! A removed transaction is *owed* in a track if the track's filter may select it and no keeper has passed
+//! its number there. Its position then stays unacknowledged, and may become a gap when this peer serves the
+//! cursor.
 
 use std::slice;
 
@@ -25,12 +23,12 @@ fn overlap(one: Run, other: Run) -> bool {
 }
 
 /// Whether one of the filters may select a transaction of the range. An empty list means that the cursor's
-/// filters are unknown, as with a cursor of version 0.2.0, so it may want anything.
+/// filters are unknown, as with an older stored cursor, so the cursor may want anything.
 fn is_wanted(range: &RemovedRange, selections: &[Selection]) -> bool {
     selections.is_empty() || selections.iter().any(|selection| range.may_match(selection))
 }
 
-/// The runs (ranges of positions) that overlap `within` and may have an owed transaction, in any order.
+/// The runs that overlap `within` and may have an owed transaction, in any order.
 fn find_owed(
     removed: &RemovedRanges,
     replica: &CursorReplica,
@@ -124,8 +122,8 @@ pub(crate) fn find_passable(
     for &Numbered { position, stream, sequence } in held {
         let is_acknowledged = acknowledged.covers_range(&stream, (sequence, sequence));
         if after + 1 < position {
-            // Positions without numbers are passed only before an acknowledged transaction, as version 0.2.0
-            // does.
+            // Positions whose numbers the store does not know, such as those of older removals, are passed
+            // only before an acknowledged transaction.
             let empty = (after + 1, position - 1);
             runs.extend(owed.lacks(if is_acknowledged { empty } else { numbered_part(empty) }));
         }

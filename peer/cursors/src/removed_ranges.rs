@@ -2,8 +2,7 @@
 //! them, so that a cursor can tell whether its subscriber has got those transactions from another peer, or
 //! must be told that it has missed them.
 //!
-//! A *stream* is one series of sequence numbers of one publishing peer. A *position* is a transaction's place
-//! in this peer's log. To bound memory, neighbouring ranges are joined, and finally the oldest are *evicted*.
+//! To bound memory, neighbouring ranges are joined, and finally the oldest are *evicted*.
 
 use std::collections::BTreeMap;
 

@@ -1,12 +1,11 @@
-//! Sends this peer's cursor progress to the other *keepers*, the peers that store a copy (a *replica*) of
-//! each cursor.
+//! Sends this peer's cursor progress to the other keepers.
 //!
-//! Several times a second, a tick *exports* acknowledged positions to the replicas as sequence numbers,
-//! *imports* the numbers that other keepers have sent, and sends the changes.
+//! Several times a second, a *tick* exports acknowledged positions, imports the numbers that other keepers
+//! have sent, and sends the changes.
 //!
-//! Before the peer stops serving, it *hands over*: it waits briefly for the last acknowledgements, exports
-//! and sends them, and tells the other keepers to take over. It also lets them take over while its disk
-//! refuses writes.
+//! The ticks also drive a hand-over: the peer waits briefly for the last acknowledgements, exports and sends
+//! them, and tells the other keepers to take over. The peer also *steps back*, and lets them take over, while
+//! its disk refuses writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,7 +53,6 @@ struct Probe {
     write: CursorWrite,
 }
 
-/// The timers and the state for sending progress to the other keepers.
 #[derive(Debug, Default)]
 pub(crate) struct Replication {
     pub(crate) translation: Translation,

@@ -1,8 +1,4 @@
 //! The requests that clients make to the cursor service, and its replies.
-//!
-//! A *cursor* is a subscriber's stored progress. It is read either by one *stream*, or by a group of
-//! *consumers*, which lease batches and report their results. A transaction that keeps failing is *parked*:
-//! put on a dead-letter list. The *keepers* are the peers that store a copy of the cursor.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -91,7 +87,7 @@ pub struct Subscription {
     /// The subscriber cannot reach the keeper that serves the cursor, and asks this peer to serve it instead.
     pub takes_over: bool,
     pub members: Members,
-    /// The subscriber also gets erasures: the owners' orders to delete the bodies of private transactions.
+    /// The subscriber also gets erasures.
     pub wants_erasures: bool,
 }
 
@@ -129,7 +125,7 @@ impl Take {
     }
 }
 
-/// What a named consumer, a *worker*, says about itself with each request for a batch.
+/// What a worker says about itself with each request for a batch.
 #[derive(Debug, Clone)]
 pub struct WorkerReport {
     pub name: Arc<str>,

@@ -1,15 +1,14 @@
-//! Lets a *worker*, a consumer that has named itself, keep the transactions that it is running although this
-//! peer does not know their batch. The batch may come from another peer or an earlier start of this one, or
-//! its lease may have expired.
+//! Lets a worker keep the transactions that it is running although this peer does not know their batch. The
+//! batch may come from another peer or an earlier start of this one, or its lease may have expired.
 //!
 //! The worker *resumes* the batch by naming its transactions. They are *reserved* in a new lease, which keeps
 //! the batch's name. A reserved transaction goes into that lease as soon as the peer has read it, or another
 //! consumer returns it. If the worker reports a success before then, the transaction is acknowledged instead.
 //!
 //! The cursor's reader may hold a transaction back for a long time, while it waits for earlier ones of the
-//! same origin (publishing peer). A success for such a transaction is therefore *shared* as soon as the
-//! caller finds the transaction in the store: its sequence number is stored with the cursor, so that the
-//! other peers learn of it.
+//! same origin. A success for such a transaction is therefore *shared* as soon as the caller finds the
+//! transaction in the store: its sequence number is stored with the cursor, so that the other peers learn of
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -32,8 +31,8 @@ const RESUMED_MAX: usize = 2 * UNFINISHED_MAX;
 /// How long a success waits for the peer to read its transaction. Guess: the peer that serves the cursor has
 /// received the transaction by then.
 const SUCCESS_WAIT: Duration = Duration::from_secs(60);
-/// A *generation*, the number of one subscription to a cursor, has this many bits. The bits above them in
-/// [`BatchId::subscription`] count how often the cursor was moved or deleted.
+/// A subscription's generation has this many bits. The bits above them in [`BatchId::subscription`] count how
+/// often the cursor was moved or deleted.
 const GENERATION_BITS: u32 = 53;
 
 /// The value of [`BatchId::subscription`] for a new group of consumers. `generation` must differ between

@@ -1,16 +1,8 @@
 //! The interface of the cursor service, and the dispatch of each input to the part that handles it.
 //!
-//! A *cursor* is a subscriber's stored progress. The peers that store a copy of it (a *replica*) are its
-//! *keepers*. The service is a state machine without I/O: it asks its caller for reads, writes and messages,
-//! and gets their results as inputs.
-//!
-//! A request that subscribes to, moves or deletes a cursor begins a *transition*, and other requests for that
-//! cursor wait until the transition ends. A subscription then has a *session*, which is identified by its
-//! *generation* and tracks the acknowledgements.
-//!
-//! One keeper at a time *serves* a cursor: it has *claimed* the cursor, and sends its transactions to the
-//! subscriber. A *stream* is a single subscriber, whereas *consumers* share a cursor as a group. A *parked*
-//! transaction is one on the cursor's dead-letter list.
+//! A request that subscribes to, moves or deletes a cursor begins a `Transition`, and other requests for that
+//! cursor wait until the transition ends. A subscription then has a `Session`, which tracks the
+//! acknowledgements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,7 +65,7 @@ struct Parts {
 }
 
 impl CursorService {
-    /// `incarnation` is the number of this start of the peer.
+    /// Creates the service for this incarnation of the peer `me`.
     pub fn new(me: PeerId, incarnation: u64) -> Self {
         let parts = Parts {
             keeper: Keeper::new(me, incarnation),

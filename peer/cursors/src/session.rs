@@ -1,9 +1,8 @@
 //! Tracks what one subscription of a cursor has delivered and what is acknowledged, and writes that to the
 //! store.
 //!
-//! A *cursor* is a subscriber's stored progress, in *positions* of this peer's log. Its *replica* is the part
-//! that other peers share, including the parked (dead-lettered) transactions and the history of its filters.
-//! Each filter has a *track*, progress of its own, and a session advances only the track of its filter.
+//! A session advances only the track of its filter. It may also change the cursor's replica, which has the
+//! parked transactions and the history of the filters.
 //!
 //! A position may count as acknowledged because its transaction was parked. Every write repeats that change
 //! of the replica until it is durable, so the store never has the position without the explanation.
@@ -32,7 +31,6 @@ use crate::reader::{Mark, Reader};
 use crate::request::Reply;
 use crate::storage::{CursorWrite, StoreView};
 
-/// The state of one subscription of a cursor.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) name: Arc<str>,

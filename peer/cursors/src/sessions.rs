@@ -1,12 +1,9 @@
-//! Holds the subscriptions of all cursors (subscribers' stored progress). A cursor has one subscription at a
-//! time: either a stream, or a group of consumers that take batches. A *session* tracks the acknowledgements
-//! of a subscription.
+//! Holds the subscriptions of all cursors, each with its `Session`. A cursor has one subscription at a time:
+//! either a stream, or a group of consumers.
 //!
 //! A new subscription gets a higher number, its *generation*, and ends the previous one. The deliveries of a
-//! stream can still be acknowledged after it has ended, until another subscription replaces it.
-//!
-//! A cursor that *fails over* is stored by several peers, its *keepers*. Its subscription ends when another
-//! keeper *claims* the cursor.
+//! stream can still be acknowledged after it has ended, until another subscription replaces it. A
+//! subscription also ends when another keeper claims the cursor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

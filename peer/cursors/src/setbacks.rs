@@ -3,9 +3,8 @@
 //! A *setback* is a batch in which nothing was processed, and a transaction has failed at its last attempt or
 //! later. Earlier failures are part of the retries that the consumer has asked for.
 //!
-//! It is also a setback if a *worker*, a consumer that has named itself, returns a batch untouched or lets
-//! its lease expire. An anonymous consumer may do both while it is healthy: it may only look at a batch, and
-//! need not renew its lease.
+//! It is also a setback if a worker returns a batch untouched or lets its lease expire. An anonymous consumer
+//! may do both while it is healthy: it may only look at a batch, and need not renew its lease.
 
 use std::time::Duration;
 
@@ -27,12 +26,10 @@ pub(crate) struct Setbacks {
 }
 
 impl Setbacks {
-    /// Counts a batch that its consumer has failed or returned.
     pub(crate) fn note_batch(&mut self, now: Time) {
         self.add(1, now);
     }
 
-    /// Counts a batch whose lease has expired.
     pub(crate) fn note_expiry(&mut self, now: Time) {
         self.add(EXPIRY_WEIGHT, now);
     }

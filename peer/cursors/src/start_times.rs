@@ -1,14 +1,13 @@
-//! Tells the other *keepers* (the peers that store a copy of a cursor, its *replica*) where a cursor starts.
-//! They then report no gap for transactions that their retention has removed before that start.
+//! Tells the other keepers where a cursor starts. They then report no gap for transactions that their
+//! retention has removed before that start.
 //!
 //! The keeper that creates a cursor may never have had those transactions, so it cannot name their numbers.
 //! It names a time of publication instead: one for the open registers, and one for each private register,
 //! because each has its own retention.
 //!
-//! The replica lists acknowledged sequence numbers by *stream*, a series of numbers of one publishing peer.
-//! It stores a start time as the range `time..` of a reserved stream. A merge takes the union, and so keeps
-//! the earliest time. The time for a private register is sent only to that register's members, like all its
-//! streams.
+//! The replica lists acknowledged sequence numbers by stream. It stores a start time as the range `time..` of
+//! a reserved stream. A merge takes the union, and so keeps the earliest time. The time for a private
+//! register is sent only to that register's members, like all its streams.
 //!
 //! The times must not become a field of their own while keepers of version 0.2.0 are supported. Such a keeper
 //! passes every stream on, but drops unknown fields. A keeper that learned of a cursor through it would lack

@@ -1,10 +1,6 @@
 //! The interface between the cursor service and the store. The service looks up the store's in-memory state
 //! directly, through `StoreView`. For disk access, it asks its caller to perform a `LogRead` or a
 //! `CursorWrite`.
-//!
-//! A *position* is a transaction's place in this peer's log, and its *origin* is the peer that published it.
-//! A *cursor* is a subscriber's stored progress. Its *replica* is the part that does not depend on positions,
-//! which the peers that store the cursor (its *keepers*) exchange.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,10 +1,8 @@
-//! Takes a cursor (a subscriber's stored progress) from a peer that is still running, without repeating what
-//! was acknowledged there.
+//! Takes a cursor from a peer that is still running, without repeating what was acknowledged there.
 //!
-//! The peers that store a cursor are its *keepers*, and one of them *claims* the cursor and serves it. The
-//! previous keeper still accepts acknowledgements of what it has delivered, but reports them only with its
-//! next tick. A subscriber that acknowledges there and then comes here is faster than that report. The first
-//! subscription after a takeover therefore waits, counted from the subscriber's arrival.
+//! The previous keeper still accepts acknowledgements of what it has delivered, but reports them only with
+//! its next tick. A subscriber that acknowledges there and then comes here is faster than that report. The
+//! first subscription after a takeover therefore waits, counted from the subscriber's arrival.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,8 +1,5 @@
-//! Creates, claims, moves or deletes one cursor (a subscriber's stored progress). Such a change is a
-//! *transition*, and other requests for the cursor wait until it ends.
-//!
-//! A cursor that *fails over* is stored by several peers, its *keepers*, each as a *replica*. A keeper
-//! *claims* the cursor by recording in the replica that it now serves the cursor.
+//! Creates, claims, moves or deletes one cursor. Such a change is a *transition*, and other requests for the
+//! cursor wait until it ends.
 //!
 //! A transition has up to three steps: it finds the start position, writes the change, and waits until
 //! another keeper has stored it. After a takeover from a running keeper, a subscription also waits for that
@@ -32,7 +29,6 @@ use crate::start_times::{
 };
 use crate::storage::{CursorWrite, LogRead, Start};
 
-/// What a transition is for.
 #[derive(Debug)]
 pub(crate) enum Goal {
     Subscribe(Subscription, Subscriber),
@@ -56,7 +52,6 @@ struct NewCursor {
     position: u64,
 }
 
-/// A change of one cursor that is in progress.
 #[derive(Debug)]
 pub(crate) struct Transition {
     name: Arc<str>,
@@ -185,7 +180,7 @@ impl Transition {
         Ok(())
     }
 
-    /// Plans the write that stores the start of a cursor of an earlier release, if it lacks one.
+    /// Plans the write that stores the start of an older cursor, if it lacks one (see `lacks_start`).
     fn plan_former_start(&mut self, cx: &Context<'_>, position: u64) {
         let cursor = cx.store.replicated_cursor(&self.name);
         let Some(cursor) = cursor.filter(|cursor| lacks_start(&self.name, cursor)) else { return };

@@ -1,13 +1,9 @@
-//! Converts a cursor's progress between positions and sequence numbers. A *position* is a transaction's place
-//! in this peer's log, and means nothing elsewhere. So the peers that store the cursor (its *keepers*)
-//! exchange a *replica*, which lists the sequence numbers that the publishing peers assigned.
+//! Converts a cursor's progress between positions and sequence numbers, by export and import.
 //!
-//! The *export* adds the numbers of acknowledged positions to the replica, and must miss none. The *import*
-//! acknowledges the positions of numbers that other keepers have sent. The import only saves work and
-//! corrects the reported lag, because a subscription also checks each delivery against the replica.
+//! The export must miss no acknowledged position. The import only saves work and corrects the reported lag,
+//! because a subscription also checks each delivery against the replica.
 //!
-//! A *pass* takes one step of the export and then one step of the import for every *track*, which is the
-//! progress of a cursor under one of its filters.
+//! A *pass* takes one step of the export and then one step of the import for every track.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -31,7 +27,6 @@ const IMPORT_STEP: usize = 2_048;
 /// Tracks that are converted at the same time, so that their writes share a commit.
 const ACTIVE_MAX: usize = 16;
 
-/// The result of a pass.
 #[derive(Debug, Default)]
 pub(crate) struct Pass {
     pub(crate) has_more_to_export: bool,
@@ -92,7 +87,6 @@ enum Stage {
     ImportWrite,
 }
 
-/// The state of the conversion of all cursors.
 #[derive(Debug, Default)]
 pub(crate) struct Translation {
     tracks: BTreeMap<(Arc<str>, TrackId), TrackConversion>,

@@ -1,8 +1,7 @@
 //! Takes over a cursor whose server lacks a private register that the cursor's pattern matches.
 //!
-//! A *cursor* is a subscriber's stored progress, and its *server* is the peer that has claimed it. The server
-//! must not learn of a private register of which it is no member, so it cannot redirect the subscriber. The
-//! register's transactions are *unserved*: they wait, until a member claims the cursor.
+//! The server must not learn of a private register of which it is no member, so it cannot redirect the
+//! subscriber. The register's transactions are *unserved*: they wait, until a member claims the cursor.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,16 +1,16 @@
-//! Shares one cursor (a named subscription that the peer stores) between several consumers. Each consumer
-//! leases a batch of transactions until a deadline. Transactions that it does not process are delivered
+//! Shares one cursor between several consumers. Transactions that a consumer does not process are delivered
 //! again, to any consumer.
 //!
 //! With a [`RetryPolicy`], a failed transaction is retried on its own while delivery of the others continues.
-//! If it keeps failing, it is *parked*: returned to the caller, which sets it aside.
+//! If it keeps failing, the queue returns it to the caller, which parks it.
 //!
 //! An outage of the consumers' database makes every transaction fail, and must not park them all. A single
 //! failing transaction is parked. If up to eight fail (`FAILING_MAX`), they are parked once a later batch has
 //! succeeded. If more fail, the queue assumes an outage and parks none.
 //!
-//! A *worker* is a consumer that has named itself. If its lease expires, its transactions become *suspects*:
-//! any of them may have killed it. Each suspect is then tried alone, and only such a trial can park it.
+//! If a worker's lease expires, its transactions become *suspects*: any of them may have killed the worker.
+//! Each suspect is then tried alone, in a *trial*, so that a second crash identifies the cause. Only a trial
+//! can park a suspect.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -100,12 +100,10 @@ impl<T> Default for WorkQueue<T> {
 }
 
 impl<T> WorkQueue<T> {
-    /// The batches that are with consumers, by number.
     pub(crate) fn leases(&self) -> impl Iterator<Item = (u64, &Lease<T>)> {
         self.leases.iter().map(|(batch, lease)| (*batch, lease))
     }
 
-    /// As [`Self::leases`], for changing them.
     pub(crate) fn leases_mut(&mut self) -> impl Iterator<Item = (u64, &mut Lease<T>)> {
         self.leases.iter_mut().map(|(batch, lease)| (*batch, lease))
     }
@@ -411,7 +409,6 @@ impl<T> WorkQueue<T> {
         trials.find(|lease| lease.holder.as_ref().is_some_and(|holder| &*holder.name == worker))
     }
 
-    /// The next suspect, if one is due.
     pub(crate) fn take_suspect(&mut self, now: Time) -> Option<Job<T>> {
         self.suspects.pop_front_if(|(due, _)| *due <= now).map(|(_, job)| job)
     }
@@ -434,12 +431,10 @@ impl<T> WorkQueue<T> {
         std::mem::take(&mut self.parked)
     }
 
-    /// When the next lease ends.
     pub(crate) fn next_expiry(&self) -> Option<Time> {
         self.leases.values().map(|lease| lease.until).min()
     }
 
-    /// When the next suspect is due.
     pub(crate) fn next_trial(&self) -> Option<Time> {
         self.suspects.front().map(|(due, _)| *due)
     }

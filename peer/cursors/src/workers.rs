@@ -1,12 +1,11 @@
-//! Knows the *workers* of a cursor, the consumers that have named themselves, and divides the work between
-//! them.
+//! Knows the workers of a cursor, and divides the work between them.
 //!
 //! A worker has a number of *slots*: it runs so many transactions at once. It first gets one transaction for
 //! each free slot. Once its speed is known, it gets about a second of work. It never gets more than its
 //! slots' share of what waits, so that the other workers do not stay idle.
 //!
-//! A *suspect* is a transaction that may have killed a worker. It goes only to a worker that holds nothing,
-//! and that worker gets nothing else during this *trial*.
+//! A suspect (see `work_queue`) goes only to a worker that holds nothing, and that worker gets nothing else
+//! during the trial.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +36,6 @@ struct Pace {
     quickest_batch: Duration,
 }
 
-/// One named consumer.
 #[derive(Debug)]
 pub(crate) struct WorkerState {
     pub(crate) slots: usize,
@@ -75,7 +73,6 @@ pub(crate) struct Holding {
 /// What each worker has leased, by its name. Workers without a batch are missing.
 pub(crate) type Holdings = BTreeMap<Arc<str>, Holding>;
 
-/// Sums up leases by their workers.
 pub(crate) fn count_holdings<'a, T: 'a>(leases: impl Iterator<Item = &'a Lease<T>>) -> Holdings {
     let mut holdings = Holdings::new();
     for lease in leases {
@@ -98,7 +95,6 @@ pub(crate) enum Allowance {
     Nothing,
 }
 
-/// The workers of one cursor.
 #[derive(Debug, Default)]
 pub(crate) struct Workers {
     by_name: BTreeMap<Arc<str>, WorkerState>,
@@ -151,7 +147,6 @@ impl Workers {
         }
     }
 
-    /// Notes that a worker has cancelled its request for a batch.
     pub(crate) fn note_left(&mut self, name: &str, now: Time) {
         self.set_waiting(name, false, now);
         if let Some(worker) = self.by_name.get_mut(name) {
@@ -172,7 +167,6 @@ impl Workers {
         }
     }
 
-    /// Notes that a lease of this worker has expired at this time.
     pub(crate) fn note_expiry(&mut self, name: &str, at: Time) {
         if let Some(worker) = self.by_name.get_mut(name) {
             worker.expired_at = worker.expired_at.max(Some(at));

@@ -4,8 +4,7 @@ use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::types::WallTime;
 
 /// A transaction that arrives at least this long after its publication is assumed to have come by
-/// reconciliation, the periodic fetch of missed transactions. Guess: pushes and announcements take a second
-/// or two.
+/// reconciliation. Guess: pushes and announcements take a second or two.
 pub(super) const RECONCILED_AFTER_MS: u64 = 5_000;
 
 /// Whether a transaction that arrived at this time came by reconciliation.
@@ -16,7 +15,7 @@ pub fn is_reconciled(header: &Header, received: WallTime) -> bool {
 /// A transaction in the store.
 #[derive(Debug, Clone, Copy)]
 pub struct Arrival<'a> {
-    /// Place in the order of arrival, from 1.
+    /// The transaction's position, from 1.
     pub position: u64,
     pub header: &'a Header,
     /// Time of arrival.

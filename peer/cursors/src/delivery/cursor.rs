@@ -1,9 +1,7 @@
-//! The positions that a subscriber has acknowledged. A *position* is a transaction's number in this peer's
-//! order of arrival. A *cursor* is this state, stored by the peer under a name, so that a subscription can
-//! resume from it.
+//! The positions that a subscriber has acknowledged.
 //!
-//! Transactions may be delivered out of that order, so the state is everything up to one position, plus runs
-//! of positions beyond it.
+//! Transactions may be delivered out of the order of their positions, so the state is everything up to one
+//! position, plus runs of positions beyond it.
 
 use super::{Run, RunSet};
 

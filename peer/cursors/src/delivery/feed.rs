@@ -1,11 +1,10 @@
 //! Decides the next step of one subscription: read on, deliver, report a gap, or wait. The task that serves
 //! the subscriber calls `Feed::next_step` in a loop and does the reading and sending.
 //!
-//! The store numbers transactions by *position*, in the order of arrival. They are delivered in the order of
-//! the sequence numbers that their *origin* (the publishing peer) gave them, which [`super::order`] restores.
-//! This file tracks how far the store has been read, and what was acknowledged when the subscription began.
-//! Before the first delivery, the feed inspects the *start window*: the transactions around the start
-//! position.
+//! Transactions are read by position, but delivered in the order of their sequence numbers, which
+//! [`super::order`] restores. This file tracks how far the store has been read, and what was acknowledged
+//! when the subscription began. Before the first delivery, the feed inspects the *start window*: the
+//! transactions around the start position.
 //!
 //! Transactions that a filter excludes go through the feed too, because later ones may wait for them. The
 //! caller skips them instead of sending them. Far behind the end of the log, the caller reads in *stretches*:
@@ -13,8 +12,7 @@
 //! [`super::skipped`].
 //!
 //! A transaction's predecessor may lie before the start window. The feed then *looks back*: it reads earlier
-//! windows, so that it does not report that predecessor as missing. An *incarnation* is one start of an
-//! origin, after which its numbers begin at 1 again.
+//! windows, so that it does not report that predecessor as missing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,6 @@
 //! The items that a subscription reads from a peer's store: transactions and erasures.
 //!
-//! The *log* is the store's list of transactions in their order of arrival, and a *position* is a place in
-//! it. An *erasure* is a signed request to delete the bodies of some transactions.
+//! The *log* is the store's list of transactions, by position.
 
 use std::sync::Arc;
 
@@ -36,7 +35,7 @@ pub enum LogItem {
 /// A transaction in the store.
 #[derive(Debug, Clone)]
 pub struct StoredTransaction {
-    /// Position in the log, the order of arrival. Positions ascend, with gaps.
+    /// Position in the log. Positions ascend, with gaps.
     pub position: u64,
     /// Header, signature and certificate.
     pub envelope: Arc<Envelope>,

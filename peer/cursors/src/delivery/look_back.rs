@@ -1,10 +1,10 @@
 //! Decides how far back a subscription reads the log before its start position, to avoid reporting a false
 //! gap. It reads backwards in *windows* of consecutive transactions.
 //!
-//! A *backlog* is a publisher's older transactions, which this peer fetches late, for example after an
-//! outage. New transactions overtake a backlog, so a log may hold number 2,001 and after it the numbers 1 to
-//! 2,000. A subscription that starts after these sees only the last of them. When 2,002 arrives, the
-//! subscription has to look further back, or it would report 2,001 as missing.
+//! A *backlog* is an origin's older transactions, which this peer fetches late, for example after an outage.
+//! New transactions overtake a backlog, so a log may hold number 2,001 and after it the numbers 1 to 2,000. A
+//! subscription that starts after these sees only the last of them. When 2,002 arrives, the subscription has
+//! to look further back, or it would report 2,001 as missing.
 //!
 //! A backlog is recognized by its age on arrival. A clock that is behind hides that age, so transactions that
 //! are dated well after their arrival count as a backlog too. Where the log shows neither sign, the
@@ -18,7 +18,6 @@ use super::arrival::{Arrival, RECONCILED_AFTER_MS, is_reconciled};
 /// transactions than a shop's sales during an outage.
 const WINDOWS_MAX: usize = 128;
 
-/// What a window of the log contained.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WindowSummary {
     first_position: u64,

@@ -1,13 +1,9 @@
 //! Restores the order in which transactions were published: decides which can be delivered now, and which
 //! wait for an earlier one.
 //!
-//! The peer that publishes a transaction is its *origin*. It numbers transactions from 1 after each start,
-//! and the *incarnation* names that start. A *position* is the place of a transaction in this peer's log, in
-//! the order of arrival.
-//!
-//! A *stream* is one series of sequence numbers of one origin: one for each private register, and one that
-//! all open (public) registers share. A peer that holds only some open registers would see holes in the
-//! shared series, and has a stream for each of them instead.
+//! In this file, a stream spans all incarnations of its origin. An origin has one stream for each private
+//! register, and one that all open registers share. A peer that holds only some open registers would see
+//! holes in the shared series, and has a stream for each of them instead.
 //!
 //! Transactions of one stream are delivered by (incarnation, sequence). One that arrives before its
 //! predecessor waits until
@@ -16,12 +12,12 @@
 //! - `READ_AHEAD_MAX` further positions have been read, or
 //! - more than `WAITING_MAX` transactions wait.
 //!
-//! `PREDECESSOR_WAIT` and `READ_AHEAD_MAX` are extended while *reconciliation*, the periodic fetch of missed
-//! transactions from other peers, brings older ones. When the wait ends, the missing sequences are reported
-//! as a gap. Those that still arrive are delivered and marked as late, so nothing is lost.
+//! `PREDECESSOR_WAIT` and `READ_AHEAD_MAX` are extended while reconciliation brings older transactions. When
+//! the wait ends, the missing sequences are reported as a gap. Those that still arrive are delivered and
+//! marked as late, so nothing is lost.
 //!
-//! A *backlog* is an origin's older transactions, which reconciliation is still fetching. A transaction that
-//! has overtaken its origin's backlog waits for as long as that backlog is on its way.
+//! A transaction that has overtaken its origin's backlog (see `look_back`) waits for as long as that backlog
+//! is on its way.
 //!
 //! The next sequence of a stream is unknown before its first transaction, and after positions that retention
 //! has removed. The stream then begins with the lowest sequence that has been read or announced with
@@ -67,7 +63,7 @@ const BEFORE_UNKNOWN_MAX: usize = 4096;
 pub enum FeedItem {
     /// The transaction at this position.
     Transaction {
-        /// The transaction's place in this peer's order of arrival.
+        /// The transaction's position.
         position: u64,
         /// A later transaction of its stream was delivered before.
         late: bool,

@@ -1,5 +1,4 @@
-//! Positions: the numbers that a store assigns to transactions in the order of arrival. This file chooses
-//! where the numbering continues when a store is opened.
+//! Chooses where a store's positions continue when the store is opened.
 //!
 //! Subscribers keep positions as plain numbers. When one resumes, the peer may have the same store, a new one
 //! after a disk was replaced, or a restored older copy. So no position is ever assigned twice: each time a

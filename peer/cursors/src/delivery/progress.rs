@@ -1,10 +1,8 @@
 //! Acknowledgements of one subscription: which positions were delivered, in which order, and which of them
-//! are acknowledged. A position is a transaction's place in this peer's order of arrival, and a run is a
-//! range of consecutive positions.
+//! are acknowledged.
 //!
 //! Usually, acknowledging one delivery acknowledges all earlier ones, and the positions that a filter skipped
-//! between them. Consumers that share a cursor (a named subscription that the peer stores) acknowledge each
-//! delivery separately.
+//! between them. Consumers that share a cursor acknowledge each delivery separately.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -66,8 +64,8 @@ impl Progress {
         Ok(())
     }
 
-    /// Records positions that were reported to the subscriber as a gap (no longer available). They are
-    /// acknowledged like deliveries.
+    /// Records positions that were reported to the subscriber as a gap. They are acknowledged like
+    /// deliveries.
     pub fn add_gap(&mut self, run: Run) -> Result<(), TooManyUnacknowledged> {
         if self.mode == AckMode::Automatic {
             self.acknowledged.add(run);

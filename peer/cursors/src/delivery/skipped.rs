@@ -1,9 +1,9 @@
 //! Tracks the sequence numbers of the transactions that a subscription's filter excludes.
 //!
-//! A publishing peer (the *origin*) uses one series of numbers for all open registers. If a subscriber of one
-//! register gets numbers 1 and 3, number 2 may be missing, or may just belong to another register. So the
-//! subscription needs the excluded numbers too. When it is far behind the end of the log, it gets them as
-//! ranges from the store's index, and reads only the transactions that match.
+//! An origin uses one series of numbers for all open registers. If a subscriber of one register gets numbers
+//! 1 and 3, number 2 may be missing, or may just belong to another register. So the subscription needs the
+//! excluded numbers too. When it is far behind the end of the log, it gets them as ranges from the store's
+//! index, and reads only the transactions that match.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::{Run, RunSet};
 pub struct SequenceRun {
     /// The publishing peer.
     pub origin: PeerId,
-    /// The number that identifies one start of the origin. Sequence numbers begin at 1 in each incarnation.
+    /// The origin's incarnation.
     pub incarnation: u64,
     /// The first sequence number.
     pub from: u64,
@@ -55,7 +55,7 @@ impl SequenceSet {
 pub struct SkippedNumbers {
     /// The numbers of the open transactions.
     pub numbers: SequenceSet,
-    /// Some of the excluded transactions came by reconciliation (the periodic fetch of missed transactions),
-    /// so missing numbers may still arrive much later.
+    /// Some of the excluded transactions came by reconciliation, so missing numbers may still arrive much
+    /// later.
     pub has_reconciled: bool,
 }

@@ -1,16 +1,9 @@
 //! Replicates cursors between peers, detects which of those peers are alive, and decides which one serves
 //! each cursor.
 //!
-//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a
-//! *replica*), so that the subscriber can fail over between them.
-//!
 //! A keeper sends every other keeper the changes that it lacks, one message at a time, and resends until the
 //! message is confirmed. The protocol tolerates lost, duplicated and reordered messages. Messages also serve
 //! as heartbeats.
-//!
-//! A keeper *claims* a cursor by recording in the replica that it serves the cursor. Before a keeper stops,
-//! it *hands over*: it sends its last changes, and then tells the other keepers to take over. An
-//! *incarnation* is a number that identifies one start of a keeper.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

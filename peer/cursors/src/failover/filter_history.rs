@@ -1,10 +1,9 @@
-//! Remembers the filters with which a cursor (a subscriber's stored progress) was read, and which *track*
-//! has the progress under each of them; see [`super::tracks`].
+//! Remembers the filters with which a cursor was read, and which track has the progress under each of them;
+//! see [`super::tracks`].
 //!
 //! The first track can belong to several filters: peers before 0.5.0 use it for every filter, and two peers
-//! can create one cursor independently. It may then have *passed* (skipped), under one filter, transactions
-//! that another one selects. The history records that, and the next subscriber of those transactions gets a
-//! *gap*: a notice that it has missed some.
+//! can create one cursor independently. It may then have passed, under one filter, transactions that another
+//! one selects. The history records that, and the next subscriber of those transactions gets a gap.
 //!
 //! Events are ordered by *stamps*: Unix times in milliseconds, each of which is higher than all stamps that
 //! the history already has.
@@ -25,8 +24,7 @@ pub(super) const USES_MAX: usize = 16;
 /// The limit on the encoded size of a history, which has to fit into one message. The oldest filters are
 /// not sent if they exceed it.
 const BYTES_MAX: usize = 16 * 1024;
-/// An upper bound of the encoded size of a `FilterUse`, without its labels (names or patterns of registers)
-/// and origins (publishing peers).
+/// An upper bound of the encoded size of a `FilterUse`, without its labels and origins.
 const USE_BYTES: usize = 58;
 /// An upper bound of the encoded size of a label or an origin, without the label's text.
 const ITEM_BYTES: usize = 36;

@@ -1,10 +1,9 @@
 //! Lets an application continue at another peer when its own is gone, without consensus
 //! (docs/internals/failover.md).
 //!
-//! The *serving peers* are those that serve the same applications. The first few of them, the *keepers*, each
-//! store a [`CursorReplica`] of every cursor (a subscriber's stored progress), and merge what the others
-//! send. Progress is a set of sequence numbers that only grows, so a merge can cause a repeated delivery and
-//! never a skipped one.
+//! The *serving peers* are those that serve the same applications. The first few of them, the keepers, each
+//! store a [`CursorReplica`] of every cursor, and merge what the others send. Progress is a set of sequence
+//! numbers that only grows, so a merge can cause a repeated delivery and never a skipped one.
 //!
 //! The cursor service owns the replicas,
 //! passes them to [`CursorExchange`], and sends and receives its messages.

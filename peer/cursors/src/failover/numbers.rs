@@ -1,10 +1,7 @@
-//! Represents a subscriber's progress in a form that is valid at every peer, so that the subscriber can fail
-//! over.
+//! Represents a subscriber's progress as sequence numbers, so that the subscriber can fail over.
 //!
-//! Locally, progress is a set of *positions* in this peer's log. Positions differ between peers, because
-//! transactions arrive in different orders. The sequence number that the publishing peer (the *origin*) gave
-//! a transaction is the same everywhere. So a peer converts acknowledged positions to sequence numbers for
-//! other peers, and converts the numbers that it receives back to positions.
+//! Positions differ between peers, because transactions arrive in different orders, whereas a transaction's
+//! sequence number is the same everywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

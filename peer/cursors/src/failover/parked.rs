@@ -1,6 +1,5 @@
-//! The dead-letter list of a cursor (a named subscription that the peer stores). A transaction is *parked*
-//! here when its consumers keep failing to process it. The cursor treats a parked transaction as
-//! acknowledged, so only this list shows that it is unprocessed.
+//! The list of a cursor's parked transactions (its dead-letter list). The cursor treats a parked transaction
+//! as acknowledged, so only this list shows that it is unprocessed.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,5 @@
 //! The replicated state of one cursor, and the rules for merging it.
 //!
-//! A *cursor* is a subscriber's stored progress. Several peers, the *keepers*, each store a copy of it (a
-//! *replica*), so that the subscriber can fail over between them.
-//!
 //! Merging replicas gives the same result in any order. A partial update has the same type as a whole
 //! replica, and is merged the same way.
 
@@ -22,8 +19,8 @@ use crate::delivery::Run;
 
 /// An upper bound of the encoded size of a replica's head (its identity and claim), without texts and lists.
 const HEAD_BYTES: usize = 108;
-/// An upper bound of the encoded size of a parked entry without its reason, or of a stream (one series of a
-/// publishing peer's sequence numbers) without its ranges.
+/// An upper bound of the encoded size of a parked entry without its reason, or of a stream without its
+/// ranges.
 const ENTRY_BYTES: usize = 80;
 /// An upper bound of the encoded size of a range of numbers, or of a register's id.
 const RANGE_BYTES: usize = 20;
@@ -93,8 +90,7 @@ pub struct SharedFilter {
     pub private: Vec<RegisterId>,
 }
 
-/// The state of one cursor that is valid at every keeper. It has no positions, which are places in one peer's
-/// log.
+/// The state of one cursor that is valid at every keeper. It has no positions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorReplica {
     /// Which cursor of this name it is.
@@ -106,7 +102,7 @@ pub struct CursorReplica {
     pub filter: Option<SharedFilter>,
     /// All filters with which it was read. An update has either the whole history or none of it.
     pub history: FilterHistory,
-    /// The *parked* transactions: those that consumers kept failing to process.
+    /// The parked transactions.
     pub parked: ParkedSet,
     /// The progress in the track [`TrackId::FIRST`].
     pub first: TrackNumbers,

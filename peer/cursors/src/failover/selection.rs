@@ -1,7 +1,6 @@
 //! The registers and origins that a subscriber reads, in a form that can be compared with the filters of the
 //! cursor's earlier subscribers.
 //!
-//! A *register* is a named group of transactions, and an *origin* is the peer that published a transaction.
 //! In this file, a *label* is a register's name or a pattern of names.
 
 use std::collections::{BTreeMap, BTreeSet};

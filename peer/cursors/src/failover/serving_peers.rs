@@ -1,8 +1,7 @@
-//! Parses and validates the setting `failover.peers`. It lists the *serving peers*, between which an
-//! application can fail over.
+//! Parses and validates the setting `failover.peers`, which lists the serving peers.
 //!
-//! The first `KEEPERS_MAX` of them are the *keepers*, which each store a copy of every cursor (a subscriber's
-//! stored progress). An entry whose name contains `{ordinal}` stands for a whole pool of numbered peers.
+//! The first `KEEPERS_MAX` of them are the keepers. An entry whose name contains `{ordinal}` stands for a
+//! whole pool of numbered peers.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -17,7 +16,6 @@ pub const KEEPERS_MAX: usize = 8;
 /// `{ordinal}` stands for the numbers below this, which is more than the peers in any pool of the operator.
 const ORDINALS_MAX: usize = 4_096;
 
-/// A peer that keeps cursors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Keeper {
     id: PeerId,

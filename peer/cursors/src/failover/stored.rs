@@ -1,8 +1,5 @@
-//! A cursor (a subscriber's stored progress) as one peer stores it, and a change to it.
-//!
-//! Both combine the *replica*, which is valid at every peer and lists acknowledged sequence numbers, with
-//! *positions*, which are places in this peer's log. To *export* positions is to add their sequence numbers
-//! to the replica.
+//! A cursor as one peer stores it, and a change to it. Both combine the replica, which is valid at every
+//! peer, with positions, which are valid only at this peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +9,7 @@ use super::tracks::{TrackId, TrackPositions};
 use crate::delivery::CursorState;
 
 /// A change to a cursor that has a replica. The store ignores the whole change if a cursor with a greater
-/// identity has taken the name. The *identity* tells apart cursors of the same name, such as a deleted cursor
-/// and its successor.
+/// identity has taken the name (see `CursorIdentity`).
 #[derive(Debug, Clone, Default)]
 pub struct CursorChange {
     /// The update that is merged into the replica. If its identity is greater, it replaces the cursor.

@@ -1,9 +1,9 @@
-//! The progress of a cursor (a subscriber's stored progress) under each of its filters.
+//! The progress of a cursor under each of its filters.
 //!
 //! A cursor also *passes* the transactions that its filter excludes, because each of them would otherwise
 //! split the progress. So the progress is true only of the transactions that this filter selects, and each
-//! filter gets a *track*: progress of its own. A transaction is done once it is passed in the track of a
-//! filter that selects it.
+//! filter gets a track of its own. A transaction is done once it is passed in the track of a filter that
+//! selects it.
 //!
 //! Say that a cursor has read `orders`, and now reads `orders` and `refunds`. The new track begins at the
 //! cursor's start. The subscriber gets all refunds, but not the orders that the first track has passed.
@@ -33,8 +33,8 @@ pub struct TrackNumbers {
     /// The numbers of the transactions that were acknowledged, or that the filter excludes.
     pub acknowledged: AcknowledgedNumbers,
     /// The numbers of transactions that the cursor has passed after retention had removed them. No peer
-    /// reports a gap (a notice of missed transactions) for these numbers again, but their transactions are
-    /// delivered if they return, for example from a backup.
+    /// reports a gap for these numbers again, but their transactions are delivered if they return, for
+    /// example from a backup.
     pub missed: AcknowledgedNumbers,
 }
 
@@ -64,7 +64,7 @@ impl From<AcknowledgedNumbers> for TrackNumbers {
     }
 }
 
-/// All tracks of a cursor in positions, which are places in one peer's log.
+/// All tracks of a cursor in positions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TrackPositions {
     /// The track [`TrackId::FIRST`].

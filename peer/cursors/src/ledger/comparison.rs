@@ -1,9 +1,5 @@
 //! Compares what retention has removed at other peers with what has arrived at this peer. A reported number
 //! is missed if this peer expected it, and has neither removed it too nor still holds it.
-//!
-//! A *stream* is one series of sequence numbers of one start of a publishing peer (an *origin*). That start
-//! is its *incarnation*. A series' *period* is the span of publication times in which an absent transaction
-//! counts as missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -74,7 +74,6 @@ impl Expectations {
         Self { times, periods: Periods::new(), warned: Periods::new(), saved }
     }
 
-    /// The periods as of the last [`Self::update`].
     pub(super) fn periods(&self) -> &Periods {
         &self.periods
     }

@@ -1,9 +1,8 @@
-//! Follows the sequence numbers that arrive from each publishing peer (*origin*), and decides which gaps
-//! between them are no longer expected to close.
+//! Follows the sequence numbers that arrive from each origin, and decides which gaps between them are no
+//! longer expected to close.
 //!
-//! A *stream* is one series of numbers of one start of an origin. A *position* is a transaction's place in
-//! this peer's log. A *sample* is a moment at which the peer has nothing left to fetch. A number is *settled*
-//! once the peer no longer waits for it.
+//! A *sample* is a moment at which the peer has nothing left to fetch. A number is *settled* once the peer no
+//! longer waits for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -140,7 +139,6 @@ impl Gaps {
         Self { own, position, removals_position: position, present_since, streams, has_sampled: false }
     }
 
-    /// The log has been read up to this position.
     pub(super) fn position(&self) -> u64 {
         self.position
     }

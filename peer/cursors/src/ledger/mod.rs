@@ -1,10 +1,9 @@
 //! The ledger that tells which transactions this peer has missed for good, because retention removed them
 //! everywhere before they arrived here.
 //!
-//! Each start of a publishing peer (an *origin*) numbers its transactions in *streams*. A number has
-//! *arrived* if this peer holds its transaction, or if its own retention has removed it. A number is *missed*
-//! if it has not arrived, is old enough to have expired, and is known to exist. There are two kinds of
-//! evidence that it exists:
+//! A number has *arrived* if this peer holds its transaction, or if its own retention has removed it. A
+//! number is *missed* if it has not arrived, is old enough to have expired, and is known to exist. There are
+//! two kinds of evidence that it exists:
 //!
 //! - A later number has arrived, and the *gap* stays open while the core's `SyncState` says that nothing is
 //!   left to fetch. The origin has signed this evidence, so subscribers are told.
@@ -73,7 +72,6 @@ enum State {
     Reading(Check, ReadPurpose),
 }
 
-/// A check that is in progress.
 #[derive(Debug)]
 struct Check {
     observation: Observation,

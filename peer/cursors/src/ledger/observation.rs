@@ -7,7 +7,6 @@ use sorcha_peer_core::sequence::{Numbered, Series};
 use sorcha_peer_core::types::{Now, PeerId, WallTime};
 use sorcha_peer_core::view::{LinkedPeer, SeriesRetention, SyncState};
 
-/// The series of sequence numbers that this peer holds with a retention.
 pub(super) type Retentions = BTreeMap<Series, SeriesRetention>;
 
 /// A copy of the core's state, so that the ledger can run beside the main loop.

@@ -35,8 +35,8 @@ impl ExpiredRange {
         Self { stream, numbers: (0, 0), published }
     }
 
-    /// What this peer has removed, in the series that the asking peer follows. A partial peer, which holds
-    /// only some open registers, follows each of them separately.
+    /// What this peer has removed, in the series that the asking peer follows. A partial peer follows each of
+    /// its open registers separately.
     pub fn list_for(is_asker_partial: bool, store: &dyn LedgerStore) -> Vec<Self> {
         let mut ranges = Self::list_own(store);
         if is_asker_partial {

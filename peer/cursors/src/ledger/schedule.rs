@@ -22,7 +22,6 @@ struct RequestTimes {
     next: Time,
 }
 
-/// The requests on each link.
 #[derive(Debug, Default)]
 pub(super) struct RequestSchedule {
     links: BTreeMap<LinkId, RequestTimes>,

@@ -1,14 +1,5 @@
 //! What the ledger of missed transactions needs of the store: look-ups in memory, and reads that its caller
 //! performs.
-//!
-//! The ledger finds the transactions that retention removed everywhere before they reached this peer, so that
-//! the status and subscriptions can report them. A sequence number has *arrived*, and so is not missed, if
-//! the store holds its transaction or if this peer's own retention has removed it.
-//!
-//! A *position* is a transaction's place in this peer's log. A *stream* is one series of sequence numbers of
-//! one start of a publishing peer (an *origin*). An origin counts separately in each register (a named set of
-//! transactions), and in all open registers together. A *private* register is shared only by its members, and
-//! every other register is *open*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
